@@ -1,7 +1,6 @@
 //! Integration tests of the lab, and the tests of the house: rules that hold for the whole
 //! workspace.
 
-mod doctor;
 mod house;
 mod mutants;
 mod networks;

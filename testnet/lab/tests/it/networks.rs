@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "real nodes take real time")]
 
 mod changes;
+mod doctor;
 mod homes;
 mod offices;
 mod ways;
@@ -65,10 +66,15 @@ struct Node {
     process: Child,
 }
 
-/// The program, which would take the variable for a setting.
+/// The program, without the caller's `AETHER_` variables: it refuses those that aren't settings.
 fn aether_on(host: &Host, data: &Path) -> Command {
     let mut command = host.command(aether());
-    command.env_remove(FULL).arg("--data").arg(data);
+    for (name, _) in env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"AETHER_") {
+            command.env_remove(name);
+        }
+    }
+    command.arg("--data").arg(data);
     command
 }
 

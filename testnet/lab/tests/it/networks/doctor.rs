@@ -1,114 +1,45 @@
 //! What operators are told of their networks, on hosts of their own.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![expect(clippy::disallowed_methods, reason = "real nodes take real time")]
-
-use std::{
-    fs::{self, File},
-    path::{Path, PathBuf},
-    process::{Child, Command, Output, Stdio},
-    thread,
-    time::{Duration, Instant},
-};
+use std::path::Path;
 
 use aether_lab::hosts::{Host, Nat, World};
 use serde_json::Value;
 
-use crate::tour::aether;
-
-/// A deadline that only a defect reaches.
-const DEADLINE: Duration = Duration::from_secs(120);
-
-/// Asks until the answer is as it should be, and says what it was if that never happens.
-fn until(what: &str, ask: impl Fn() -> Value, is_good: impl Fn(&Value) -> bool) -> Value {
-    let begun = Instant::now();
-    loop {
-        let answer = ask();
-        if is_good(&answer) {
-            return answer;
-        }
-        assert!(begun.elapsed() < DEADLINE, "waited {DEADLINE:?} in vain for {what}: {answer:#}");
-        thread::sleep(Duration::from_millis(500));
-    }
-}
-
-struct Node {
-    host: Host,
-    data: PathBuf,
-    process: Child,
-}
+use super::{Node, aether_on, until, world};
 
 impl Node {
-    fn start(host: &Host, data: PathBuf, arguments: &[&str]) -> Self {
-        let log = data.with_extension("log");
-        let mut command = host.command(aether());
-        command.arg("--data").arg(&data).args(["run", "--preset", "internet"]);
-        command.args(["--api", "127.0.0.1:0"]).args(arguments);
-        command.stdout(Stdio::null()).stderr(File::create(&log).unwrap());
-        let mut node = Self { host: host.clone(), data, process: command.spawn().unwrap() };
-        let begun = Instant::now();
-        while !node.data.join("api.json").is_file() {
-            let has_ended = node.process.try_wait().unwrap().is_some();
-            let is_late = begun.elapsed() > DEADLINE;
-            assert!(!has_ended && !is_late, "{}", fs::read_to_string(&log).unwrap());
-            thread::sleep(Duration::from_millis(100));
-        }
-        node
-    }
-
-    fn run(&self, arguments: &[&str]) -> Output {
-        let mut command = self.host.command(aether());
-        command.arg("--data").arg(&self.data).args(arguments).output().unwrap()
-    }
-
-    fn ask(&self, what: &str) -> Value {
-        let output = self.run(&[what, "--output", "json"]);
-        serde_json::from_slice(&output.stdout).unwrap_or(Value::Null)
-    }
-
-    fn id(&self) -> String {
-        self.ask("status")["peer"].as_str().unwrap().to_owned()
-    }
-
     /// Waits until the node says this of whether others get through to it.
     fn says(&self, reachability: &str) {
-        until(reachability, || self.ask("status"), |is| is["reachability"] == reachability);
+        until(reachability, || {
+            self.ask(&["status"]).filter(|is| is["reachability"] == reachability)
+        });
     }
 
     /// Waits until a peer is reached in this way, and `why` is among the reasons.
     fn reaches(&self, peer: &str, path: &str, why: &str) -> Value {
-        let peer = || {
-            let peers = self.ask("peers");
-            let known = peers.as_array().and_then(|all| all.iter().find(|p| p["peer"] == peer));
-            known.cloned().unwrap_or_default()
-        };
-        until(path, peer, |peer| {
-            let says = peer["why_relayed"].as_str().unwrap_or_default();
-            peer["path"] == path && says.contains(why)
+        until(&format!("{path} {why}"), || {
+            let known = self.peers().into_iter().find(|known| known["peer"] == peer)?;
+            let says = known["why_relayed"].as_str().unwrap_or_default();
+            (known["path"] == path && says.contains(why)).then_some(known)
         })
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
 /// Two public nodes, of which the first listens on port 443, too; and how each is reached.
 fn publics(world: &mut World, folder: &Path) -> ([Node; 2], [String; 2]) {
-    const LISTEN: [&str; 4] = [
+    const ARGUMENTS: [&str; 6] = [
+        "--preset",
+        "internet",
         "--listen",
         "/ip4/0.0.0.0/udp/4001/quic-v1",
         "/ip4/0.0.0.0/tcp/4001",
         "/ip4/0.0.0.0/tcp/443",
     ];
     let (host, ip) = world.public().unwrap();
-    let first = Node::start(&host, folder.join("first"), &LISTEN);
+    let first = Node::start_with(&host, folder, "first", ARGUMENTS);
     let seed = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", first.id());
     let (host, ip) = world.public().unwrap();
-    let second = Node::start(&host, folder.join("second"), &["--seed", &seed]);
+    let second = Node::start(&host, folder, "second", Some(&seed));
     let other = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", second.id());
     ([first, second], [seed, other])
 }
@@ -120,16 +51,13 @@ fn finding<'a>(diagnosis: &'a Value, about: &str) -> &'a Value {
 
 #[test]
 fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
-    let mut world = match World::new() {
-        Ok(world) => world,
-        Err(error) => return eprintln!("nothing tried: {error}"),
-    };
+    let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
     let (publics, [seed, _]) = publics(&mut world, folder.path());
     let homes = [("ann", Nat::PortKeeping), ("bob", Nat::PortKeeping), ("cyd", Nat::Symmetric)];
     let [ann, bob, cyd] = homes.map(|(name, nat)| {
         let host = world.home(nat).unwrap();
-        Node::start(&host, folder.path().join(name), &["--seed", &seed])
+        Node::start(&host, folder.path(), name, Some(&seed))
     });
     publics[0].says("public");
     ann.says("port-keeping");
@@ -147,29 +75,26 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
         (&ann, 0, "hole punching"),
         (&cyd, 5, "symmetric NAT"),
     ] {
-        let output = node.run(&["doctor"]);
+        let output = node.command(&["doctor"]).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.code() == Some(code) && text.contains(words), "{words}: {text}");
     }
-    let table = String::from_utf8(cyd.run(&["peers"]).stdout).unwrap();
+    let table = cyd.tell(&["peers"]);
     assert!(table.contains("relayed by 12D3"), "{table}");
-    let table = String::from_utf8(cyd.run(&["status"]).stdout).unwrap();
+    let table = cyd.tell(&["status"]);
     assert!(table.contains("behind a symmetric NAT"), "{table}");
 }
 
 #[test]
 fn a_doctor_looks_around_where_no_node_runs() {
-    let mut world = match World::new() {
-        Ok(world) => world,
-        Err(error) => return eprintln!("nothing tried: {error}"),
-    };
+    let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
     let (_publics, seeds) = publics(&mut world, folder.path());
     let by = |seed: &String, way: &str| seed.replace("udp/4001/quic-v1", way);
     let doctor = |host: &Host, seeds: &[String]| {
         let data = folder.path().join("none");
-        let mut command: Command = host.command(aether());
-        command.arg("--data").arg(&data).args(["doctor", "--output", "json"]);
+        let mut command = aether_on(host, &data);
+        command.args(["doctor", "--output", "json"]);
         command.args(["--preset", "internet", "--seed"]).args(seeds);
         let output = command.output().unwrap();
         assert!(!data.exists(), "nothing is left behind");
@@ -195,7 +120,7 @@ fn a_doctor_looks_around_where_no_node_runs() {
 
     // Elsewhere something else has its port.
     let office = world.home(Nat::PortKeeping).unwrap();
-    let _other = Node::start(&office, folder.path().join("other"), &[]);
+    let _other = Node::start(&office, folder.path(), "other", None);
     let (code, found) = doctor(&office, &seeds);
     assert_eq!(code, Some(5), "{found:#}");
     assert_eq!(finding(&found, "ports")["hinders"], true, "{found:#}");
