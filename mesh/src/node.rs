@@ -64,6 +64,13 @@ pub struct Node {
     _part: Option<Part>,
 }
 
+#[cfg(test)]
+impl Node {
+    pub(crate) async fn command(&self, command: Command) {
+        self.inner.network.send(command).await.unwrap();
+    }
+}
+
 struct Inner {
     key: SecretKey,
     store: Store,

@@ -7,7 +7,9 @@
 //! 2. A candidate that fails waits: `base · 2^failures`, at most `max_wait`, with a jitter of a
 //!    half, so that nodes that fell together don't rise together. While nobody is connected it
 //!    waits `alone` at most, and those that were connected come first: their path may be back.
-//! 3. Seeds are never forgotten; a seed without a peer id is dialed while nobody is connected.
+//! 3. Seeds are never forgotten, nor the addresses that they were given with. While nobody is
+//!    connected, or only neighbours of a site that has lost the Internet, seeds are wanted and wait
+//!    `alone` at most. One without a peer id is dialed only then.
 //! 4. One that is left alone isn't dialed for so long, whatever is heard of it.
 //! 5. Those that are wanted are dialed though the target is reached, and aren't given up.
 //! 6. The table is bounded; over the bound the candidate with the most failures is forgotten.
@@ -67,18 +69,26 @@ pub(crate) struct Dialer {
     dialing: BTreeSet<PeerId>,
     banned: BTreeSet<PeerId>,
     wanted: BTreeSet<PeerId>,
+    is_cut_off: bool,
 }
 
 #[derive(Debug, Default)]
 struct Candidate {
     addresses: Vec<Multiaddr>,
     wait: Wait,
-    seed: bool,
+    /// Those of its addresses that it has as a seed, the newest first.
+    seeded: Vec<Multiaddr>,
     left_alone: Time,
     /// Whether it was connected.
     was_here: bool,
     /// Who answered in its place last.
     stranger: Option<PeerId>,
+}
+
+impl Candidate {
+    fn is_seed(&self) -> bool {
+        !self.seeded.is_empty()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,6 +117,7 @@ impl Dialer {
             dialing: BTreeSet::new(),
             banned: BTreeSet::new(),
             wanted: BTreeSet::new(),
+            is_cut_off: false,
         }
     }
 
@@ -115,9 +126,11 @@ impl Dialer {
         let (bare, peer) = super::split_peer(address);
         match peer {
             Some(peer) => {
-                self.found(peer, bare);
+                self.found(peer, bare.clone());
                 if let Some(candidate) = self.candidates.get_mut(&peer) {
-                    candidate.seed = true;
+                    candidate.seeded.retain(|seeded| *seeded != bare);
+                    candidate.seeded.insert(0, bare);
+                    candidate.seeded.truncate(MAX_ADDRESSES);
                 }
             }
             None => {
@@ -141,7 +154,8 @@ impl Dialer {
         // News is worth a try at once, and the newest address is the likeliest.
         candidate.wait = Wait::default();
         candidate.addresses.insert(0, address);
-        candidate.addresses.truncate(MAX_ADDRESSES);
+        let mut others = 0..MAX_ADDRESSES;
+        candidate.addresses.retain(|it| candidate.seeded.contains(it) || others.next().is_some());
         true
     }
 
@@ -181,14 +195,14 @@ impl Dialer {
         candidate.wait = wait;
         // What was never reached, and nobody vouches for any more, is dropped in time.
         let is_wanted = self.connected.contains(&peer) || self.wanted.contains(&peer);
-        if wait.failures > 16 && !candidate.seed && !is_wanted {
+        if wait.failures > 16 && !candidate.is_seed() && !is_wanted {
             self.candidates.remove(&peer);
         }
     }
 
     /// Another node answers where this peer was. Whether that is news of a seed.
     pub(crate) fn answered(&mut self, peer: &PeerId, stranger: PeerId) -> bool {
-        let seed = self.candidates.get_mut(peer).filter(|candidate| candidate.seed);
+        let seed = self.candidates.get_mut(peer).filter(|candidate| candidate.is_seed());
         seed.is_some_and(|seed| seed.stranger.replace(stranger) != Some(stranger))
     }
 
@@ -202,6 +216,11 @@ impl Dialer {
     /// From now on these are needed, and no others.
     pub(crate) fn want(&mut self, peers: BTreeSet<PeerId>) {
         self.wanted = peers;
+    }
+
+    /// Tells whether the node belongs on the Internet, and reaches nobody there.
+    pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
+        self.is_cut_off = is_cut_off;
     }
 
     pub(crate) fn ban(&mut self, peer: PeerId) {
@@ -224,13 +243,16 @@ impl Dialer {
         let room = self.config.target.saturating_sub(busy);
         let free = self.config.parallel.saturating_sub(self.dialing.len());
         let is_alone = self.connected.is_empty();
+        let needs_seeds = is_alone || self.is_cut_off;
         let mut ready: Vec<(bool, bool, u32, u64, PeerId)> = Vec::new();
         for (peer, candidate) in &self.candidates {
             let idle = !self.connected.contains(peer) && !self.dialing.contains(peer);
             let allowed = !self.banned.contains(peer) && !candidate.addresses.is_empty();
-            let is_due = candidate.left_alone <= now && candidate.wait.is_over(now, is_alone);
+            let is_needed = needs_seeds && candidate.is_seed();
+            let is_due =
+                candidate.left_alone <= now && candidate.wait.is_over(now, is_alone || is_needed);
             if idle && allowed && is_due {
-                let unwanted = !self.wanted.contains(peer);
+                let unwanted = !is_needed && !self.wanted.contains(peer);
                 let comes_later = is_alone && !candidate.was_here;
                 let draw = self.rng.next_u64();
                 ready.push((unwanted, comes_later, candidate.wait.failures, draw, *peer));
@@ -242,9 +264,9 @@ impl Dialer {
             self.dialing.insert(peer);
             dials.push(Dial::Peer(peer, self.candidates[&peer].addresses.clone()));
         }
-        if self.connected.is_empty() {
+        if needs_seeds {
             for (address, wait) in &mut self.seeds {
-                if wait.is_over(now, is_alone) {
+                if wait.is_over(now, true) {
                     *wait = back_off(*wait, now, &self.config, &mut self.rng);
                     dials.push(Dial::Address(address.clone()));
                 }
@@ -255,7 +277,7 @@ impl Dialer {
 
     fn forget_one(&mut self) {
         let rank = |(peer, candidate): &(&PeerId, &Candidate)| {
-            (!candidate.seed && !self.connected.contains(peer), candidate.wait.failures)
+            (!candidate.is_seed() && !self.connected.contains(peer), candidate.wait.failures)
         };
         let worst = self.candidates.iter().max_by_key(rank);
         if let Some(peer) = worst.map(|(peer, _)| *peer) {
@@ -293,6 +315,32 @@ mod tests {
             dialer.failed(Time::ZERO, peer);
         }
         assert_eq!(dialer.due(Time::ZERO), [Dial::Peer(peer, vec![address(1)])]);
+    }
+
+    #[test]
+    fn a_seed_keeps_its_address_however_many_others_it_tells() {
+        let (mut dialer, seed) = (dialer(3), PeerId::random());
+        dialer.seed(address(1).with_p2p(seed).unwrap());
+        for port in 2..40 {
+            dialer.found(seed, address(port));
+        }
+        assert_eq!(dialer.addresses(&seed).len(), MAX_ADDRESSES + 1);
+        assert!(dialer.addresses(&seed).contains(&address(1)));
+    }
+
+    #[test]
+    fn a_site_without_the_internet_keeps_trying_its_seeds_though_it_has_peers_enough() {
+        let (mut dialer, seed) = (dialer(1), PeerId::random());
+        dialer.connected(PeerId::random());
+        dialer.seed(address(1).with_p2p(seed).unwrap());
+        assert_eq!(dialer.due(Time::ZERO), []);
+        dialer.set_cut_off(true);
+        let mut now = Time::ZERO;
+        for _ in 0..20 {
+            assert_eq!(dialer.due(now), [Dial::Peer(seed, vec![address(1)])]);
+            dialer.failed(now, seed);
+            now = now + dialer.config.alone;
+        }
     }
 
     #[test]

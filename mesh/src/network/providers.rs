@@ -141,3 +141,58 @@ impl Network {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use aether_core::Domain;
+
+    use super::*;
+    use crate::{Node, Preset, network::Command};
+
+    fn key(number: u32) -> ProviderKey {
+        Domain::new("aether 2026-12 provider test").hash(&number.to_be_bytes())
+    }
+
+    /// A node that provided so many keys while it was alone, and one that joined it afterwards.
+    async fn pair(mesh: &str, keys: u32) -> (Node, Node) {
+        let builder = || Node::builder(Preset::Local).mesh(mesh);
+        let first = builder().spawn().await.unwrap();
+        for number in 1..=keys {
+            first.command(Command::Provide { key: key(number) }).await;
+        }
+        let second = builder().seeds(first.addresses().await.unwrap()).spawn().await.unwrap();
+        (first, second)
+    }
+
+    async fn providers(node: &Node, key: ProviderKey) -> Vec<PeerId> {
+        let (reply, found) = oneshot::channel();
+        node.command(Command::FindProviders { key, reply }).await;
+        found.await.unwrap()
+    }
+
+    async fn until(holds: impl AsyncFn() -> bool) {
+        let wait = async {
+            while !holds().await {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), wait).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_node_provides_more_keys_than_upstreams_store_takes() {
+        let (first, second) = pair("many-keys", 1100).await;
+        until(async || providers(&second, key(1100)).await == [first.id()]).await;
+    }
+
+    #[tokio::test]
+    async fn records_that_reached_nobody_are_put_again() {
+        let (first, second) = pair("early-keys", 1).await;
+        until(async || second.metrics().encode().contains("AddProvider")).await;
+        let id = first.id();
+        first.shutdown().await;
+        assert_eq!(providers(&second, key(1)).await, [id]);
+    }
+}

@@ -49,8 +49,18 @@ impl Network {
             self.next_ask = now + if alone { ASK_INTERVAL / 10 } else { ASK_INTERVAL };
             self.ask_sources();
         }
+        self.dialer.set_cut_off(self.is_cut_off());
         self.dial();
         self.metrics.peers.set(i64::try_from(self.peers.len()).unwrap_or(i64::MAX));
+    }
+
+    /// Whether a node whose seeds are on the Internet has no link that leads there.
+    fn is_cut_off(&self) -> bool {
+        let is_global = |address: &Multiaddr| discovery::reach(address) == Reach::Global;
+        let mut links = self.peers.values().flat_map(|peer| peer.connections.values());
+        self.config.preset.is_internet()
+            && (!self.names.is_empty() || self.config.seeds.iter().any(is_global))
+            && !links.any(|link| !link.relayed && is_global(&link.address))
     }
 
     fn ask_sources(&mut self) {
