@@ -11,6 +11,7 @@
 #             and 160 of a ledger's node, one at each step to the disk
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
+#   systems   whether all compiles for macOS and Windows
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
 #   mutants   every mutant of every crate that has some
@@ -52,6 +53,10 @@ networks() {
         --include-ignored --test-threads 1 --nocapture
 }
 
+systems() {
+    ./testnet/systems.sh
+}
+
 soak() {
     cargo run --release --locked -p aether-bench -- soak --minutes "${AETHER_SOAK_MINUTES:-30}"
 }
@@ -74,10 +79,10 @@ bench() {
 }
 
 parts=("$@")
-[[ ${#parts[@]} -gt 0 ]] || parts=(seeds values kills tour networks soak fuzz mutants bench)
+[[ ${#parts[@]} -gt 0 ]] || parts=(seeds values kills tour networks systems soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | tour | networks | soak | fuzz | mutants | bench) ;;
+        seeds | values | kills | tour | networks | systems | soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done

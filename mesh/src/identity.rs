@@ -9,13 +9,13 @@
 //! ```
 
 use std::{
-    fs::{self, File, OpenOptions, Permissions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    fs::File,
+    io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
 use aether_core::{Domain, PublicKey, SecretKey};
+use aether_store::files::{self, Readers};
 use data_encoding::HEXLOWER;
 use libp2p::{PeerId, identity, multihash::Multihash};
 use rand::TryRng as _;
@@ -41,15 +41,8 @@ pub fn load(path: &Path) -> Result<SecretKey, IdentityError> {
         Err(source) => return Err(IdentityError::Io { path: at(), source }),
     };
     let io = |source| IdentityError::Io { path: at(), source };
-    let mode = file.metadata().map_err(io)?.permissions().mode() & 0o777;
-    if mode & 0o007 != 0 {
-        return Err(IdentityError::Mode { path: at(), mode });
-    }
-    // Whoever mounts a volume may open all files in it to a group of its own, each time.
-    if mode & 0o070 != 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
-        let path = path.display();
-        tracing::warn!(%path, "a group could read the key; now its owner alone can");
-    }
+    #[cfg(unix)]
+    check_mode(&file, path)?;
     // A key file has 103 bytes: whatever is much larger isn't one, and isn't read whole.
     let mut text = Vec::new();
     (&mut file).take(1024).read_to_end(&mut text).map_err(io)?;
@@ -60,6 +53,24 @@ pub fn load(path: &Path) -> Result<SecretKey, IdentityError> {
             IdentityError::Foreign { path: at() }
         }
     })
+}
+
+/// Refuses a key that everybody can read. Windows has no modes: there a key gets its access list
+/// when it is saved.
+#[cfg(unix)]
+fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
+    use std::{fs::Permissions, os::unix::fs::PermissionsExt as _};
+    let io = |source| IdentityError::Io { path: path.to_path_buf(), source };
+    let mode = file.metadata().map_err(io)?.permissions().mode() & 0o777;
+    if mode & 0o007 != 0 {
+        return Err(IdentityError::Mode { path: path.to_path_buf(), mode });
+    }
+    // Whoever mounts a volume may open all files in it to a group of its own, each time.
+    if mode & 0o070 != 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
+        let path = path.display();
+        tracing::warn!(%path, "a group could read the key; now its owner alone can");
+    }
+    Ok(())
 }
 
 /// Reads a key file, or makes one with a fresh key if there is none.
@@ -77,29 +88,8 @@ pub fn load_or_create(path: &Path) -> Result<SecretKey, IdentityError> {
 /// Writes a new key file, synced, readable by its owner only. Never replaces a file.
 pub fn save(path: &Path, key: &SecretKey) -> Result<(), IdentityError> {
     let io = |source| IdentityError::Io { path: path.to_path_buf(), source };
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    if let Some(folder) = folder
-        && !folder.exists()
-    {
-        fs::create_dir_all(folder).map_err(io)?;
-        fs::set_permissions(folder, Permissions::from_mode(0o700)).map_err(io)?;
-    }
-    // Written beside and linked into place, so that a crash leaves a whole file or none.
-    let beside = path.with_extension(format!("new-{}", std::process::id()));
-    let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
-        file.write_all(render(key).as_bytes())?;
-        file.sync_all()?;
-        match fs::hard_link(&beside, path) {
-            // Some file systems have no links.
-            Err(_) if !path.exists() => fs::rename(&beside, path)?,
-            linked => linked?,
-        }
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
-    };
-    let result = write();
-    let _ = fs::remove_file(&beside);
-    match result {
+    files::create_private_dir(files::parent(path)).map_err(io)?;
+    match files::write_new(path, render(key).as_bytes(), Readers::Owner) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             Err(IdentityError::Exists { path: path.to_path_buf() })
         }
@@ -207,6 +197,11 @@ pub(crate) fn keypair(key: &SecretKey) -> identity::Keypair {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        fs::{self, Permissions},
+        os::unix::fs::PermissionsExt as _,
+    };
+
     use super::*;
 
     fn folder() -> tempfile::TempDir {

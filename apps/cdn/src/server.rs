@@ -227,12 +227,15 @@ fn log(peer: &SocketAddr, method: &Method, path: &Uri, response: &Response<Body>
     );
 }
 
+/// The errors for too many open sockets: `WSAEMFILE` and `WSAENOBUFS`, or `ENFILE` and `EMFILE`.
+const EXHAUSTED: [i32; 2] = if cfg!(windows) { [10024, 10055] } else { [23, 24] };
+
 /// The next connection. One that ends before it is taken isn't the listener's end.
 async fn accept(listener: &TcpListener) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
     loop {
         match listener.accept().await {
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-            Err(error) if [Some(23), Some(24)].contains(&error.raw_os_error()) => {
+            Err(error) if error.raw_os_error().is_some_and(|code| EXHAUSTED.contains(&code)) => {
                 tracing::warn!(%error, "no connection is taken until others have ended");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }

@@ -13,9 +13,8 @@
 //! in, the role and until when; and `revocation`, with its text.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
+    fs::{self, OpenOptions},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -26,6 +25,7 @@ use aether_mesh::{
     },
     identity::{self, peer_id},
 };
+use aether_store::files::{self, Readers};
 use anyhow::Context as _;
 
 use crate::{commands::mesh::key_of, output};
@@ -151,7 +151,12 @@ impl Admin {
     pub(crate) fn note(&self, signed: &Signed) {
         let path = Self::record_file(&self.folder);
         let write = || -> io::Result<()> {
-            let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
+            if let Err(error) = files::create_private(&path)
+                && error.kind() != io::ErrorKind::AlreadyExists
+            {
+                return Err(error);
+            }
+            let mut file = OpenOptions::new().append(true).open(&path)?;
             // After a torn line this one is whole all the same.
             file.write_all(format!("\n{}\n", signed.line()).as_bytes())?;
             file.sync_all()
@@ -174,7 +179,7 @@ impl Admin {
 /// The key in this folder: one that was made by hand, or by a founding that broke off, or else a
 /// new one.
 fn key_in(folder: &Path) -> anyhow::Result<SecretKey> {
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    let made = files::create_private_dir(folder);
     made.with_context(|| format!("can't make the folder {}", folder.display()))?;
     let file = Admin::key_file(folder);
     match identity::load(&file) {
@@ -189,14 +194,9 @@ fn key_in(folder: &Path) -> anyhow::Result<SecretKey> {
 
 fn write_genesis(folder: &Path, genesis: &Genesis) -> anyhow::Result<()> {
     let file = Admin::genesis_file(folder);
-    let written = write_new(&file, &format!("{}\n", genesis_text(genesis)));
+    let text = format!("{}\n", genesis_text(genesis));
+    let written = files::write_new(&file, text.as_bytes(), Readers::Default);
     written.with_context(|| format!("can't write {}", file.display()))
-}
-
-fn write_new(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
 }
 
 #[cfg(test)]

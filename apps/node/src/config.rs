@@ -347,21 +347,14 @@ pub fn load(
     Ok(loaded)
 }
 
-/// `$XDG_CONFIG_HOME/aether/config.toml`, or under `~/.config`.
+/// `$XDG_CONFIG_HOME/aether/config.toml`, or under `~/.config`; on Windows under `%APPDATA%`.
 pub fn default_path() -> Option<PathBuf> {
-    Some(xdg("XDG_CONFIG_HOME", ".config")?.join("aether/config.toml"))
+    Some(crate::system::config_home()?.join("aether/config.toml"))
 }
 
-/// `$XDG_DATA_HOME/aether`, or under `~/.local/share`.
+/// `$XDG_DATA_HOME/aether`, or under `~/.local/share`; on Windows under `%LOCALAPPDATA%`.
 pub fn default_data() -> Option<PathBuf> {
-    Some(xdg("XDG_DATA_HOME", ".local/share")?.join("aether"))
-}
-
-/// XDG Base Directory Specification 0.8: a relative path there is to be ignored.
-fn xdg(variable: &str, below_home: &str) -> Option<PathBuf> {
-    let set = std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
-    set.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(below_home)))
-        .filter(|path| path.is_absolute())
+    Some(crate::system::data_home()?.join("aether"))
 }
 
 impl Settings {

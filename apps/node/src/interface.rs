@@ -9,9 +9,8 @@
 //! write it. Revocations that are over are left out, and the rest are bounded, so the file is too.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::File,
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{PoisonError, RwLock},
 };
@@ -23,6 +22,7 @@ use aether_mesh::{
     },
     identity::{self, IdentityError},
 };
+use aether_store::files::{self, Readers};
 
 /// The name of every interface's genesis; the key in it tells them apart.
 const NAME: &str = "aether interface";
@@ -128,12 +128,10 @@ impl Interface {
         use aether_mesh::proto::access::Noted;
         let path = revocations_file(&self.data);
         let failed = |source| RevokedError::Io { path: path.clone(), source };
-        // Held until the file is closed.
-        let folder = File::open(&self.data).map_err(failed)?;
-        folder.lock().map_err(failed)?;
+        let _lock = files::lock_dir(&self.data).map_err(failed)?;
         let mut revoked = self.read(now)?;
         match revoked.insert(revocation, now) {
-            Noted::New => self.write(&folder, &revoked).map_err(failed)?,
+            Noted::New => self.write(&revoked).map_err(failed)?,
             Noted::Known => {}
             Noted::Over => return Err(RevokedError::Over),
             Noted::Full => return Err(RevokedError::Full { count: revoked.len() }),
@@ -176,33 +174,15 @@ impl Interface {
         Ok(revoked)
     }
 
-    fn write(&self, folder: &File, revoked: &Revocations) -> io::Result<()> {
+    fn write(&self, revoked: &Revocations) -> io::Result<()> {
         let text: String = revoked.iter().map(|one| format!("{}\n", one.to_text())).collect();
-        replace(&revocations_file(&self.data), text.as_bytes(), 0o644)?;
-        folder.sync_all()
+        files::replace(&revocations_file(&self.data), text.as_bytes(), Readers::Default)
     }
-}
-
-/// Replaces a file at once, or leaves it as it was. The caller syncs the folder, if it matters.
-pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(format!(".new-{}", std::process::id()));
-    let beside = PathBuf::from(beside);
-    let write = || {
-        let _ = fs::remove_file(&beside);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&beside, path)
-    };
-    write().inspect_err(|_| {
-        let _ = fs::remove_file(&beside);
-    })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::{fs, time::Duration};
 
     use super::*;
 
@@ -295,7 +275,7 @@ mod tests {
             let key = PublicKey::from_bytes(bytes);
             revoked.insert(Revocation::sign(&issuer, key, NOW).unwrap(), NOW);
         }
-        here.write(&File::open(data.path()).unwrap(), &revoked).unwrap();
+        here.write(&revoked).unwrap();
         assert!(fs::metadata(revocations_file(data.path())).unwrap().len() < MAX_FILE);
         let one = revocation(key(3).public());
         let error = here.revoke(one.clone(), NOW).unwrap_err();

@@ -41,6 +41,9 @@ mod output;
 mod proto;
 mod registry;
 mod site;
+#[cfg_attr(unix, path = "system/unix.rs")]
+#[cfg_attr(windows, path = "system/windows.rs")]
+mod system;
 mod tls;
 mod wallet;
 

@@ -16,6 +16,7 @@ use std::{
 };
 
 use aether_mesh::{PeerId, access::Wall};
+use aether_store::files::{Readers, replace};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use rustls::{
     RootCertStore, ServerConfig,
@@ -28,8 +29,6 @@ use rustls::{
     sign::CertifiedKey,
     version::TLS13,
 };
-
-use crate::interface::replace;
 
 /// Longest PEM file: a bundle of all public roots has a quarter of it.
 const MAX_FILE: u64 = 1024 * 1024;
@@ -200,8 +199,9 @@ impl Identity {
         let made = make(peer, names, kept, now).map_err(|error| unusable(&path, error))?;
         // One without the other doesn't fit, and is made anew.
         let certificate = format!("{title}{TIME} {}\n{}", now.as_secs(), made.certificate);
-        for (file, text, mode) in [(&key, made.key, 0o600), (&path, certificate, 0o644)] {
-            let written = replace(file, text.as_bytes(), mode);
+        let files = [(&key, made.key, Readers::Owner), (&path, certificate, Readers::Default)];
+        for (file, text, readers) in files {
+            let written = replace(file, text.as_bytes(), readers);
             written.map_err(|error| unusable(file, format!("it can't be written: {error}")))?;
         }
         Self::read(&path, &key)

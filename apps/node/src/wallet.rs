@@ -1,15 +1,15 @@
 //! The keys of accounts, in the data folder of whoever uses the command line.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
-    io::{self, IsTerminal as _, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
 use aether_core::SecretKey;
 use aether_ledger::{Address, Effort, KeyFile, Signers};
 use aether_mesh::identity;
+use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 
 /// Tells the password where nobody can be asked.
@@ -60,17 +60,8 @@ impl Wallet {
         let path = self.file(name)?;
         let file = KeyFile::seal(key, password, effort)?;
         let write = || {
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
-            // Linked into place, so that a crash leaves a whole file or none.
-            let beside = self.folder.join(format!(".new-{}", std::process::id()));
-            let mut new =
-                OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
-            new.write_all(&file.encode())?;
-            new.sync_all()?;
-            let linked = fs::hard_link(&beside, &path);
-            fs::remove_file(&beside)?;
-            linked?;
-            fs::File::open(&self.folder)?.sync_all()
+            files::create_private_dir(&self.folder)?;
+            files::write_new(&path, &file.encode(), Readers::Owner)
         };
         write().with_context(|| format!("can't write {}", path.display()))?;
         Ok(address(&file))

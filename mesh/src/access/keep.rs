@@ -9,14 +9,16 @@
 //! keyspace `members` holds whom the node has met, by key, likewise.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::{self, File},
+    io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
 use aether_core::{Genesis, PublicKey};
-use aether_store::{Batch, Durability, Keyspace, Store};
+use aether_store::{
+    Batch, Durability, Keyspace, Store,
+    files::{self, Readers},
+};
 
 use crate::proto::access::{
     Capability, MAX_MEMBERS, MAX_REVOCATIONS, Member, Members, Membership, Noted, Revocation,
@@ -49,18 +51,9 @@ pub fn remembered(data: &Path) -> Result<Option<Membership>, MembershipFileError
 /// Replaces the file at once, or leaves it as it was.
 pub(crate) fn save(data: &Path, membership: &Membership) -> Result<(), MembershipFileError> {
     let path = membership_file(data);
-    let beside = data.join(format!("membership.new-{}", std::process::id()));
-    let write = || -> io::Result<()> {
-        fs::create_dir_all(data)?;
-        let _ = fs::remove_file(&beside);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
-        file.write_all(format!("{}\n", membership.to_text()).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&beside, &path)?;
-        File::open(data)?.sync_all()
-    };
-    let result = write();
-    let _ = fs::remove_file(&beside);
+    let text = format!("{}\n", membership.to_text());
+    let result = fs::create_dir_all(data)
+        .and_then(|()| files::replace(&path, text.as_bytes(), Readers::Owner));
     result.map_err(|source| MembershipFileError::Io { path, source })
 }
 

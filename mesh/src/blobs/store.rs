@@ -163,7 +163,7 @@ impl BlobStore {
 
     /// A store in a folder of its own, which goes away with it.
     pub fn temporary(options: Options) -> Result<Self, OpenError> {
-        let folder = tempfile::Builder::new().prefix("aether-blobs-").tempdir();
+        let folder = aether_store::files::temporary_dir("aether-blobs-");
         let folder = folder.map_err(FileError::at(std::env::temp_dir()))?;
         let path = folder.path().to_owned();
         Self::with_folder(Folder::open(&path, Some(folder))?, options)

@@ -12,18 +12,16 @@
 //! `/dnsaddr/example.org/p2p/<peer id>`, leads to that peer alone.
 //!
 //! Who is asked is said by the user, or else by the system. The system's servers change when a
-//! machine moves to another network: they are read again when their file has changed.
+//! machine moves to another network: they are read again while names are resolved.
 
 use std::{
-    fs, io,
+    io,
     net::SocketAddr,
-    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use aether_core::Time;
-
 use hickory_resolver::{
     TokioResolver,
     config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts},
@@ -36,10 +34,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::Clock;
 
-/// Where the system names its servers.
-const SYSTEM: &str = "/etc/resolv.conf";
-
-/// How often that is looked at, at most, while names are resolved.
+/// How often the system's servers are read, at most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 const MAX_DEPTH: usize = 3;
@@ -79,52 +74,37 @@ fn build((config, options): Settings) -> Result<Arc<TokioResolver>, NetError> {
     Ok(Arc::new(builder.build()?))
 }
 
-/// A file that names servers, and how it is read.
+/// The system's settings: `/etc/resolv.conf`, or what macOS and Windows have in its place.
 struct Source {
-    path: PathBuf,
-    read: fn(&Path) -> Result<Settings, NetError>,
-    /// When the file was last changed, if it was there.
-    changed: Option<SystemTime>,
+    read: Box<dyn Fn() -> io::Result<Settings> + Send>,
+    /// What was read last, as text: settings can't be compared otherwise.
+    last: String,
     clock: Clock,
     looked: Time,
 }
 
 impl Source {
-    fn new(path: PathBuf, read: fn(&Path) -> Result<Settings, NetError>) -> Self {
-        let clock = Clock::start();
-        Self { changed: changed(&path), path, read, clock, looked: clock.now() }
-    }
-
-    /// What the file says. One that names no server leaves the hosts file.
-    fn read(&self) -> Settings {
-        (self.read)(&self.path).unwrap_or_else(|error| {
-            tracing::warn!(
-                %error,
-                "no DNS server: only names in the hosts file lead to nodes, until {} names one",
-                self.path.display()
-            );
-            (ResolverConfig::from_parts(None, Vec::new(), Vec::new()), ResolverOpts::default())
-        })
-    }
-
-    /// What the file says, if it has changed.
+    /// The settings, if they have changed.
     fn look(&mut self) -> Option<Settings> {
         let now = self.clock.now();
         if now < self.looked + LOOK_INTERVAL {
             return None;
         }
         self.looked = now;
-        let changed = changed(&self.path);
-        if changed == self.changed {
-            return None;
-        }
-        self.changed = changed;
-        Some(self.read())
+        let read = (self.read)();
+        let before = std::mem::replace(&mut self.last, format!("{read:?}"));
+        (before != self.last).then(|| or_hosts_file(read))
     }
 }
 
-fn changed(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).and_then(|file| file.modified()).ok()
+fn or_hosts_file(read: io::Result<Settings>) -> Settings {
+    read.unwrap_or_else(|error| {
+        tracing::warn!(
+            %error,
+            "no DNS server: only names in the hosts file lead to nodes, until the system names one"
+        );
+        (ResolverConfig::from_parts(None, Vec::new(), Vec::new()), ResolverOpts::default())
+    })
 }
 
 /// Resolves names to the addresses of nodes, and knows who resolves names at all.
@@ -147,13 +127,14 @@ impl Dns {
     pub(crate) fn new(server: Option<SocketAddr>) -> io::Result<Self> {
         match server {
             Some(server) => Self::with(None, only(server)),
-            None => Self::from_file(Source::new(SYSTEM.into(), |_| read_system_conf())),
+            None => Self::following(|| read_system_conf().map_err(io::Error::other)),
         }
     }
 
-    fn from_file(source: Source) -> io::Result<Self> {
-        let settings = source.read();
-        Self::with(Some(source), settings)
+    fn following(read: impl Fn() -> io::Result<Settings> + Send + 'static) -> io::Result<Self> {
+        let (first, clock) = (read(), Clock::start());
+        let (read, last) = (Box::new(read), format!("{first:?}"));
+        Self::with(Some(Source { read, last, clock, looked: clock.now() }), or_hosts_file(first))
     }
 
     fn with(source: Option<Source>, settings: Settings) -> io::Result<Self> {
@@ -294,7 +275,7 @@ fn pinned(address: Multiaddr, peer: Option<PeerId>) -> Option<Multiaddr> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::str::FromStr as _;
+    use std::{fs, path::PathBuf, str::FromStr as _};
 
     use hickory_proto::rr::{
         Name, Record,
@@ -326,8 +307,8 @@ pub(crate) mod tests {
         }
 
         pub(crate) fn dns(&self) -> Dns {
-            let read = |path: &Path| Ok(only(fs::read_to_string(path)?.parse().unwrap()));
-            Dns::from_file(Source::new(self.path(), read)).unwrap()
+            let path = self.path();
+            Dns::following(move || Ok(only(fs::read_to_string(&path)?.parse().unwrap()))).unwrap()
         }
     }
 

@@ -1,14 +1,14 @@
 //! The folders of a node while it starts: those of its data, or temporary ones.
 
 use std::{
-    fs::{self, DirEntry, File},
+    fs::{self, DirEntry},
     path::Path,
     thread,
     time::Duration,
 };
 
 use aether_core::wire::Reader;
-use aether_store::{Batch, Durability, Options, Store};
+use aether_store::{Batch, Durability, Options, Store, files};
 
 use super::SpawnError;
 use crate::{blobs, blobs::BlobStore, clock::wall_millis, config::Config, topic};
@@ -111,9 +111,7 @@ fn forget_abandoned(among: &Path) {
             && entry.path().join(MARK).is_file()
     };
     for entry in entries.flatten().filter(is_ours) {
-        // Who uses one has a shared lock of it.
-        let Ok(folder) = File::open(entry.path()) else { continue };
-        if folder.try_lock().is_ok()
+        if !files::is_held(&entry.path())
             && let Err(error) = fs::remove_dir_all(entry.path())
         {
             tracing::debug!(%error, "an abandoned folder stays");
@@ -139,8 +137,7 @@ mod tests {
         for marked in [&left, &used, &other] {
             mark(marked);
         }
-        let lock = File::open(&used).unwrap();
-        lock.lock_shared().unwrap();
+        let lock = files::hold_dir(&used).unwrap();
         forget_abandoned(among.path());
         assert!(!left.exists() && used.exists() && own.exists() && other.exists());
         drop(lock);

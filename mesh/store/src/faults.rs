@@ -20,13 +20,12 @@ use std::{
     fs::File,
     io, mem,
     ops::Range,
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use crate::journal;
+use crate::{files::FileExt as _, journal};
 
 /// What a disk writes at once.
 const PAGE: u64 = 4096;

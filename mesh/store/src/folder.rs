@@ -10,14 +10,18 @@
 //! | `CLOSED` | the [inventory](crate::inventory), from an orderly end until the store is opened |
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, DirEntryExt, FileExt},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use crate::{Ending, Faults, ending::End, inventory};
+use crate::{
+    Ending, Faults,
+    ending::End,
+    files::{self, FileExt as _},
+    inventory,
+};
 
 pub(crate) const FORMAT: &str = "FORMAT";
 const LOCK: &str = "lock";
@@ -29,10 +33,6 @@ pub(crate) const LOGS: &str = "logs";
 /// release that doesn't do that itself must not open version 2; [`engine`](crate::engine) takes
 /// over what is in a folder of version 1.
 const VERSION: u32 = 2;
-
-/// Files that the disk must have room for, so that the engine can write tables and merge them. File
-/// systems that don't count theirs say 0.
-const SPARE_FILES: u64 = 64;
 
 /// What a folder's format says of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,8 +131,7 @@ pub(crate) struct Folder {
     /// Whether the life before had none.
     was_cut_short: bool,
     _lock: File,
-    /// The folder itself, locked, too: systems delete what nobody has used for days, but for
-    /// folders that are locked (tmpfiles.d).
+    /// See [`files::hold_dir`].
     _kept: File,
     /// Removes the folder of a temporary store.
     _temporary: Option<tempfile::TempDir>,
@@ -148,16 +147,13 @@ impl Folder {
         faults: Option<Faults>,
         temporary: Option<tempfile::TempDir>,
     ) -> Result<(Self, State), OpenError> {
-        DirBuilder::new().recursive(true).mode(0o700).create(path).or_else(at(path))?;
+        files::create_private_dir(path).or_else(at(path))?;
         refuse_foreign(path)?;
         let lock = lock(path)?;
         if let Some(faults) = &faults {
             faults.start();
         }
-        let kept = File::open(path).or_else(at(path))?;
-        if let Err(error) = kept.try_lock_shared() {
-            tracing::debug!(%error, "the system may delete the folder once it is unused for days");
-        }
+        let kept = files::hold_dir(path).or_else(at(path))?;
         let state = state(path)?;
         let unfinished = state == State::Unfinished;
         let mut folder = Self {
@@ -176,7 +172,7 @@ impl Folder {
                 if part.try_exists().or_else(at(&part))? {
                     fs::remove_dir_all(&part).or_else(at(&part))?;
                 }
-                DirBuilder::new().mode(0o700).create(&part).or_else(at(&part))?;
+                files::create_private_dir(&part).or_else(at(&part))?;
             }
         }
         let engine = folder.engine().join("version");
@@ -220,7 +216,8 @@ impl Folder {
             let (path, name) = (entry.path(), entry.file_name());
             if is_stray(&name.to_string_lossy()) {
                 let strays = self.path.join(STRAYS);
-                let to = strays.join(format!("{}-{}", entry.ino(), name.display()));
+                let mut names = (1_u64..).map(|n| strays.join(format!("{n}-{}", name.display())));
+                let to = names.find(|to| !to.exists()).expect("there are more numbers than files");
                 fs::create_dir_all(&strays).or_else(at(&strays))?;
                 fs::rename(&path, &to).or_else(at(&path))?;
                 let (from, to) = (path.display(), to.display());
@@ -269,9 +266,7 @@ impl Folder {
 
     /// Bytes that the disk has free for this user: none, if it has room for few more files.
     pub(crate) fn free(&self) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(&self.path)?;
-        let has_files = stat.f_files == 0 || stat.f_favail >= SPARE_FILES;
-        Ok(if has_files { stat.f_bavail.saturating_mul(stat.f_frsize) } else { 0 })
+        files::free_space(&self.path)
     }
 
     fn write_format(&self, state: &str) -> Result<(), OpenError> {
@@ -415,11 +410,7 @@ fn beside(path: &Path) -> PathBuf {
 
 /// Makes the name itself durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => File::open(".")?.sync_all(),
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
+    files::sync_dir(files::parent(path))
 }
 
 /// Whether a keyspace or a log may be called so.

@@ -8,13 +8,14 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io,
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{SeekFrom, seek};
-
-use crate::{Faults, folder};
+use crate::{
+    Faults,
+    files::{self, FileExt as _},
+    folder,
+};
 
 /// The journals' numbers, ascending with age, and where in each the data ends.
 pub(crate) fn ends(engine: &Path) -> io::Result<BTreeMap<u64, u64>> {
@@ -48,10 +49,7 @@ pub(crate) fn renew(
 /// Where the zeros begin that a journal ends with. An entry never ends with a zero.
 fn data_end(file: &File) -> io::Result<u64> {
     // All but the beginning is usually a hole.
-    let mut end = match file.metadata()?.len() {
-        0 => 0,
-        _ => seek(file, SeekFrom::Hole(0))?,
-    };
+    let mut end = files::first_hole(file).unwrap_or(file.metadata()?.len());
     let mut chunk = [0; 4096];
     while end > 0 {
         let start = (end - 1) & !4095;

@@ -14,6 +14,7 @@
 //! - [`Log`]: a small append-only file for what must never be repeated or forgotten.
 //! - [`Wreck`]: a data folder that a disk has damaged, and what is left in it.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
+//! - [`files`]: private files and atomic writes beside a store, on each operating system.
 //!
 //! ```
 //! use aether_store::{Batch, Durability, Options, Store};
@@ -75,6 +76,7 @@ mod batch;
 mod ending;
 mod engine;
 mod faults;
+pub mod files;
 mod folder;
 mod inventory;
 mod journal;

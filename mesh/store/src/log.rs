@@ -331,11 +331,11 @@ impl LogFile {
         let truncated = (bytes.len() - end) as u64;
         if truncated > 0 {
             tracing::warn!(log = name, truncated, "cut off a torn tail");
-        }
-        let file = File::options().append(true).open(&path).map_err(io)?;
-        if truncated > 0 {
+            // Windows doesn't shorten a file that is open for appending.
+            let file = File::options().write(true).open(&path).map_err(io)?;
             file.set_len(len).and_then(|()| file.sync_all()).map_err(io)?;
         }
+        let file = File::options().append(true).open(&path).map_err(io)?;
         if anew {
             folder::renew(&path, len, faults).map_err(io)?;
         }

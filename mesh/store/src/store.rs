@@ -117,7 +117,7 @@ impl Store {
     /// (and is left behind by a process that is killed). It never syncs, so [`Durability::Synced`]
     /// means no more than [`Durability::Buffered`].
     pub fn temporary(options: Options) -> Result<Self, OpenError> {
-        let temporary = tempfile::Builder::new().prefix("aether-").tempdir();
+        let temporary = crate::files::temporary_dir("aether-");
         let temporary =
             temporary.map_err(|source| OpenError::Io { path: std::env::temp_dir(), source })?;
         let path = temporary.path().to_owned();

@@ -1,14 +1,13 @@
 //! Wrecks: data folders that a disk has damaged, and what can be saved of them.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{self, Read as _},
-    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
 
 use crate::{
-    Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store,
+    Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store, files,
     folder::{self, ENGINE, FORMAT, LOGS, is_name},
     journal, log,
 };
@@ -178,7 +177,7 @@ impl Copy {
             fs::remove_dir_all(&path).map_err(failed)?;
         }
         let copy = Self(path.clone());
-        DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
+        files::create_private_dir(&path).map_err(failed)?;
         fs::create_dir(path.join(LOGS)).map_err(failed)?;
         fs::write(path.join(FORMAT), folder::format("")).map_err(failed)?;
         copy_folder(&of.join(ENGINE), &path.join(ENGINE)).map_err(failed)?;

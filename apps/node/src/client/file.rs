@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use aether_store::files::{Readers, replace};
 use serde::{Deserialize, Serialize};
 
 use super::{Client, ClientError, ClientOptions};
-use crate::interface::replace;
 
 /// Where a running node says how it is reached: `api.json` in its data folder, for its owner only.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ impl ApiFile {
 
     /// Writes it whole or not at all.
     pub(crate) fn write(&self, data: &Path) -> Result<(), io::Error> {
-        replace(&Self::path(data), &serde_json::to_vec(self)?, 0o600)
+        replace(&Self::path(data), &serde_json::to_vec(self)?, Readers::Owner)
     }
 
     /// Removes it, if it is still this process's.

@@ -4,15 +4,14 @@
 //! Between the two renamings there is none: a node doesn't start then, and the command goes on.
 
 use std::{
-    fs::{self, File, Metadata},
+    fs,
     io::{self, IsTerminal as _},
-    os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
 };
 
 use aether_crdt::{REPAIRED, Repaired, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
-use aether_store::{Copied, Options, Store, Wreck};
+use aether_store::{Copied, Options, Store, Wreck, files};
 use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
@@ -98,33 +97,18 @@ pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
         removed?;
         return show(common, &report);
     }
-    give(&new, &fs::metadata(&old)?)?;
+    // Whoever repairs may be root, and the node another user.
+    #[cfg(unix)]
+    crate::system::give(&new, &fs::metadata(&old)?)
+        .with_context(|| format!("can't give {} to the node's user", new.display()))?;
+    // Windows renames no folder with an open file, which also keeps a running node's store safe.
+    #[cfg(windows)]
+    drop(wreck);
     let damaged = free(&data);
     rename(&new, &whole)?;
     rename(&old, &damaged)?;
     rename(&whole, &old)?;
     show(common, &Report { damaged: Some(damaged), ..made? })
-}
-
-/// Gives a folder and all in it to the owner of another: whoever repairs may be root, and the node
-/// another user.
-fn give(folder: &Path, like: &Metadata) -> anyhow::Result<()> {
-    let own = fs::metadata(folder)?;
-    if (own.uid(), own.gid()) == (like.uid(), like.gid()) {
-        return Ok(());
-    }
-    let failed = || format!("can't give {} to the node's user", folder.display());
-    chown(folder, Some(like.uid()), Some(like.gid())).with_context(failed)?;
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => give(&entry.path(), like)?,
-            false => {
-                chown(entry.path(), Some(like.uid()), Some(like.gid())).with_context(failed)?
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Removes a folder, if it is there.
@@ -181,8 +165,7 @@ fn free(data: &Path) -> PathBuf {
 
 /// Renames a folder, for good.
 fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let parent = to.parent().unwrap_or(Path::new("."));
-    let renamed = fs::rename(from, to).and_then(|()| File::open(parent)?.sync_all());
+    let renamed = fs::rename(from, to).and_then(|()| files::sync_dir(files::parent(to)));
     renamed.with_context(|| format!("can't rename {} to {}", from.display(), to.display()))
 }
 

@@ -3,9 +3,8 @@
 mod interface;
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
+    fs::{self, OpenOptions},
     io::{self, IsTerminal as _},
-    os::unix::fs::DirBuilderExt as _,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -14,13 +13,9 @@ use std::{
 use aether_consensus::Options;
 use aether_crdt::Spaces;
 use aether_mesh::{Config, Node, access::wall_now, identity};
-use aether_store::Ending;
+use aether_store::{Ending, files};
 use anyhow::Context as _;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::{
-    runtime::Runtime,
-    signal::unix::{Signal, SignalKind, signal},
-};
+use tokio::runtime::Runtime;
 use tracing_subscriber::EnvFilter;
 
 use self::interface::{Told, bind, secure, url};
@@ -33,6 +28,7 @@ use crate::{
     groups::Groups,
     interface::Interface,
     output, site,
+    system::Signals,
 };
 
 /// Signals that come within this time are one.
@@ -62,7 +58,8 @@ pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> any
 async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending> {
     let settings = &loaded.settings;
     start_log(&settings.log);
-    raise_file_limit();
+    #[cfg(unix)]
+    crate::system::raise_file_limit();
     let files = loaded.tls_files()?;
     prepare(&settings.data).with_context(|| {
         let data = settings.data.display();
@@ -118,7 +115,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
     };
     let again = tokio::select! {
         () = stopped => false,
-        () = signals.again() => true,
+        () = second_signal(&mut signals) => true,
     };
     told.remove();
     if settings.log.format == LogFormat::Human {
@@ -165,48 +162,16 @@ pub(super) async fn spawn(
     Ok(node)
 }
 
-/// The signals that ask for a stop. That a terminal was closed is one.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    fn catch() -> io::Result<Self> {
-        let interrupt = signal(SignalKind::interrupt())?;
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { interrupt, terminate, hangup: signal(SignalKind::hangup())? })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
+/// Waits for somebody who has lost patience. Who passes a signal on, as `timeout` does, may give it
+/// twice.
+async fn second_signal(signals: &mut Signals) {
+    let _ = tokio::time::timeout(TWICE, async {
+        loop {
+            signals.next().await
         }
-    }
-
-    /// Waits for somebody who has lost patience. Who passes a signal on, as `timeout` does, may
-    /// give it twice.
-    async fn again(&mut self) {
-        let _ = tokio::time::timeout(TWICE, async {
-            loop {
-                self.next().await
-            }
-        })
-        .await;
-        self.next().await;
-    }
-}
-
-/// Connections, tables and blobs are files, and systems let a program open few unless it asks. One
-/// too few, and the store can't write a table and stops.
-fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
-    }
+    })
+    .await;
+    signals.next().await;
 }
 
 fn start_log(log: &Log) {
@@ -231,7 +196,7 @@ fn prepare(data: &Path) -> io::Result<()> {
             "this node is new; if it isn't, its data folder is another, or isn't mounted"
         );
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(data)?;
+    files::create_private_dir(data)?;
     let trial = data.join(format!(".trial-{}", std::process::id()));
     OpenOptions::new().write(true).create(true).truncate(true).open(&trial)?;
     fs::remove_file(&trial)

@@ -4,12 +4,12 @@ use std::{
     fs::File,
     io,
     ops::Range,
-    os::unix::fs::FileExt as _,
     path::PathBuf,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
 };
 
 use aether_core::BlobId;
+use aether_store::files::FileExt as _;
 use blake3::Hash;
 
 use super::{

@@ -2,7 +2,9 @@
 //!
 //! A blob's lock is held for each step, but not while much is written or synced.
 
-use std::{fs, io, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
+use std::{fs, io, ops::Range, sync::Arc};
+
+use aether_store::files::FileExt as _;
 
 use super::{
     behind::Behind,

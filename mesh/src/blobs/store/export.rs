@@ -1,20 +1,19 @@
 //! Exporting: verified content into files of the user's.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use aether_core::BlobId;
+use aether_store::files::{is_file_name, parent, sync_dir};
 
 use super::{
     BlobStore, Progress,
     blob::InUse,
     collection::Collection,
     error::{ExportError, FileError},
-    folder::sync_folder,
     read::Reader,
 };
 
@@ -36,11 +35,11 @@ impl BlobStore {
         let parent = parent(path);
         let file = FileError::at(parent.to_owned());
         let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(UNFINISHED).permissions(Permissions::from_mode(0o666));
-        let mut new = builder.tempfile_in(parent).map_err(file)?;
+        let builder = builder.prefix(UNFINISHED);
+        let mut new = builder.make_in(parent, |path| File::create_new(path)).map_err(file)?;
         write_out(&mut reader, new.as_file_mut(), path, progress)?;
         match new.persist(path) {
-            Ok(_) => Ok(sync_folder(parent).map_err(FileError::at(parent.to_owned()))?),
+            Ok(_) => Ok(sync_dir(parent).map_err(FileError::at(parent.to_owned()))?),
             Err(error) => Err(FileError { path: path.to_owned(), source: error.error }.into()),
         }
     }
@@ -65,7 +64,7 @@ impl BlobStore {
         let collection = self.collection(id)?;
         let parent = parent(path);
         let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(UNFINISHED).permissions(Permissions::from_mode(0o777));
+        let builder = builder.prefix(UNFINISHED);
         // What is inside of a folder that is new has been made here.
         let new = builder.tempdir_in(parent).map_err(FileError::at(parent.to_owned()))?;
         let mut done = 0;
@@ -73,6 +72,10 @@ impl BlobStore {
         for (name, entry) in collection.iter() {
             let entry_error = |source| ExportError::Entry { name: name.to_owned(), source };
             let mut reader = self.reader(&entry.id).map_err(entry_error)?;
+            if !name.split('/').all(is_file_name) {
+                let source = io::ErrorKind::InvalidFilename.into();
+                return Err(FileError { path: name.into(), source }.into());
+            }
             let target = new.path().join(name);
             make_folders(new.path(), name, &mut folders)?;
             let mut file = File::create_new(&target).map_err(FileError::at(target.clone()))?;
@@ -86,10 +89,10 @@ impl BlobStore {
             done += reader.size();
         }
         for folder in folders.iter().rev() {
-            sync_folder(folder).map_err(FileError::at(folder.clone()))?;
+            sync_dir(folder).map_err(FileError::at(folder.clone()))?;
         }
         take_place(new, path)?;
-        Ok(sync_folder(parent).map_err(FileError::at(parent.to_owned()))?)
+        Ok(sync_dir(parent).map_err(FileError::at(parent.to_owned()))?)
     }
 }
 
@@ -114,10 +117,6 @@ impl InUse {
             }
         }
     }
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn write_out(

@@ -21,16 +21,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use aether_core::BlobId;
-use rustix::fs::StatVfs;
+use aether_store::files;
 
 use super::error::{FileError, OpenError};
 use crate::clock::wall_millis;
@@ -39,9 +38,6 @@ const FORMAT: &str = "FORMAT";
 const LOCK: &str = "lock";
 const TITLE: &str = "aether blobs ";
 const VERSION: u32 = 1;
-
-/// Files that the disk must have room for.
-const SPARE_FILES: u64 = 64;
 
 /// The kinds of files that a blob may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,12 +73,9 @@ pub(super) struct Found {
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
-    /// For syncs of names.
-    blobs: File,
     counter: AtomicU64,
     _lock: Lock,
-    /// The folder itself, locked, so that systems that clean their temporary folders leave it
-    /// alone.
+    /// See [`files::hold_dir`].
     _kept: File,
     /// Removes the folder of a temporary store.
     _temporary: Option<tempfile::TempDir>,
@@ -91,14 +84,7 @@ pub(super) struct Folder {
 impl Folder {
     /// Bytes that the disk has free for this user; if the system can't tell, a write will.
     pub(super) fn free(&self) -> u64 {
-        let free = rustix::fs::statvfs(&self.path);
-        // Each blob is a file, and some file systems have room for so many.
-        let has_files = |free: &StatVfs| free.f_files == 0 || free.f_favail >= SPARE_FILES;
-        let bytes = |free: StatVfs| match has_files(&free) {
-            true => free.f_bavail.saturating_mul(free.f_frsize),
-            false => 0,
-        };
-        free.map_or(u64::MAX, bytes)
+        files::free_space(&self.path).unwrap_or(u64::MAX)
     }
 
     pub(super) fn open(
@@ -106,26 +92,18 @@ impl Folder {
         temporary: Option<tempfile::TempDir>,
     ) -> Result<Self, OpenError> {
         let file = |path: &Path| FileError::at(path.to_owned());
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700);
-        builder.create(path).map_err(file(path))?;
+        files::create_private_dir(path).map_err(file(path))?;
         refuse_foreign(path)?;
         let lock = lock(path)?;
         check_format(path)?;
         for part in ["blobs", "pins", "tmp"] {
             let part = path.join(part);
-            builder.create(&part).map_err(file(&part))?;
+            files::create_private_dir(&part).map_err(file(&part))?;
         }
         write_format(path).map_err(file(path))?;
-        let kept = File::open(path).map_err(file(path))?;
-        if let Err(error) = kept.try_lock_shared() {
-            tracing::debug!(%error, "the system may delete blobs that aren't used for days");
-        }
-        let blobs = path.join("blobs");
-        let blobs = File::open(&blobs).map_err(file(&blobs))?;
+        let kept = files::hold_dir(path).map_err(file(path))?;
         let folder = Self {
             path: path.to_owned(),
-            blobs,
             counter: AtomicU64::new(0),
             _lock: lock,
             _kept: kept,
@@ -217,7 +195,8 @@ impl Folder {
 
     /// Makes the names of blobs durable.
     pub(super) fn sync_names(&self) -> Result<(), FileError> {
-        self.blobs.sync_all().map_err(FileError::at(self.path.join("blobs")))
+        let blobs = self.path.join("blobs");
+        files::sync_dir(&blobs).map_err(FileError::at(blobs))
     }
 }
 
@@ -348,11 +327,5 @@ fn write_format(folder: &Path) -> io::Result<()> {
     file.write_all(format!("{TITLE}{VERSION}\n").as_bytes())?;
     file.sync_all()?;
     fs::rename(&new, &path)?;
-    sync_folder(folder)
-}
-
-/// Makes the names in a folder durable.
-pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    File::open(path)?.sync_all()
+    files::sync_dir(folder)
 }

@@ -16,9 +16,10 @@
 //! is lost; the boot id tells, and then all that the bits claim is hashed before the download goes
 //! on. Where the machine has no boot id, this is done every time.
 
-use std::{fs::File, io, os::unix::fs::FileExt as _, sync::OnceLock};
+use std::{fs::File, io, sync::OnceLock};
 
 use aether_core::wire::{Reader, Writer};
+use aether_store::files::FileExt as _;
 
 use super::{runs::Runs, tree};
 

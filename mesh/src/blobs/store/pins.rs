@@ -17,12 +17,13 @@ use std::{
 };
 
 use aether_core::BlobId;
+use aether_store::files::sync_dir;
 
 use super::{
     BlobStore, Collection,
     blob::InUse,
     error::{FileError, PinError},
-    folder::{Folder, sync_folder},
+    folder::Folder,
     read::Reader,
 };
 
@@ -112,7 +113,7 @@ impl BlobStore {
         let folder = &self.inner.folder;
         let new = path(folder, &id, name, reach);
         File::create(&new).map_err(FileError::at(new))?;
-        sync_folder(&folder.pins()).map_err(FileError::at(folder.pins()))?;
+        sync_dir(&folder.pins()).map_err(FileError::at(folder.pins()))?;
         self.inner.index().pin(id, name.to_owned(), reach);
         if let Some(in_use) = InUse::existing(&self.inner, &id)
             && in_use.is_whole()
@@ -145,7 +146,7 @@ impl BlobStore {
             removed => removed.map_err(FileError::at(path))?,
         }
         let pins = self.inner.folder.pins();
-        Ok(sync_folder(&pins).map_err(FileError::at(pins))?)
+        Ok(sync_dir(&pins).map_err(FileError::at(pins))?)
     }
 
     /// All pins, ascending by id and name.

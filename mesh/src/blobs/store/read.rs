@@ -3,10 +3,10 @@
 use std::{
     io::{self, Read, Seek, SeekFrom, Write},
     ops::Range,
-    os::unix::fs::FileExt as _,
 };
 
 use aether_core::BlobId;
+use aether_store::files::FileExt as _;
 use blake3::Hash;
 use bytes::Bytes;
 

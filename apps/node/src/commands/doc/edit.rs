@@ -7,24 +7,17 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use tempfile::NamedTempFile;
-use tokio::{
-    process::Command,
-    signal::unix::{SignalKind, signal},
-};
+use tempfile::TempPath;
 
 use super::{connected, warn_if_full};
 use crate::{
     api::DocumentVersion,
     cli::{Common, Output, Paper},
-    output,
+    output, system,
 };
 
 /// Nobody reads a text and closes it in less.
 const AT_ONCE: Duration = Duration::from_secs(2);
-
-/// What edits texts when nobody says otherwise.
-const EDITOR: &str = "vi";
 
 pub(super) async fn edit(common: &Common, paper: &Paper) -> anyhow::Result<()> {
     let node = connected(common, paper)?;
@@ -38,11 +31,13 @@ pub(super) async fn edit(common: &Common, paper: &Paper) -> anyhow::Result<()> {
         .tempfile()
         .context("can't make a file to edit")?;
     file.write_all(text.as_bytes()).context("can't write the file to edit")?;
+    // Editors on Windows can't save a file that another program has open.
+    let file = file.into_temp_path();
     // Ctrl-C in an editor, or at its shell, is no reason to lose what was typed.
-    let _caught = signal(SignalKind::interrupt())?;
+    let _caught = system::catch_interrupt()?;
     let begun = begin();
-    let ran = run(file.path()).await;
-    let typed = read(file.path()).map(|typed| ended_as(&text, typed));
+    let ran = run(&file).await;
+    let typed = read(&file).map(|typed| ended_as(&text, typed));
     let typed = match (ran, typed) {
         (Ok(()), Ok(typed)) => typed,
         (Err(error), Ok(typed)) if typed == text => return Err(error),
@@ -54,7 +49,7 @@ pub(super) async fn edit(common: &Common, paper: &Paper) -> anyhow::Result<()> {
     if typed == text {
         // Editors with a window of their own go on after their command has ended.
         if begun.elapsed() < AT_ONCE {
-            let path = file.path().display().to_string();
+            let path = file.display().to_string();
             let (kept, space, name) = (kept(file)?, &paper.space, &paper.name);
             bail!(
                 "the editor has ended at once, and nothing was changed; {kept}. If it has a \
@@ -97,8 +92,8 @@ fn done(common: &Common, paper: &Paper, written: &DocumentVersion) -> anyhow::Re
 }
 
 /// Keeps what was typed, and says where.
-fn kept(file: NamedTempFile) -> anyhow::Result<String> {
-    let path: PathBuf = file.into_temp_path().keep().context("can't keep the edited file")?;
+fn kept(file: TempPath) -> anyhow::Result<String> {
+    let path: PathBuf = file.keep().context("can't keep the edited file")?;
     Ok(format!("what you typed is kept in {}", path.display()))
 }
 
@@ -127,9 +122,8 @@ fn read(path: &Path) -> anyhow::Result<String> {
 async fn run(path: &Path) -> anyhow::Result<()> {
     let named = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
     let editor = named("VISUAL").or_else(|| named("EDITOR"));
-    let editor = editor.unwrap_or_else(|| EDITOR.to_owned());
-    let mut command = Command::new("sh");
-    command.arg("-c").arg(format!("{editor} \"$@\"")).arg(&editor).arg(path);
+    let editor = editor.unwrap_or_else(|| system::EDITOR.to_owned());
+    let mut command = system::shell_on(&editor, path);
     let status = command.status().await.with_context(|| format!("can't run {editor:?}"))?;
     if !status.success() {
         bail!("the editor {editor:?} failed ({status}); $VISUAL or $EDITOR names another");

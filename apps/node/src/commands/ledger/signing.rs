@@ -14,10 +14,10 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
-    process::{Child, ChildStdin, ChildStdout, Command},
+    process::{Child, ChildStdin, ChildStdout},
 };
 
-use crate::output;
+use crate::{output, system};
 
 /// What a signer says at first.
 #[derive(Serialize, Deserialize)]
@@ -62,8 +62,8 @@ pub(super) struct Away {
 
 impl Away {
     pub(super) async fn start(command: &str) -> anyhow::Result<Self> {
-        let mut program = Command::new("sh");
-        program.args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut program = system::shell(command);
+        program.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut program = program.kill_on_drop(true).spawn().context("can't run the signer")?;
         let requests = program.stdin.take().expect("it is piped");
         let answers = program.stdout.take().expect("it is piped");

@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File, Permissions},
+    fs::{self, File},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io::{self, BufRead as _, BufWriter, IsTerminal as _, Read, Write},
-    os::unix::fs::PermissionsExt as _,
     path::Path,
 };
 
 use aether_crdt::proto::map::{MAX_KEY, MAX_VALUE};
+use aether_store::files;
 use anyhow::{Context as _, anyhow, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
@@ -227,10 +227,9 @@ pub(super) async fn export(common: &Common, exported: &Exported) -> anyhow::Resu
         bail!(there());
     }
     // It gets its name when it is whole.
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let mut beside = tempfile::Builder::new();
-    let beside = beside.permissions(Permissions::from_mode(0o666));
-    let beside = beside.tempfile_in(folder.unwrap_or(Path::new("."))).with_context(there)?;
+    let beside =
+        tempfile::Builder::new().make_in(files::parent(file), |path| File::create_new(path));
+    let beside = beside.with_context(there)?;
     let out = Box::new(BufWriter::new(beside.reopen()?));
     let done = write(&node, place, out, format, *table).await?;
     keep(beside, file).with_context(there)?;
@@ -241,7 +240,7 @@ pub(super) async fn export(common: &Common, exported: &Exported) -> anyhow::Resu
 fn keep(beside: NamedTempFile, name: &Path) -> io::Result<()> {
     beside.as_file().sync_all()?;
     beside.persist_noclobber(name)?;
-    Ok(())
+    files::sync_dir(files::parent(name))
 }
 
 /// Writes a whole map, and counts its keys.

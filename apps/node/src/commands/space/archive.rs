@@ -8,6 +8,7 @@ use std::{
 };
 
 use aether_crdt::proto::archive::{ArchiveError, Contents, Decoder};
+use aether_store::files;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -106,9 +107,7 @@ impl Beside {
         fs::rename(&self.path, &self.name)
             .with_context(|| format!("can't name the archive {}", self.name.display()))?;
         self.is_done = true;
-        let folder = self.name.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let folder = File::open(folder.unwrap_or(Path::new(".")));
-        folder.and_then(|folder| folder.sync_all()).with_context(|| self.failed())
+        files::sync_dir(files::parent(&self.name)).with_context(|| self.failed())
     }
 }
 

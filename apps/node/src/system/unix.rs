@@ -1,0 +1,98 @@
+//! Signals, the shell, users and their folders, on Linux and macOS.
+
+use std::{
+    env, fs, io,
+    os::unix::fs::{MetadataExt as _, lchown},
+    path::{Path, PathBuf},
+};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::{
+    process::Command,
+    signal::unix::{Signal, SignalKind, signal},
+};
+
+/// The editor of those who have named none.
+pub(crate) const EDITOR: &str = "vi";
+
+/// The open files that macOS grants, though it calls its hard limit infinite.
+const OPEN_MAX: u64 = 10_240;
+
+/// The signals that ask for a stop. That a terminal was closed is one.
+pub(crate) struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    pub(crate) fn catch() -> io::Result<Self> {
+        let interrupt = catch_interrupt()?;
+        let terminate = signal(SignalKind::terminate())?;
+        Ok(Self { interrupt, terminate, hangup: signal(SignalKind::hangup())? })
+    }
+
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.hangup.recv() => {}
+        }
+    }
+}
+
+/// Keeps Ctrl-C from ending the program.
+pub(crate) fn catch_interrupt() -> io::Result<Signal> {
+    signal(SignalKind::interrupt())
+}
+
+/// A command line as the user typed it.
+pub(crate) fn shell(line: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", line]);
+    command
+}
+
+/// The same with a file for its last argument, whose name the shell doesn't interpret.
+pub(crate) fn shell_on(line: &str, file: &Path) -> Command {
+    let mut command = shell(&format!("{line} \"$@\""));
+    command.arg(line).arg(file);
+    command
+}
+
+pub(crate) fn config_home() -> Option<PathBuf> {
+    xdg("XDG_CONFIG_HOME", ".config")
+}
+
+pub(crate) fn data_home() -> Option<PathBuf> {
+    xdg("XDG_DATA_HOME", ".local/share")
+}
+
+/// XDG Base Directory Specification 0.8: a relative path there is to be ignored.
+fn xdg(variable: &str, below_home: &str) -> Option<PathBuf> {
+    let set = env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
+    set.or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(below_home)))
+        .filter(|path| path.is_absolute())
+}
+
+/// Connections, tables and blobs are files, and systems let a program open few unless it asks. One
+/// too few, and the store can't write a table and stops.
+pub(crate) fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    if let Err(error) = set(limit.maximum).or_else(|_| set(limit.current.max(Some(OPEN_MAX)))) {
+        tracing::debug!(%error, "the limit of open files stays as it is");
+    }
+}
+
+/// Gives a file, or a folder and all in it, to the owner of another.
+pub(crate) fn give(path: &Path, like: &fs::Metadata) -> io::Result<()> {
+    let own = fs::symlink_metadata(path)?;
+    if (own.uid(), own.gid()) == (like.uid(), like.gid()) {
+        return Ok(());
+    }
+    if own.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), like))?;
+    }
+    lchown(path, Some(like.uid()), Some(like.gid()))
+}

@@ -1,0 +1,71 @@
+//! Console events, the shell and the user's folders, on Windows.
+
+use std::{
+    env, io,
+    path::{Path, PathBuf},
+};
+
+use tokio::{
+    process::Command,
+    signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown},
+};
+
+/// The editor of those who have named none.
+pub(crate) const EDITOR: &str = "notepad";
+
+/// The events that ask for a stop. After the last two, Windows waits some seconds only.
+pub(crate) struct Signals {
+    interrupt: CtrlC,
+    terminate: CtrlBreak,
+    close: CtrlClose,
+    shutdown: CtrlShutdown,
+}
+
+impl Signals {
+    pub(crate) fn catch() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: catch_interrupt()?,
+            terminate: windows::ctrl_break()?,
+            close: windows::ctrl_close()?,
+            shutdown: windows::ctrl_shutdown()?,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.close.recv() => {}
+            _ = self.shutdown.recv() => {}
+        }
+    }
+}
+
+/// Keeps Ctrl-C from ending the program.
+pub(crate) fn catch_interrupt() -> io::Result<CtrlC> {
+    windows::ctrl_c()
+}
+
+/// A command line as the user typed it.
+pub(crate) fn shell(line: &str) -> Command {
+    let mut command = Command::new("cmd");
+    // With /S it takes off the outer quotes and leaves all others.
+    command.args(["/D", "/S", "/C"]).raw_arg(format!("\"{line}\""));
+    command
+}
+
+/// The same with a file for its last argument, whose name the shell doesn't interpret.
+pub(crate) fn shell_on(line: &str, file: &Path) -> Command {
+    let mut command = shell(&format!("{line} \"%FILE_TO_EDIT%\""));
+    command.env("FILE_TO_EDIT", file);
+    command
+}
+
+pub(crate) fn config_home() -> Option<PathBuf> {
+    env::var_os("APPDATA").map(PathBuf::from)
+}
+
+/// Not the roaming folder: two machines must not share a node's key.
+pub(crate) fn data_home() -> Option<PathBuf> {
+    env::var_os("LOCALAPPDATA").map(PathBuf::from)
+}

@@ -1,0 +1,143 @@
+//! Windows.
+
+use std::{
+    env,
+    fs::{self, File},
+    io,
+    os::windows::{
+        fs::{FileExt as _, OpenOptionsExt as _},
+        process::CommandExt as _,
+    },
+    path::Path,
+    process::Command,
+};
+
+const FILE_SHARE_READ: u32 = 1;
+const FILE_SHARE_WRITE: u32 = 2;
+/// Without it, folders can't be opened.
+const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
+const CREATE_NO_WINDOW: u32 = 0x0800_0000;
+const ERROR_INVALID_FUNCTION: i32 = 1;
+
+/// The security ids of a file's owner, of the system and of the administrators.
+const TRUSTED: [&str; 3] = ["S-1-3-4", "S-1-5-18", "S-1-5-32-544"];
+
+/// Reads and writes at an offset, as on Unix, except that they move the file's cursor.
+pub trait FileExt {
+    /// Reads some bytes, and none at the file's end.
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills the buffer.
+    fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
+    /// Writes all bytes.
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
+}
+
+impl FileExt for File {
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.seek_read(bytes, offset)
+    }
+
+    fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        let mut done = 0;
+        while done < bytes.len() {
+            match self.seek_read(&mut bytes[done..], offset + done as u64)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => done += read,
+            }
+        }
+        Ok(())
+    }
+
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut done = 0;
+        while done < bytes.len() {
+            match self.seek_write(&bytes[done..], offset + done as u64)? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => done += written,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Makes a new file that other users can't read, open for writing.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    // Not shared, so that nobody opens it before it has its access list.
+    let file = File::options().write(true).create_new(true).share_mode(0).open(path)?;
+    restrict(path, "F");
+    Ok(file)
+}
+
+/// Makes a folder that other users can't read, with its parents. One that exists stays as it is.
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
+    if !path.is_dir() {
+        fs::create_dir_all(path)?;
+        restrict(path, "(OI)(CI)F");
+    }
+    Ok(())
+}
+
+/// Replaces the inherited access list, by the system's own program, which needs no unsafe code.
+/// FAT has no such lists, as it has no modes on Unix, so a failure is a warning.
+fn restrict(path: &Path, rights: &str) {
+    let windows = env::var_os("SystemRoot").unwrap_or_else(|| r"C:\Windows".into());
+    let mut icacls = Command::new(Path::new(&windows).join(r"System32\icacls.exe"));
+    icacls.arg(path).args(["/inheritance:r", "/grant:r"]);
+    icacls.args(TRUSTED.map(|id| format!("*{id}:{rights}"))).creation_flags(CREATE_NO_WINDOW);
+    if !icacls.output().is_ok_and(|output| output.status.success()) {
+        tracing::warn!(path = %path.display(), "other users may read this: keep it on NTFS");
+    }
+}
+
+/// Makes the names in a folder durable.
+pub fn sync_dir(path: &Path) -> io::Result<()> {
+    let folder = File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)?;
+    match folder.sync_all() {
+        // Network shares flush no folders.
+        Err(error) if error.raw_os_error() == Some(ERROR_INVALID_FUNCTION) => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Waits for the exclusive lock of a folder, which lasts until the answer is dropped.
+pub fn lock_dir(path: &Path) -> io::Result<File> {
+    // Only files can be locked.
+    let file = File::options().create(true).truncate(false).write(true).open(path.join(".lock"))?;
+    file.lock()?;
+    Ok(file)
+}
+
+/// Marks a folder as in use until the answer is dropped: it can't be deleted or renamed.
+pub fn hold_dir(path: &Path) -> io::Result<File> {
+    open_dir(path, FILE_SHARE_READ | FILE_SHARE_WRITE)
+}
+
+/// Whether any process may [hold](hold_dir) a folder.
+pub fn is_held(path: &Path) -> bool {
+    open_dir(path, 0).is_err()
+}
+
+fn open_dir(path: &Path, share: u32) -> io::Result<File> {
+    File::options().read(true).share_mode(share).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+/// Bytes that a folder's disk has free for this user.
+pub fn free_space(path: &Path) -> io::Result<u64> {
+    fs4::available_space(path)
+}
+
+/// Whether a name stands for an entry of its folder, and for nothing else: not for a drive, a
+/// device or a stream of another file.
+pub fn is_file_name(name: &str) -> bool {
+    let stem = name.split('.').next().unwrap_or(name).trim_end().to_ascii_uppercase();
+    let port = stem.strip_prefix("COM").or_else(|| stem.strip_prefix("LPT"));
+    let is_device = ["CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"].contains(&stem.as_str())
+        || port.is_some_and(|port| port.parse().is_ok_and(char::is_numeric));
+    let is_reserved = |c: char| c.is_control() || r#"<>:"/\|?*"#.contains(c);
+    !(name.is_empty() || is_device || name.ends_with(['.', ' ']) || name.contains(is_reserved))
+}
+
+/// Files have no holes here unless they ask for them, and the engine's don't.
+pub(crate) fn first_hole(_: &File) -> Option<u64> {
+    None
+}

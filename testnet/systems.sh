@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Checks on Linux that the libraries and `aether` compile for other systems, without a warning:
+#
+#   testnet/systems.sh [TARGET ...]     macOS on Apple silicon and Windows, unless named
+#
+# Rust goes through Clippy, the C of dependencies through Zig; nothing is linked or run. It needs
+# micromamba and python3, by which it installs its toolchains in target/systems.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+declare -A zig_targets=(
+    [aarch64-apple-darwin]=aarch64-macos
+    # Zig has MinGW's headers, not Microsoft's.
+    [x86_64-pc-windows-msvc]=x86_64-windows-gnu
+)
+all=("${!zig_targets[@]}")
+(($#)) || set -- "${all[@]}"
+for target; do
+    [[ -v zig_targets[$target] ]] || { echo "systems: $target is none of ${all[*]}" >&2; exit 2; }
+done
+
+tools=$PWD/target/systems
+if [[ ! -e $tools/installed ]]; then
+    command -v micromamba >/dev/null || { echo "systems: install micromamba first" >&2; exit 2; }
+    micromamba create -q -y -p "$tools/rust" -c conda-forge rust=1.94 "${all[@]/#/rust-std-}"
+    python3 -m venv "$tools/zig"
+    "$tools/zig/bin/pip" install -q ziglang==0.15.2
+    touch "$tools/installed"
+fi
+ZIG=$(echo "$tools"/zig/lib/*/site-packages/ziglang/zig)
+export ZIG ZIG_GLOBAL_CACHE_DIR=$tools/cache PATH=$tools/rust/bin:$PATH
+export CARGO_TARGET_DIR=$tools/build AWS_LC_SYS_PREBUILT_NASM=1
+
+# Build scripts name the target as Clang does, and call for Microsoft's archiver on Windows.
+cat >"$tools/cc" <<'SCRIPT'
+#!/usr/bin/env bash
+arguments=()
+for argument; do [[ $argument == --target=* ]] || arguments+=("$argument"); done
+exec "$ZIG" cc -target "$ZIG_TARGET" -fno-sanitize=undefined "${arguments[@]}" -w
+SCRIPT
+cat >"$tools/ar" <<'SCRIPT'
+#!/usr/bin/env bash
+[[ $* == *-out:* ]] && exec "$ZIG" lib "$@"
+exec "$ZIG" ar "$@"
+SCRIPT
+chmod +x "$tools/cc" "$tools/ar"
+
+for target; do
+    env "ZIG_TARGET=${zig_targets[$target]}" "CC_${target//-/_}=$tools/cc" \
+        "CXX_${target//-/_}=$tools/cc" "AR_${target//-/_}=$tools/ar" \
+        cargo clippy --locked --keep-going --target "$target" -p aether-node -p aether-sim -- -D warnings
+    echo "$target: ok"
+done
