@@ -6,7 +6,8 @@
 # Four validators of a ledger have disks of their own, which are full at the same moment: payments wait,
 # the nodes say why, and once there is room all goes on without a restart, each payment made once. Then
 # a sync of one node fails: it says that only a restart helps, and what was acknowledged is there after
-# it. Needs strace, and to be allowed to mount small disks in memory, in a namespace of its own.
+# it. At last that node starts on a nearly full disk, and deletes a space.
+# Needs strace, and to be allowed to mount small disks in memory, in a namespace of its own.
 # AETHER_BUILT names a folder with an `aether` that is built already.
 set -euo pipefail
 built=${own_disks-$("$(dirname "$0")/../../../testnet/built.sh" -p aether-node)}
@@ -116,4 +117,15 @@ wait "${pids[-1]}" || true
 start_e env
 found=$(on e map scan guests all -o json | wc -l)
 ((found >= written)) || fail "$written rows were acknowledged, and $found are there"
+
+kill -INT "${pids[-1]}"
+wait "${pids[-1]}"
+mv "$scratch/e/data" "$scratch/moved"
+mount -t tmpfs -o size=256m none "$scratch/e"
+mv "$scratch/moved" "$scratch/e/data"
+fallocate -l $(($(df -m --output=avail "$scratch/e" | tail -n 1) - 48))M "$scratch/e/others"
+start_e env
+is_told e || fail "a disk with less than the reserve isn't said to be full"
+[[ $(on e map get guests all 0) == 1 ]] || fail "nothing is read from a nearly full disk"
+on e space delete guests --yes &>/dev/null || fail "nothing is deleted from a nearly full disk"
 echo "disks ok: $paid payments were made, each once, and $written rows survived a failed sync"

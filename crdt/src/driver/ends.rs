@@ -52,7 +52,7 @@ impl Driver {
         });
         let Some(mark) = mark else { return };
         let mut batch = Batch::new();
-        batch.rewrite(&self.ends, [vec![mark], ends].concat());
+        batch.rewrite(&self.ends, [vec![mark], ends].concat()).use_reserve();
         if let Err(error) = self.store.commit(batch, Durability::Synced).await {
             tracing::warn!(%error, "where own feeds end isn't written down: new ones will begin");
         }

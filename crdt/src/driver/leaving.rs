@@ -190,6 +190,7 @@ impl Driver {
             true => self.list.delete(&listed, &mut self.gathered.batch),
             false => self.list.put(&listed, &mut self.gathered.batch),
         }
+        self.gathered.batch.use_reserve();
         self.leaves.going.insert(space);
         self.gathered.left.push(Leaving { space, listed, deletes, reply });
     }
@@ -264,6 +265,7 @@ impl Driver {
         if self.leaves.is_ending {
             return;
         }
+        self.gathered.batch.use_reserve();
         let (mut rows, mut bytes) = (0, 0);
         let (from, last, mut gone) = mem::take(&mut self.leaves.swept);
         let below = number.saturating_add(1).to_be_bytes();

@@ -91,7 +91,7 @@ impl List {
         let needed = read.spaces.len() + read.rest.len();
         if records.len() > MANY.max(2 * needed) {
             let mut batch = Batch::new();
-            batch.rewrite(&log, read.records());
+            batch.rewrite(&log, read.records()).use_reserve();
             store.commit(batch, Durability::Synced).wait().map_err(StartError::Write)?;
         }
         Ok((Self { log }, read))

@@ -77,7 +77,7 @@ fn open_store(config: &Config) -> Result<(Store, u64), SpawnError> {
     let last = opened.records.last().and_then(|record| Reader::new(record).u64().ok());
     let life = wall_millis().max(last.map_or(0, |last| last.saturating_add(1)));
     let mut batch = Batch::new();
-    batch.rewrite(&opened.log, vec![life.to_be_bytes().to_vec()]);
+    batch.rewrite(&opened.log, vec![life.to_be_bytes().to_vec()]).use_reserve();
     store.commit(batch, Durability::Synced).wait().map_err(|error| failed(error.into()))?;
     Ok((store, life))
 }

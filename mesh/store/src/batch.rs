@@ -71,6 +71,7 @@ pub struct Batch {
     pub(crate) apart: Option<usize>,
     pub(crate) bytes: u64,
     pub(crate) waits_for_room: bool,
+    pub(crate) uses_reserve: bool,
     pub(crate) refused: Option<CommitError>,
 }
 
@@ -114,6 +115,13 @@ impl Batch {
     /// closed before there is room, it fails.
     pub const fn wait_for_room(&mut self) -> &mut Self {
         self.waits_for_room = true;
+        self
+    }
+
+    /// Lets it use half of [`Options::reserve`](crate::Options::reserve): for small writes that a
+    /// nearly full disk must not hold up, such as those that start a node or delete data.
+    pub const fn use_reserve(&mut self) -> &mut Self {
+        self.uses_reserve = true;
         self
     }
 

@@ -311,8 +311,21 @@ pub(crate) fn hold(path: &Path) -> Result<File, OpenError> {
     }
     refuse_foreign(path)?;
     let lock = lock(path)?;
-    state(path)?;
-    Ok(lock)
+    match state(path) {
+        Ok(_) | Err(OpenError::Damaged { .. }) => Ok(lock),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether a folder that is open has lost its logs or its journals.
+pub(crate) fn is_gone(path: &Path) -> bool {
+    let is_missing = |part| matches!(path.join(part).try_exists(), Ok(false));
+    let may_be_journal = |entry: io::Result<fs::DirEntry>| {
+        entry.map_or(true, |entry| entry.path().extension().is_some_and(|it| it == "jnl"))
+    };
+    is_missing(LOGS)
+        || is_missing(ENGINE)
+        || fs::read_dir(path.join(ENGINE)).is_ok_and(|mut all| !all.any(may_be_journal))
 }
 
 /// Looks before anything is touched. What a crash leaves behind in the making of a folder is ours.
@@ -323,7 +336,7 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
         if name == FORMAT {
             return Ok(());
         }
-        ours &= name == LOCK || name == "FORMAT.new";
+        ours &= name == LOCK || name == "FORMAT.new" || name == "lost+found";
     }
     if ours { Ok(()) } else { Err(OpenError::Foreign { path: path.to_owned() }) }
 }
@@ -356,6 +369,9 @@ fn state(folder: &Path) -> Result<State, OpenError> {
         (Some(1..VERSION), Some("")) => Ok(State::Old),
         (Some(version), _) if version > VERSION => {
             Err(OpenError::Newer { path: folder.to_owned(), version })
+        }
+        _ if folder.join(ENGINE).is_dir() && folder.join(LOGS).is_dir() => {
+            Err(OpenError::Damaged { path })
         }
         _ => Err(OpenError::Foreign { path: folder.to_owned() }),
     }

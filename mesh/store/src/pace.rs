@@ -120,6 +120,11 @@ impl Pace {
     }
 }
 
+/// Whether the engine takes rows for these keyspaces without waiting for a merge.
+pub(crate) fn can_take(shared: &Shared, keyspaces: &[Keyspace]) -> bool {
+    keyspaces.iter().all(|keyspace| has_room(shared, keyspace))
+}
+
 fn has_room(shared: &Shared, keyspace: &Keyspace) -> bool {
     keyspace.tree.sealed_memtable_count() < MAX_CLOSED
         && keyspace.tree.l0_run_count() < MAX_TABLES

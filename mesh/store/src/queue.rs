@@ -55,6 +55,11 @@ impl Group {
         self.waiting.push(job.done);
     }
 
+    /// Commits never change places, so one that may use the reserve takes the others with it.
+    pub(crate) fn uses_reserve(&self) -> bool {
+        self.batches.iter().any(|batch| batch.uses_reserve)
+    }
+
     const fn is_full(&self) -> bool {
         self.batches.len() >= MAX_GROUP || self.bytes >= MAX_GROUP_BYTES
     }

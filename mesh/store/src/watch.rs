@@ -3,7 +3,7 @@
 //! A disk, a network file system or the engine can hang without an error, and then whoever waits
 //! for a commit waits for ever. So it is looked how long each commit takes: after some seconds the
 //! log says it, and after a minute the commit has failed, and with it the store, as after a failed
-//! sync: nobody can know what is on the disk.
+//! sync: nobody can know what is on the disk. So has a store whose files were deleted under it.
 
 use std::{
     sync::{
@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{Faults, WriteError, queue::Queue, writer::Shared};
+use crate::{Faults, WriteError, folder, queue::Queue, writer::Shared};
 
 /// How long a commit may take.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -43,8 +43,13 @@ impl Watch {
         let (shared, queues) = (Arc::clone(shared), Arc::<Mutex<_>>::default());
         let (watched, (ends, ended)) = (Arc::clone(&queues), sync_channel::<()>(0));
         let patience = shared.faults().and_then(Faults::patience).unwrap_or(PATIENCE);
+        // The program may change its working folder.
+        let path = std::path::absolute(shared.folder.path())?;
         let watch = move || {
             while ended.recv_timeout(patience / LOOKS) == Err(RecvTimeoutError::Timeout) {
+                if shared.poisoned().is_ok() && folder::is_gone(&path) {
+                    shared.fail(WriteError::Gone { path: path.clone() });
+                }
                 for queue in lock(&watched).iter() {
                     look(&shared, queue, patience);
                 }

@@ -15,6 +15,9 @@ use crate::{
 /// Bytes that are copied with one commit.
 const CHUNK: usize = 4 << 20;
 
+/// The engine's file `version`. It is the same in all stores, so its damage need cost nothing.
+const ENGINE_VERSION: &[u8] = b"FJL\x03";
+
 /// Into how many parts a journal is divided that the engine doesn't take as it is.
 const PARTS: u64 = 16;
 
@@ -181,6 +184,10 @@ impl Copy {
         fs::create_dir(path.join(LOGS)).map_err(failed)?;
         fs::write(path.join(FORMAT), folder::format("")).map_err(failed)?;
         copy_folder(&of.join(ENGINE), &path.join(ENGINE)).map_err(failed)?;
+        let version = path.join(ENGINE).join("version");
+        if version.exists() {
+            fs::write(version, ENGINE_VERSION).map_err(failed)?;
+        }
         Ok(copy)
     }
 

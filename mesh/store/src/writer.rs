@@ -17,7 +17,7 @@ use crate::{
     folder::Folder,
     log::LogFile,
     merges,
-    pace::Pace,
+    pace::{self, Pace},
     queue::{Group, Queue},
     views::Views,
 };
@@ -74,6 +74,12 @@ pub enum WriteError {
     /// Of the engine.
     #[error("the engine can't write")]
     Engine(#[source] fjall::Error),
+    /// The store's files are gone. Writes to them succeed, and no restart finds them.
+    #[error("files in {} were deleted or moved while it was open", path.display())]
+    Gone {
+        /// The data folder.
+        path: PathBuf,
+    },
     /// It takes so long that it counts as failed.
     #[error("the disk or the engine has not answered for {} seconds", since.as_secs())]
     Hangs {
@@ -205,7 +211,14 @@ impl Shared {
             (Ok(()), true) => tracing::info!("there is room on the disk again"),
             _ => {}
         }
-        room?;
+        match room {
+            Err(CommitError::DiskFull { .. })
+                if group.uses_reserve() && pace::can_take(self, &changed) =>
+            {
+                self.take_room(group.bytes, self.settings.reserve / 2)?;
+            }
+            room => room?,
+        }
         let written = self.write(group).and_then(|syncs| {
             changed.iter().try_for_each(|keyspace| pace.close_full(keyspace)).map(|()| syncs)
         });

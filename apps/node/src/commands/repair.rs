@@ -22,11 +22,11 @@ use crate::{
 };
 
 const STORE: &str = "store";
-/// The new store in the making, and when it is whole.
-const NEW: &str = "store.repairing";
-const WHOLE: &str = "store.repaired";
-/// What the damaged one is called in the end; a number follows, if there is one already.
-const DAMAGED: &str = "store.damaged";
+/// Suffixes of the new store: in the making, and when it is whole.
+const NEW: &str = ".repairing";
+const WHOLE: &str = ".repaired";
+/// The suffix that the damaged one gets; a number follows, if there is one already.
+const DAMAGED: &str = ".damaged";
 
 #[derive(Serialize)]
 struct Report {
@@ -69,15 +69,23 @@ impl From<Repaired> for Space {
     }
 }
 
+/// The store's path with a suffix. A store that is a link to another disk is repaired on that disk.
+fn store(data: &Path, suffix: &str) -> PathBuf {
+    let path = data.join(fs::read_link(data.join(STORE)).unwrap_or_else(|_| STORE.into()));
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    path.with_file_name(name)
+}
+
 /// Whether a repair was interrupted at the moment when there is no store.
 pub(crate) fn is_interrupted(data: &Path) -> bool {
-    !data.join(STORE).exists() && data.join(WHOLE).exists()
+    !data.join(STORE).exists() && store(data, WHOLE).exists()
 }
 
 pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     let data = common.settings()?.settings.data;
     let key = data.join("identity.key");
-    let (old, new, whole) = (data.join(STORE), data.join(NEW), data.join(WHOLE));
+    let [old, new, whole] = ["", NEW, WHOLE].map(|suffix| store(&data, suffix));
     if is_interrupted(&data) {
         rename(&whole, &old)?;
         output::note("a repair that was interrupted is finished now; run it again to repair more");
@@ -106,7 +114,10 @@ pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     drop(wreck);
     let damaged = free(&data);
     rename(&new, &whole)?;
-    rename(&old, &damaged)?;
+    rename(&old, &damaged).with_context(|| {
+        let (old, whole) = (old.display(), whole.display());
+        format!("if {old} is a mount point, move its files away and those of {whole} into it")
+    })?;
     rename(&whole, &old)?;
     show(common, &Report { damaged: Some(damaged), ..made? })
 }
@@ -159,7 +170,7 @@ fn free(data: &Path) -> PathBuf {
         1 => DAMAGED.to_owned(),
         _ => format!("{DAMAGED}-{number}"),
     });
-    let mut paths = names.map(|name| data.join(name));
+    let mut paths = names.map(|suffix| store(data, &suffix));
     paths.find(|path| !path.exists()).expect("there are more numbers than files")
 }
 

@@ -265,7 +265,8 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
         if name == FORMAT {
             return Ok(());
         }
-        let part = ["blobs", "pins", "tmp", LOCK, "FORMAT.new"].map(|part| name == part);
+        let part =
+            ["blobs", "pins", "tmp", LOCK, "FORMAT.new", "lost+found"].map(|part| name == part);
         ours &= part.contains(&true);
     }
     // Without a format, blobs that are there were not put there by us.
@@ -312,6 +313,8 @@ fn check_format(folder: &Path) -> Result<(), OpenError> {
         Some(version) if version > VERSION => {
             Err(OpenError::Newer { path: folder.to_owned(), version })
         }
+        // Damaged, and written anew: blobs are verified whenever they are read.
+        _ if ["blobs", "pins", "tmp"].iter().all(|part| folder.join(part).is_dir()) => Ok(()),
         _ => Err(OpenError::Foreign { path: folder.to_owned() }),
     }
 }
@@ -319,12 +322,13 @@ fn check_format(folder: &Path) -> Result<(), OpenError> {
 /// Declares the folder made, once all of it is there.
 fn write_format(folder: &Path) -> io::Result<()> {
     let path = folder.join(FORMAT);
-    if path.try_exists()? {
+    let text = format!("{TITLE}{VERSION}\n");
+    if fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
         return Ok(());
     }
     let new = folder.join("FORMAT.new");
     let mut file = File::create(&new)?;
-    file.write_all(format!("{TITLE}{VERSION}\n").as_bytes())?;
+    file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&new, &path)?;
     files::sync_dir(folder)

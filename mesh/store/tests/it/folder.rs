@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use aether_store::{Batch, Durability, KeyspaceError, LogError, OpenError, Options, Store};
+use aether_store::{Batch, Durability, Faults, KeyspaceError, LogError, OpenError, Options, Store};
 
 use crate::chain;
 
@@ -203,4 +203,27 @@ fn the_folder_of_an_open_store_is_locked_against_cleaning() {
     folder.unlock().unwrap();
     drop(store);
     folder.try_lock().unwrap();
+}
+
+#[test]
+fn a_disk_of_its_own_counts_as_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("lost+found")).unwrap();
+    Store::open(folder.path(), Options::default()).unwrap().health().unwrap();
+}
+
+#[test]
+fn a_store_whose_files_are_deleted_fails() {
+    for part in ["logs", "engine", "engine/0.jnl"] {
+        let folder = tempfile::tempdir().unwrap();
+        let faults = Some(Faults::with_patience(Duration::from_millis(600)));
+        let store = Store::open(folder.path(), Options { faults, ..Options::default() }).unwrap();
+        let path = folder.path().join(part);
+        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+        let failure = (0..6000).find_map(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            store.health().err()
+        });
+        assert!(chain(&failure.expect(part)).contains("deleted or moved"), "{part}");
+    }
 }

@@ -223,3 +223,16 @@ fn a_copy_leaves_out_what_is_to_be_left() {
     assert_eq!(copied[0].copied, rows.len() as u64);
     assert!(is_all_there(&store, &rows).unwrap());
 }
+
+#[test]
+fn damaged_markers_cost_no_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let rows = filled(&data);
+    for marker in ["FORMAT", "engine/version"] {
+        fs::write(data.join(marker), "").unwrap();
+    }
+    assert!(matches!(Store::open(&data, options()), Err(OpenError::Damaged { .. })));
+    let wreck = Wreck::open(&data, &options()).unwrap();
+    assert_eq!(wreck.store().unwrap().keyspace("k").unwrap().prefix(b"").count(), rows.len());
+}

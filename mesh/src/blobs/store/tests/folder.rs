@@ -86,3 +86,13 @@ fn a_folder_is_its_owners() {
     let _store = open(&path);
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
 }
+
+#[test]
+fn a_damaged_marker_costs_nothing() {
+    let (folder, store) = fresh();
+    let id = store.add_bytes(b"x").unwrap().id();
+    drop(store);
+    fs::write(folder.path().join("FORMAT"), "").unwrap();
+    assert_eq!(open(folder.path()).read_at(&id, 0, &mut [0]).unwrap(), 1);
+    assert_eq!(fs::read(folder.path().join("FORMAT")).unwrap(), b"aether blobs 1\n");
+}
