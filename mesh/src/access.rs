@@ -27,7 +27,7 @@ use std::time::Duration;
 use aether_core::{Protocol as _, Time};
 use aether_store::Store;
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 pub use self::enter::EnterError;
 pub use self::keep::{MembershipFileError, membership_file, remembered};
@@ -125,9 +125,10 @@ pub(crate) enum AccessEvent {
 
 /// What a node's user asks for.
 #[derive(Debug)]
-pub(crate) enum Request {
-    Revoke(Revocation),
-    Hold(Box<Capability>),
+pub(crate) struct Request {
+    pub(crate) input: Input,
+    /// Gets a [barrier](Memory::barrier) once the keeper has acted.
+    pub(crate) reply: oneshot::Sender<Option<aether_store::Ticket>>,
 }
 
 /// The access driver: owns the keeper, and tells the door and the network what it decides.
@@ -159,8 +160,11 @@ impl Access {
                 },
                 request = requests.recv() => match request {
                     None => return,
-                    Some(Request::Revoke(revocation)) => self.drive(Input::Revoke(revocation)),
-                    Some(Request::Hold(capability)) => self.drive(Input::Hold(capability)),
+                    Some(Request { input, reply }) => {
+                        let commands = self.drive(input);
+                        let _ = reply.send(self.memory.barrier());
+                        commands
+                    }
                 },
                 given = door.given() => self.drive(Input::Renewed(Box::new(given))),
                 () = self.clock.sleep_until(wake) => self.on_time(&mut look, &mut warned),

@@ -105,6 +105,10 @@ impl Admin {
             );
         }
         let (key, spare_key) = (key_in(folder)?, key_in(spare)?);
+        anyhow::ensure!(
+            key.public() != spare_key.public(),
+            "the spare key needs a folder of its own"
+        );
         let admins = also.iter().copied().chain([key.public(), spare_key.public()]);
         let genesis = Genesis::closed(name, admins).map_err(|error| match error {
             GenesisError::Admins => {
@@ -112,9 +116,11 @@ impl Admin {
             }
             error => error.into(),
         })?;
-        for folder in [spare, folder] {
-            write_genesis(folder, &genesis)?;
-        }
+        write_genesis(spare, &genesis)?;
+        // Both or none, so that the command can be repeated.
+        write_genesis(folder, &genesis).inspect_err(|_| {
+            let _ = fs::remove_file(Self::genesis_file(spare));
+        })?;
         Ok(Self { genesis, key, folder: folder.to_owned() })
     }
 

@@ -21,8 +21,8 @@
 //! | writer, validator | publish, call services, add and get blobs, pin and unpin them, found spaces and partitioned maps, write to maps, documents and groups, submit transactions to ledgers, say where the served site is from and purge it, say things of the node in spaces, see tickets |
 //! | admin | dial, revoke, renew the node; join, import, compact, close, open and delete spaces, and change who may do what in them; join partitioned maps, and say which nodes hold them; found, join and leave groups and ledgers, and vote on who votes in them; remove blobs; read and write files where the node runs |
 //!
-//! A token is judged when a request begins. A stream that goes on when its token expires or is
-//! revoked isn't cut: to be rid of its reader at once, restart the node.
+//! A token is judged when a request begins. A stream of events ends within five seconds if its
+//! token is revoked before it expires; expiry alone doesn't end it.
 //!
 //! **TLS.** With `api.tls` the interface speaks TLS 1.3, by a certificate that the node makes once
 //! and keeps, or by one that is given; with `api.client_ca` clients must show one too. Without TLS

@@ -9,10 +9,11 @@
 //! write it. Revocations that are over are left out, and the rest are bounded, so the file is too.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
-    sync::{PoisonError, RwLock},
+    sync::{Mutex, PoisonError, RwLock},
+    time::SystemTime,
 };
 
 use aether_mesh::{
@@ -89,13 +90,15 @@ pub(crate) struct Interface {
     genesis: Genesis,
     data: PathBuf,
     revoked: RwLock<Revocations>,
+    /// The length and the time of the file when it was last read.
+    stamp: Mutex<Option<(u64, SystemTime)>>,
 }
 
 impl Interface {
     /// Reads what is revoked.
     pub(crate) fn open(data: &Path, node: PublicKey, now: Wall) -> Result<Self, RevokedError> {
         let (genesis, data) = (genesis(node), data.to_path_buf());
-        let interface = Self { genesis, data, revoked: RwLock::default() };
+        let interface = Self { genesis, data, revoked: RwLock::default(), stamp: Mutex::default() };
         interface.reload(now)?;
         Ok(interface)
     }
@@ -111,15 +114,28 @@ impl Interface {
         if token.genesis() != &self.genesis {
             return Err(Refusal::OtherMesh);
         }
+        // A command that can't reach the node writes to the file.
+        if let Err(error) = self.reload(now) {
+            tracing::error!(%error, "tokens that were revoked of late may still be taken");
+        }
         // The token's own key stands for a peer.
         let joined = token.join(token.id(), now)?;
         let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
         Ok(joined.capability.verify(&self.genesis, now, &revoked)?.role)
     }
 
-    /// Reads again what is revoked.
-    pub(crate) fn reload(&self, now: Wall) -> Result<(), RevokedError> {
-        self.hold(self.read(now)?);
+    /// Reads again what is revoked, if the file has changed.
+    fn reload(&self, now: Wall) -> Result<(), RevokedError> {
+        let mut stamp = self.stamp.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = revocations_file(&self.data);
+        let found = match fs::metadata(&path).and_then(|file| Ok((file.len(), file.modified()?))) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => Some(found.map_err(|source| RevokedError::Io { path, source })?),
+        };
+        if found != *stamp {
+            self.hold(self.read(now)?);
+            *stamp = found;
+        }
         Ok(())
     }
 
@@ -182,7 +198,7 @@ impl Interface {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, time::Duration};
+    use std::time::Duration;
 
     use super::*;
 

@@ -12,6 +12,8 @@ use aether_mesh::identity;
 use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 
+use crate::output;
+
 /// Tells the password where nobody can be asked.
 const PASSWORD: &str = "AETHER_PASSWORD";
 const ENDING: &str = "key";
@@ -109,7 +111,10 @@ impl Wallet {
             if let Some(name) = name
                 && path.extension().is_some_and(|ending| ending == ENDING)
             {
-                keys.push((name.to_owned(), address(&self.read(name)?)));
+                match self.read(name) {
+                    Ok(file) => keys.push((name.to_owned(), address(&file))),
+                    Err(error) => output::note(&format!("left out {}: {error:#}", path.display())),
+                }
             }
         }
         keys.sort();

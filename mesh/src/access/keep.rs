@@ -16,7 +16,7 @@ use std::{
 
 use aether_core::{Genesis, PublicKey};
 use aether_store::{
-    Batch, Durability, Keyspace, Store,
+    Batch, Durability, Keyspace, Store, Ticket,
     files::{self, Readers},
 };
 
@@ -91,6 +91,8 @@ pub(crate) struct Memory {
     membership: Membership,
     /// Whether the file is behind, because it couldn't be written.
     is_behind: bool,
+    /// Changes of revocations for which the store's queue had no room yet.
+    unqueued: Batch,
 }
 
 impl Memory {
@@ -107,7 +109,15 @@ impl Memory {
             save(data, &membership)?;
         }
         let (store, data) = (store.clone(), data.map(Path::to_path_buf));
-        Ok(Self { store, keyspace, met, data, membership, is_behind: false })
+        Ok(Self {
+            store,
+            keyspace,
+            met,
+            data,
+            membership,
+            is_behind: false,
+            unqueued: Batch::new(),
+        })
     }
 
     /// The revocations that are remembered. One that can't be read comes again from a neighbour.
@@ -155,28 +165,46 @@ impl Memory {
         }
     }
 
-    pub(super) fn keep_revocation(&self, revocation: &Revocation) {
-        let mut batch = Batch::new();
-        batch.put(&self.keyspace, revocation.key().as_bytes(), &revocation.encode());
-        if self.store.try_commit(batch, Durability::Buffered).is_err() {
-            tracing::debug!("the store is busy: a revocation isn't kept over a restart");
+    pub(super) fn keep_revocation(&mut self, revocation: &Revocation) {
+        self.unqueued.put(&self.keyspace, revocation.key().as_bytes(), &revocation.encode());
+        self.enqueue();
+    }
+
+    pub(super) fn forget_revocation(&mut self, key: &PublicKey) {
+        self.unqueued.remove(&self.keyspace, key.as_bytes());
+        self.enqueue();
+    }
+
+    fn enqueue(&mut self) {
+        if !self.unqueued.is_empty() {
+            let mut batch = std::mem::take(&mut self.unqueued);
+            batch.use_reserve().wait_for_room();
+            self.unqueued =
+                self.store.try_commit(batch, Durability::Synced).err().unwrap_or_default();
         }
     }
 
-    pub(super) fn forget_revocation(&self, key: &PublicKey) {
+    /// A commit that succeeds once all that was to be kept is on the disk; none if some of it isn't
+    /// on its way there.
+    pub(super) fn barrier(&mut self) -> Option<Ticket> {
+        self.retry();
+        if self.is_behind || !self.unqueued.is_empty() {
+            return None;
+        }
         let mut batch = Batch::new();
-        batch.remove(&self.keyspace, key.as_bytes());
-        let _ = self.store.try_commit(batch, Durability::Buffered);
+        batch.use_reserve();
+        self.store.try_commit(batch, Durability::Synced).ok()
     }
 
     pub(super) fn keep_capability(&mut self, capability: &Capability) {
         self.membership.capability = capability.clone();
-        self.is_behind = true;
+        self.is_behind = self.data.is_some();
         self.retry();
     }
 
-    /// Writes the file if it is behind. A few kilobytes, a few times a month.
+    /// Writes what is behind. A few kilobytes, a few times a month.
     pub(super) fn retry(&mut self) {
+        self.enqueue();
         let Some(data) = self.data.as_deref().filter(|_| self.is_behind) else { return };
         match save(data, &self.membership) {
             Ok(()) => self.is_behind = false,

@@ -2,7 +2,7 @@
 
 use aether_core::{Genesis, SecretKey};
 use libp2p::PeerId;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{Builder, Closed, Node, SpawnError};
 use crate::{
@@ -11,12 +11,22 @@ use crate::{
         Request, Revocation, RevocationError, Ticket, wall_now,
     },
     identity::public_key,
+    proto::access::Input,
 };
 
 /// What a node of a closed mesh has to do with its guard.
 pub(crate) struct Gate {
     pub(crate) door: Door,
     pub(crate) requests: mpsc::Sender<Request>,
+}
+
+impl Gate {
+    async fn apply(&self, input: Input) -> Result<(), AccessError> {
+        let (reply, barrier) = oneshot::channel();
+        self.requests.send(Request { input, reply }).await.map_err(|_| Closed)?;
+        let barrier = barrier.await.map_err(|_| Closed)?.ok_or(AccessError::NotDurable)?;
+        barrier.await.map_err(|_| AccessError::NotDurable)
+    }
 }
 
 /// Why something isn't done about who is in the mesh.
@@ -32,6 +42,9 @@ pub enum AccessError {
     /// The capability is worth nothing here.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// It is in force, but the disk is full, busy or has failed. The node keeps trying.
+    #[error("it is in force, but a restart may forget it: look at the disk, then repeat this")]
+    NotDurable,
     /// The node has stopped.
     #[error(transparent)]
     Closed(#[from] Closed),
@@ -81,15 +94,14 @@ impl Node {
     }
 
     /// Puts a revocation into force: here at once, and wherever it reaches from here. Nodes that
-    /// are away hear of it when they are back.
+    /// are away hear of it when they are back. It is durable here when this returns.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), AccessError> {
         let gate = self.inner.gate.as_ref().ok_or(AccessError::Open)?;
         revocation.verify(&self.inner.config.genesis)?;
         if gate.door.is_over(&revocation) {
             return Err(RevocationError::Over { at: revocation.at() }.into());
         }
-        let sent = gate.requests.send(Request::Revoke(revocation)).await;
-        Ok(sent.map_err(|_| Closed)?)
+        gate.apply(Input::Revoke(revocation)).await
     }
 
     /// Shows this capability from now on, and keeps it: for a renewal that an admin who is offline
@@ -97,8 +109,7 @@ impl Node {
     pub async fn hold(&self, capability: Capability) -> Result<(), AccessError> {
         let gate = self.inner.gate.as_ref().ok_or(AccessError::Open)?;
         gate.door.check(&self.inner.key.public(), &capability)?;
-        let sent = gate.requests.send(Request::Hold(Box::new(capability))).await;
-        Ok(sent.map_err(|_| Closed)?)
+        gate.apply(Input::Hold(Box::new(capability))).await
     }
 }
 

@@ -107,6 +107,7 @@ fn problem(error: AccessError) -> Problem {
     match error {
         AccessError::Closed(closed) => closed.into(),
         AccessError::Open => Problem::new(StatusCode::CONFLICT, error),
+        AccessError::NotDurable => Problem::new(StatusCode::SERVICE_UNAVAILABLE, error),
         error => unusable(error),
     }
 }

@@ -3,7 +3,7 @@
 //! Routes come into the router as [`Routes`] only, and those say which role they need. So no route
 //! is without one because somebody forgot.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use aether_mesh::{
     AccessError, Node,
@@ -11,11 +11,13 @@ use aether_mesh::{
 };
 use axum::{
     Router,
+    body::Body,
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use futures::StreamExt as _;
 use utoipa::openapi::{
     Content, OpenApi, Ref, RefOr, ResponseBuilder,
     path::{Operation, PathItem},
@@ -28,6 +30,11 @@ use crate::interface::Interface;
 
 /// The name of the scheme in the OpenAPI document.
 const SCHEME: &str = "token";
+
+const REVOKED: &str = "the token was revoked";
+
+/// How often the token of a stream of events is judged again.
+const RECHECK: Duration = Duration::from_secs(5);
 
 /// Judges tokens.
 #[derive(Clone)]
@@ -64,6 +71,10 @@ impl Auth {
         if has < needs { Err(Denied::Narrow { has, needs }) } else { Ok(()) }
     }
 
+    fn is_revoked(&self, headers: &HeaderMap) -> bool {
+        token_of(headers).is_ok_and(|token| self.role(token).is_err_and(|why| why == REVOKED))
+    }
+
     /// The role of whoever holds a token: of this interface, or of the node's closed mesh.
     fn role(&self, token: &str) -> Result<Role, String> {
         let token = Invite::parse(token).map_err(|error| error.to_string())?;
@@ -87,7 +98,7 @@ fn worthless(refusal: Refusal) -> String {
             format!("the token holds from {issued} on; is a clock wrong?")
         }
         Refusal::Expired { at } => format!("the token expired at {at}"),
-        Refusal::Revoked { .. } => "the token was revoked".to_owned(),
+        Refusal::Revoked { .. } => REVOKED.to_owned(),
         refusal => refusal.to_string(),
     }
 }
@@ -183,13 +194,21 @@ async fn let_through(
     request: Request,
     next: Next,
 ) -> Response {
-    match auth.check(request.headers(), role) {
-        Ok(()) => next.run(request).await,
-        Err(denied) => {
-            tracing::debug!(path = request.uri().path(), ?denied, "denied at the interface");
-            denied.into_response()
-        }
+    if let Err(denied) = auth.check(request.headers(), role) {
+        tracing::debug!(path = request.uri().path(), ?denied, "denied at the interface");
+        return denied.into_response();
     }
+    let headers = auth.0.asks.then(|| request.headers().clone());
+    let response = next.run(request).await;
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_stream = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+    let Some(headers) = headers.filter(|_| is_stream) else { return response };
+    let revoked = async move {
+        while !auth.is_revoked(&headers) {
+            tokio::time::sleep(RECHECK).await;
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
 }
 
 /// Says in the document what each route needs.

@@ -1,6 +1,10 @@
 //! `aether api`: who may use the interface of this node.
 
-use std::path::Path;
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    path::Path,
+};
 
 use aether_mesh::{
     access::{Invite, Issuer, PublicKey, Revocation, Role, SecretKey, TokenError, wall_now},
@@ -12,10 +16,13 @@ use serde::Serialize;
 use super::Connected;
 use crate::{
     cli::{Api, Common, NoNode, Output, Remote, Secret},
-    client::{ApiFile, ClientError},
+    client::ClientError,
     interface::{self, Interface},
     output,
 };
+
+/// The file in the data folder with the id, role and end of each token that was printed.
+const ISSUED: &str = "api-tokens";
 
 pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
     match command {
@@ -39,11 +46,17 @@ struct Made {
 }
 
 fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::Result<()> {
-    let key = key(&common.settings()?.settings.data)?;
+    let data = common.settings()?.settings.data;
+    let key = key(&data)?;
     let now = wall_now();
     let made = interface::token(&key, role, now, now + expires)?;
     let (token, id) = (made.to_text(), peer_id(&made.id()).to_string());
     let expires = made.grant().expires;
+    let list = File::options().append(true).create(true).open(data.join(ISSUED));
+    let line = format!("{id} {role} {expires}\n");
+    if let Err(error) = list.and_then(|mut list| list.write_all(line.as_bytes())) {
+        output::note(&format!("can't list its id in {}: {error}", data.join(ISSUED).display()));
+    }
     if common.output == Output::Json {
         let (role, expires) = (role.to_string(), expires.as_secs());
         return Ok(output::json(&Made { token, id, role, expires })?);
@@ -94,13 +107,18 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     let revocation = Revocation::sign(&issuer, revoked, wall_now())?;
     if !give(common, remote, &revocation).await? {
         let file = Interface::open(&data, key.public(), wall_now())?;
-        file.revoke(revocation.clone(), wall_now())?;
-        // A node that has just started may have read the file before.
-        if ApiFile::read(&data).ok().flatten().is_some() {
-            give(common, remote, &revocation).await?;
-        }
+        file.revoke(revocation, wall_now())?;
     }
     let revoked = peer_id(&revoked).to_string();
+    // Not refused: the first release kept no list.
+    let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
+    if Invite::parse(&what.0).is_err() && !issued.lines().any(|line| line.starts_with(&revoked)) {
+        output::note(&format!(
+            "warning: this id is unknown here. If it was mistyped, the token still works: compare \
+             it with those in {}",
+            data.join(ISSUED).display()
+        ));
+    }
     if common.output == Output::Json {
         return Ok(output::json(&Revoked { revoked })?);
     }

@@ -114,7 +114,6 @@ fn new(
 ) -> anyhow::Result<()> {
     let folder = admin.path(common)?;
     let spare = spare.unwrap_or_else(|| beside(&folder));
-    anyhow::ensure!(folder != spare, "the spare key needs a folder of its own");
     let also = also.iter().map(|peer| key_of(peer)).collect::<anyhow::Result<Vec<_>>>()?;
     let founded = Admin::found(&folder, &spare, name, &also)?;
     let mesh = founded.genesis.mesh_id().to_string();

@@ -93,8 +93,6 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
     let file = ApiFile { api, pid, peer, token: None, certificate: None };
     let key = (settings.api.auth == Auth::Token).then_some(key);
     let mut told = Told::write(file, settings.data.clone(), key, certificate)?;
-    // A command that saw no file yet has written what it revoked to disk, and not told this node.
-    interface.reload(wall_now())?;
     match dev {
         Some(dev) => dev.begin(&node, &groups, told.file()).await?,
         None => greet(&node, settings, told.file(), served.as_deref()).await?,
@@ -189,7 +187,13 @@ fn start_log(log: &Log) {
 
 /// Makes the folder, for its owner only, and tries to write into it: all that is to come needs it.
 fn prepare(data: &Path) -> io::Result<()> {
-    if !data.join(KEY).exists() {
+    if !data.join(KEY).exists() && data.join("store/FORMAT").exists() {
+        tracing::warn!(
+            data = %data.display(),
+            "{KEY} is gone, so others take this for a new node: to keep its memberships and its \
+             votes, stop it and restore that file"
+        );
+    } else if !data.join(KEY).exists() {
         // A disk that isn't mounted looks like a node's first start.
         tracing::info!(
             data = %data.display(),

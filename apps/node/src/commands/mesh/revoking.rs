@@ -45,7 +45,14 @@ pub(super) async fn revoke(
     how: How,
 ) -> anyhow::Result<()> {
     let (key, is_sure) = match Invite::parse(what) {
-        Ok(invite) => (invite.id(), true),
+        Ok(invite) => {
+            anyhow::ensure!(
+                invite.genesis() == &admin.open(common)?.genesis,
+                "this is no invite to this admin's mesh; name another admin with --admin, or take \
+                 a token of a node's interface back with `aether api revoke`"
+            );
+            (invite.id(), true)
+        }
         Err(TokenError::OtherKind { found: "a revocation", .. }) => {
             let revocation = Revocation::parse(what)?;
             return give(common, remote, &revocation, None, how).await;

@@ -183,6 +183,7 @@ async fn a_revoked_token_is_no_good_and_stays_so() {
     assert!(check(&node, one).await && check(&node, &two).await);
     let revoked = output(&mut node.aether(&["api", "revoke", one_id]));
     assert!(revoked.status.success() && stderr(&revoked).contains(one_id), "{revoked:?}");
+    assert!(!stderr(&revoked).contains("unknown"), "{revoked:?}");
     assert!(!check(&node, one).await, "at once");
     assert!(check(&node, &two).await && output(&mut node.aether(&["status"])).status.success());
     let peer = node.client.status().await.unwrap().peer.to_string();
@@ -251,9 +252,13 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
     let message = failure(&output(&mut node.aether(&["api", "revoke", &writer])), 1);
     assert!(message.contains("aether mesh revoke"), "{message}");
 
+    for token in [&own, foreign.trim()] {
+        let message = failure(&output(&mut node.aether(&["mesh", "revoke", token])), 1);
+        assert!(message.contains("no invite to this admin's mesh"), "{message}");
+    }
     let revoked = output(&mut node.aether(&["mesh", "revoke", &writer]));
     assert!(revoked.status.success(), "{}", stderr(&revoked));
-    until("the revocation", || async { client(&writer).status().await.is_err() }).await;
+    assert!(client(&writer).status().await.is_err(), "in force when the command ends");
     let problem = refusal(&client(&writer)).await;
     assert!(problem.status == 401 && problem.detail.contains("was revoked"), "{problem:?}");
     client(&validator).status().await.unwrap();
@@ -306,4 +311,24 @@ async fn secrets_are_not_logged_nor_shown() {
         }
         assert!(!text.contains(key));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_streams_though_the_command_does_not_reach_the_node() {
+    use futures::StreamExt as _;
+    let node = Node::start("unreached", &["--api-auth", "token"]).await;
+    let reader = token(node.home.path(), "reader");
+    let client = Client::with(node.client.url(), &ClientOptions::default().token(&reader)).unwrap();
+    let mut events = client.subscribe("news").await.unwrap();
+    fs::remove_file(node.data().join("api.json")).unwrap();
+    let revoke = |what: &str| output(aether(node.home.path()).args(["api", "revoke", what]));
+
+    let other = aether_mesh::identity::generate().unwrap().public();
+    let mistyped = revoke(&aether_mesh::identity::peer_id(&other).to_string());
+    assert!(stderr(&mistyped).contains("unknown here"), "{mistyped:?}");
+    client.status().await.unwrap();
+
+    assert!(revoke(&reader).status.success());
+    assert!(client.status().await.is_err());
+    within("the stream's end", async { while let Some(Ok(_)) = events.next().await {} }).await;
 }
