@@ -68,6 +68,11 @@ fn is_shared(ip: Ipv4Addr) -> bool {
     first == 100 && second & 0b1100_0000 == 64
 }
 
+/// Whether an address names a transport that nodes have.
+pub(crate) fn has_transport(address: &Multiaddr) -> bool {
+    address.iter().any(|it| matches!(it, Protocol::Tcp(_) | Protocol::QuicV1 | Protocol::Memory(_)))
+}
+
 /// Whether an address leads through a relay.
 pub(crate) fn is_relayed(address: &Multiaddr) -> bool {
     address.iter().any(|part| part == Protocol::P2pCircuit)

@@ -9,6 +9,7 @@
 mod blocking;
 mod events;
 mod neighbours;
+mod probes;
 mod providers;
 mod reach;
 mod status;
@@ -326,7 +327,11 @@ struct Link {
     punched: bool,
     /// Whether it is one by TCP that was faster than one by QUIC.
     was_faster: bool,
+    /// Whether the peer came in though this node can't have opened a NAT for it.
+    unsolicited: bool,
     since: Time,
+    /// When it was probed, while there is no answer.
+    probed: Option<Time>,
     /// Where the peer sees this node.
     seen_as: Option<IpAddr>,
     /// From which port, by UDP.
@@ -457,6 +462,9 @@ impl Network {
     fn begin_with(&mut self, address: Multiaddr) {
         let (bare, peer) = discovery::split_peer(address.clone());
         let Some(Protocol::Dnsaddr(name)) = bare.iter().next() else {
+            if !discovery::has_transport(&bare) {
+                tracing::warn!(%address, "can't be dialed: write /udp/PORT/quic-v1 or /tcp/PORT");
+            }
             return self.dialer.seed(address);
         };
         let name = (name.into_owned(), peer);

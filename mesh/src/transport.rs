@@ -10,6 +10,7 @@
 //! whatever transport, and lets the peer in or not before any protocol sees it.
 
 mod farewell;
+mod interfaces;
 mod meant;
 mod named;
 

@@ -9,7 +9,7 @@
 //!    waits `alone` at most, and those that were connected come first: their path may be back.
 //! 3. Seeds are never forgotten, nor the addresses that they were given with. While nobody is
 //!    connected, or only neighbours of a site that has lost the Internet, seeds are wanted and wait
-//!    `alone` at most. One without a peer id is dialed only then.
+//!    `alone` at most. One without a peer id is dialed then, and until it has answered once.
 //! 4. One that is left alone isn't dialed for so long, whatever is heard of it.
 //! 5. Those that are wanted are dialed though the target is reached, and aren't given up.
 //! 6. The table is bounded; over the bound the candidate with the most failures is forgotten.
@@ -65,6 +65,8 @@ pub(crate) struct Dialer {
     rng: ChaCha12Rng,
     candidates: BTreeMap<PeerId, Candidate>,
     seeds: BTreeMap<Multiaddr, Wait>,
+    /// Those of `seeds` that have answered.
+    reached: BTreeSet<Multiaddr>,
     connected: BTreeSet<PeerId>,
     dialing: BTreeSet<PeerId>,
     banned: BTreeSet<PeerId>,
@@ -113,6 +115,7 @@ impl Dialer {
             rng: ChaCha12Rng::seed_from_u64(seed),
             candidates: BTreeMap::new(),
             seeds: BTreeMap::new(),
+            reached: BTreeSet::new(),
             connected: BTreeSet::new(),
             dialing: BTreeSet::new(),
             banned: BTreeSet::new(),
@@ -161,6 +164,26 @@ impl Dialer {
 
     pub(crate) fn addresses(&self, peer: &PeerId) -> &[Multiaddr] {
         self.candidates.get(peer).map_or(&[], |candidate| &candidate.addresses)
+    }
+
+    /// Whether the node may have sent to a peer lately, also in its last life and to punch a hole.
+    /// It hasn't if it never heard of the peer, or knows nobody who could have been their relay.
+    pub(crate) fn may_have_dialed(&self, peer: &PeerId) -> bool {
+        let mut known = self.candidates.values().flat_map(|candidate| &candidate.addresses);
+        self.candidates.contains_key(peer) && known.any(|address| !super::is_relayed(address))
+    }
+
+    /// A dial of this address has succeeded.
+    pub(crate) fn reached(&mut self, address: &Multiaddr) {
+        let bare = super::split_peer(address.clone()).0;
+        if self.seeds.contains_key(&bare) {
+            self.reached.insert(bare);
+        }
+    }
+
+    /// Whether nobody is connected who leads to the rest of the mesh.
+    pub(crate) fn needs_seeds(&self) -> bool {
+        self.connected.is_empty() || self.is_cut_off
     }
 
     pub(crate) fn connected(&mut self, peer: PeerId) {
@@ -243,7 +266,7 @@ impl Dialer {
         let room = self.config.target.saturating_sub(busy);
         let free = self.config.parallel.saturating_sub(self.dialing.len());
         let is_alone = self.connected.is_empty();
-        let needs_seeds = is_alone || self.is_cut_off;
+        let needs_seeds = self.needs_seeds();
         let mut ready: Vec<(bool, bool, u32, u64, PeerId)> = Vec::new();
         for (peer, candidate) in &self.candidates {
             let idle = !self.connected.contains(peer) && !self.dialing.contains(peer);
@@ -264,12 +287,10 @@ impl Dialer {
             self.dialing.insert(peer);
             dials.push(Dial::Peer(peer, self.candidates[&peer].addresses.clone()));
         }
-        if needs_seeds {
-            for (address, wait) in &mut self.seeds {
-                if wait.is_over(now, true) {
-                    *wait = back_off(*wait, now, &self.config, &mut self.rng);
-                    dials.push(Dial::Address(address.clone()));
-                }
+        for (address, wait) in &mut self.seeds {
+            if (needs_seeds || !self.reached.contains(address)) && wait.is_over(now, needs_seeds) {
+                *wait = back_off(*wait, now, &self.config, &mut self.rng);
+                dials.push(Dial::Address(address.clone()));
             }
         }
         dials
@@ -444,13 +465,15 @@ mod tests {
     }
 
     #[test]
-    fn seeds_without_a_peer_id_are_dialed_while_alone() {
+    fn seeds_without_a_peer_id_are_dialed_until_they_answer() {
         let mut dialer = dialer(3);
         dialer.seed(address(7));
         assert_eq!(dialer.due(Time::ZERO), [Dial::Address(address(7))]);
         let later = Time::from_millis(3_600_000);
         assert_eq!(dialer.due(later), [Dial::Address(address(7))]);
         dialer.connected(PeerId::random());
+        assert_eq!(dialer.due(later + Duration::from_secs(60)), [Dial::Address(address(7))]);
+        dialer.reached(&address(7));
         assert_eq!(dialer.due(later + Duration::from_secs(3600)), []);
     }
 

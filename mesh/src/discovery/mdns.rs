@@ -27,6 +27,10 @@ use tokio::time::Sleep;
 /// How long a node waits for an address of its own before it looks for others.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// How long a network may be quiet before a node asks. Upstream waits five minutes, and no event
+/// tells that a switch has begun to forward.
+const QUERY_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Nodes of this mesh that were seen on the local network.
 #[derive(Debug)]
 pub(crate) struct Seen(pub(crate) Vec<(PeerId, Multiaddr)>);
@@ -36,7 +40,7 @@ pub(crate) struct MeshMdns {
     mark: String,
     /// Whether the wrapped behaviour is polled. It then asks others, and so itself: without an
     /// address to answer with, nodes that start at the same time could miss each other until it
-    /// asks again, minutes later.
+    /// asks again.
     has_begun: bool,
     /// Until it is polled without one: a node may listen nowhere, and look for others all the same.
     patience: Pin<Box<Sleep>>,
@@ -44,7 +48,8 @@ pub(crate) struct MeshMdns {
 
 impl MeshMdns {
     pub(crate) fn new(mesh: &MeshId, local: PeerId) -> std::io::Result<Self> {
-        let inner = mdns::tokio::Behaviour::new(mdns::Config::default(), local)?;
+        let config = mdns::Config { query_interval: QUERY_INTERVAL, ..mdns::Config::default() };
+        let inner = mdns::tokio::Behaviour::new(config, local)?;
         let patience = Box::pin(tokio::time::sleep(PATIENCE));
         Ok(Self { inner, mark: mark(mesh), has_begun: false, patience })
     }

@@ -48,6 +48,7 @@ impl Network {
             SwarmEvent::ListenerClosed { listener_id, reason, .. } => {
                 match self.relays.ended(self.clock.now(), listener_id) {
                     Some(relay) => tracing::info!(%relay, ?reason, "not reached through the relay"),
+                    None if reason.is_ok() => tracing::debug!("stopped listening"),
                     None => tracing::warn!(?reason, "stopped listening"),
                 }
             }
@@ -171,7 +172,15 @@ impl Network {
             agent: String::new(),
             failed_punches: None,
         });
+        let (now, is_relayed) = (link.since, link.relayed);
         state.connections.insert(id, link);
+        match endpoint {
+            ConnectedPoint::Dialer { address, .. } => self.dialer.reached(address),
+            // A direct connection beside a relayed one is no sign of trouble.
+            ConnectedPoint::Listener { .. } => {
+                self.probe(peer, |old| now >= old.since + SETTLE && (is_relayed || !old.relayed));
+            }
+        }
         self.dialer.connected(peer);
         self.tell_access(AccessEvent::Connected { peer: key });
     }
@@ -253,6 +262,7 @@ impl Network {
         state.agent = info.agent_version.chars().take(64).collect();
         let link = state.connections.get_mut(&connection);
         let seen = link.as_ref().map(|link| discovery::reach(&link.address));
+        let is_unsolicited = link.as_ref().is_some_and(|link| link.unsolicited);
         if let Some(link) = link.filter(|link| !link.relayed) {
             link.seen_as = reach::ip(&info.observed_addr);
             link.seen_port = reach::udp_port(&info.observed_addr);
@@ -267,16 +277,19 @@ impl Network {
         self.dial_neighbour(peer, &info.listen_addrs);
         // An address on the other's own machine means nothing to us if it came from elsewhere.
         let elsewhere = seen.is_some_and(|reach| reach > Reach::Machine);
-        let useful = info.listen_addrs.into_iter().take(16).filter(|address| {
+        let useful = info.listen_addrs.into_iter().filter(|address| {
             self.is_useful(address) && !(elsewhere && discovery::reach(address) == Reach::Machine)
         });
-        let bare = useful.map(|address| discovery::split_peer(address).0);
+        let bare = useful.take(16).map(|address| discovery::split_peer(address).0);
         for bare in discovery::one_per_relay(bare) {
             if speaks_link {
                 self.swarm.behaviour_mut().kad.add_address(&peer, bare.clone());
                 self.book.remember(peer, &bare);
             }
             self.dialer.found(peer, bare);
+        }
+        if is_unsolicited {
+            self.on_reached_at(info.observed_addr);
         }
         self.forget_outdated();
         self.look_at_nat();
@@ -361,6 +374,9 @@ impl Network {
     }
 
     fn on_link(&mut self, event: request_response::Event<Vec<u8>, ()>) {
+        if let request_response::Event::Message { peer, connection_id, .. } = &event {
+            self.on_heard(*peer, *connection_id);
+        }
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
                 Message::Request { request, channel, .. } => {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | one of an interface, as far as the preset reaches | while the interface has it |
 //! | a public one by IPv6 | likewise, but alone it makes no public node: home routers let nobody in |
-//! | one that peers see | once a peer has reached it (AutoNAT v2), until no peer sees it any more |
+//! | one that peers see | once a peer has reached it (AutoNAT v2, or unsolicited), until no peer sees it any more |
 //! | one at a relay | while the relay keeps it |
 //! | one that the user named | always |
 
@@ -19,6 +19,9 @@ use crate::discovery::nat::{self, Way};
 const WITNESSES: usize = 2;
 /// Addresses of which it is remembered who couldn't reach them.
 const MAX_DENIED: usize = 64;
+
+/// Addresses that are told, beyond which no peer's word adds one.
+const MAX_TOLD: usize = 8;
 
 /// What is known of this node's own addresses.
 #[derive(Debug, Default)]
@@ -53,6 +56,11 @@ impl Network {
         if !self.config.external.contains(address) {
             self.swarm.remove_external_address(address);
         }
+        if !discovery::is_relayed(address) {
+            for peer in self.peers.keys().copied().collect::<Vec<_>>() {
+                self.probe(peer, |_| true);
+            }
+        }
         self.on_new_network();
     }
 
@@ -82,6 +90,26 @@ impl Network {
             denied.remove(address);
             tracing::warn!(%address, "others can't reach this address: a firewall may be closed");
             self.swarm.remove_external_address(address);
+            self.on_addresses();
+        }
+    }
+
+    /// A peer came in unsolicited, and says that it dialed this address. AutoNAT asks only peers
+    /// that a node has dialed itself, so a mesh's first node has no other way to learn the address
+    /// that a cloud or a router forwards to it.
+    pub(super) fn on_reached_at(&mut self, address: Multiaddr) {
+        let address = discovery::split_peer(address).0;
+        let Some(seen) = ip(&address) else { return };
+        let is_alike = |own: &&Multiaddr| {
+            ip(own).is_some_and(|ip| ip.is_ipv4() == seen.is_ipv4())
+                && own.iter().skip(1).eq(address.iter().skip(1))
+        };
+        let alike: Vec<&Multiaddr> = self.swarm.listeners().filter(is_alike).collect();
+        let is_forwarded = !alike.is_empty() && !alike.iter().any(|own| self.is_useful(own));
+        let told: Vec<&Multiaddr> = self.swarm.external_addresses().collect();
+        let is_new = told.len() < MAX_TOLD && !told.contains(&&address);
+        if is_new && self.is_useful(&address) && (is_forwarded || alike.contains(&&address)) {
+            self.swarm.add_external_address(address);
             self.on_addresses();
         }
     }
@@ -176,7 +204,13 @@ impl Network {
         let is_replaced = |state: &Peer| state.connections.values().any(|link| link.relayed);
         let was_relayed = self.peers.get(peer).is_some_and(is_replaced);
         let is_inward = !endpoint.is_dialer() && !endpoint.is_relayed();
+        let is_from_outside = self.config.preset.is_internet() && self.is_useful(&address);
         Link {
+            unsolicited: is_inward
+                && is_from_outside
+                && !was_relayed
+                && !self.dialer.may_have_dialed(peer),
+            probed: None,
             relay: discovery::relay(through),
             punched: is_inward && was_relayed && !self.is_public(),
             was_faster: endpoint.is_dialer() && is_tcp && has_quic,

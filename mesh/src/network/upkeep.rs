@@ -1,7 +1,7 @@
 //! What the network driver does by itself, on its tick: it looks for peers, settles on one
 //! connection to each, and lets go of what it has no room for.
 
-use libp2p::swarm::DialError;
+use libp2p::swarm::{DialError, dial_opts::PeerCondition};
 
 use super::*;
 
@@ -11,8 +11,13 @@ impl Network {
         for dial in self.dialer.due(self.clock.now()) {
             let result = match &dial {
                 Dial::Peer(peer, addresses) => {
+                    // Kademlia may dial all the time, and by dead addresses alone.
+                    let condition = match self.dialer.needs_seeds() {
+                        true => PeerCondition::Disconnected,
+                        false => PeerCondition::DisconnectedAndNotDialing,
+                    };
                     let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
-                    self.swarm.dial(options.build())
+                    self.swarm.dial(options.condition(condition).build())
                 }
                 Dial::Address(address) => self.swarm.dial(address.clone()),
             };
@@ -37,6 +42,7 @@ impl Network {
             return;
         }
         self.next_tick = now + TICK;
+        self.close_silent(now);
         self.settle_connections(now);
         self.greet_silent(now);
         self.trim();
@@ -128,7 +134,7 @@ impl Network {
     /// Walks through Kademlia for peers nearby, at most once a second.
     pub(super) fn bootstrap(&mut self) {
         let now = self.clock.now();
-        if now >= self.next_bootstrap {
+        if now >= self.next_bootstrap && !self.peers.is_empty() {
             self.next_bootstrap = now + Duration::from_secs(1);
             let _ = self.swarm.behaviour_mut().kad.bootstrap();
         }

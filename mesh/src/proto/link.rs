@@ -13,6 +13,7 @@
 //! | 4 | services | see [`directory::Message`] |
 //! | 5 | access | see [`access::Message`] |
 //! | 6 | blobs | see [`Here`] |
+//! | 23 | [`PROBE`] | nothing: this kind stays unknown |
 
 use aether_core::{
     Hash, PublicKey,
@@ -24,6 +25,9 @@ use super::{access, blob::finder::Here, envelope::TopicId, roster, service::dire
 
 /// Largest frame, in bytes. The transport refuses a larger one before it allocates.
 pub const MAX_FRAME: usize = 256 * 1024;
+
+/// A frame that every release acknowledges and ignores, which shows that a connection works.
+pub const PROBE: [u8; 3] = [0x82, 23, 0xa0];
 
 /// Most entries in one [`Tips`] or [`Want`].
 pub const MAX_ENTRIES: usize = 64;
@@ -284,6 +288,11 @@ mod tests {
             Frame::Access(access::Message::Ask),
             Frame::Access(access::Message::Want { held: vec![7; 32].into() }),
         ]
+    }
+
+    #[test]
+    fn a_probe_is_no_fault() {
+        assert_eq!(Frame::decode(&PROBE), Err(FrameError::UnknownKind { kind: 23 }));
     }
 
     #[test]

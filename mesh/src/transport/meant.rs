@@ -7,20 +7,19 @@
 //! answers is looked at here, where the others still count.
 
 use std::{
-    collections::BTreeMap,
     io,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
 use libp2p::{
     Multiaddr, PeerId, Transport, TransportError,
     core::transport::{Boxed, DialOpts, ListenerId, TransportEvent},
-    multiaddr::Protocol,
 };
 
-use crate::discovery::split_peer;
+use super::interfaces::Interfaces;
+use crate::discovery::{is_relayed, split_peer};
 
 /// Another node than the one that was dialed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -43,12 +42,14 @@ impl Stranger {
 pub(super) struct Meant<M> {
     inner: Boxed<(PeerId, M)>,
     /// Where this node listens, but for relays: others are reached by the same.
-    own: BTreeMap<Multiaddr, ListenerId>,
+    own: Interfaces,
+    /// An address that is still to be reported in the place of one that has expired.
+    promoted: Option<(ListenerId, Multiaddr)>,
 }
 
 impl<M> Meant<M> {
     pub(super) fn new(inner: Boxed<(PeerId, M)>) -> Self {
-        Self { inner, own: BTreeMap::new() }
+        Self { inner, own: Interfaces::default(), promoted: None }
     }
 }
 
@@ -76,7 +77,7 @@ impl<M: Send + 'static> Transport for Meant<M> {
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<io::Error>> {
         let (bare, meant) = split_peer(address.clone());
-        if meant.is_some() && self.own.contains_key(&bare) {
+        if meant.is_some() && self.own.contains(&bare) {
             return Err(TransportError::MultiaddrNotSupported(address));
         }
         let dial = self.inner.dial(address, options)?;
@@ -95,22 +96,28 @@ impl<M: Send + 'static> Transport for Meant<M> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        let polled = Pin::new(&mut self.inner).poll(context);
-        match &polled {
-            Poll::Ready(TransportEvent::NewAddress { listener_id, listen_addr })
-                if !listen_addr.iter().any(|part| part == Protocol::P2pCircuit) =>
-            {
-                self.own.insert(listen_addr.clone(), *listener_id);
-            }
-            Poll::Ready(TransportEvent::AddressExpired { listen_addr, .. }) => {
-                self.own.remove(listen_addr);
-            }
-            Poll::Ready(TransportEvent::ListenerClosed { listener_id, .. }) => {
-                self.own.retain(|_, listener| listener != listener_id);
-            }
-            _ => {}
+        if let Some((listener_id, listen_addr)) = self.promoted.take() {
+            return Poll::Ready(TransportEvent::NewAddress { listener_id, listen_addr });
         }
-        polled
+        loop {
+            let event = ready!(Pin::new(&mut self.inner).poll(context));
+            match &event {
+                TransportEvent::NewAddress { listener_id, listen_addr } => {
+                    let is_reported =
+                        is_relayed(listen_addr) || self.own.add(*listener_id, listen_addr);
+                    if !is_reported {
+                        continue;
+                    }
+                }
+                TransportEvent::AddressExpired { listener_id, listen_addr } => {
+                    let next = self.own.remove(*listener_id, listen_addr);
+                    self.promoted = next.map(|next| (*listener_id, next));
+                }
+                TransportEvent::ListenerClosed { listener_id, .. } => self.own.close(*listener_id),
+                _ => {}
+            }
+            return Poll::Ready(event);
+        }
     }
 }
 

@@ -206,6 +206,22 @@ impl World {
         hosts.collect()
     }
 
+    /// One more host that has a private address alone, to which a public one is forwarded, as in
+    /// most clouds; and that public address.
+    ///
+    /// # Errors
+    /// The system refuses it.
+    pub fn cloud(&mut self) -> io::Result<(Host, String)> {
+        let host = self.home(Nat::PortKeeping)?;
+        let (router, n) = (&host.routers[0], self.sites);
+        self.keeper.run(&format!(
+            "ip netns exec {router} nft 'flush chain ip site through
+             add chain ip site inward {{ type nat hook prerouting priority -100; }}
+             add rule ip site inward iifname wan dnat to 192.168.{n}.2'"
+        ))?;
+        Ok((host, format!("203.0.113.{}", 100 + n)))
+    }
+
     /// Pulls a host's cable.
     ///
     /// # Errors

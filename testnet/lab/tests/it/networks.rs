@@ -60,6 +60,11 @@ fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// Runs a script on a host.
+fn sh(host: &Host, script: &str) {
+    assert!(host.command("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
+}
+
 struct Node {
     host: Host,
     data: PathBuf,

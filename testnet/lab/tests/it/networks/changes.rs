@@ -1,13 +1,13 @@
 //! Networks that change while nodes talk, and peers that vanish.
 
 use std::{
-    thread,
+    fs, thread,
     time::{Duration, Instant},
 };
 
 use aether_lab::hosts::{Nat, World};
 
-use super::{Node, Reader, full, missing, public, publish, until, world};
+use super::{Node, Reader, full, missing, public, publish, sh, until, world};
 
 /// The longest silence before a line that there was a path for. `paths` says when one began anew.
 fn silence(begun: Instant, read: &[Instant], paths: &[Instant]) -> Duration {
@@ -131,4 +131,45 @@ fn a_node_tells_no_address_that_it_has_no_more() {
     }
     until("the new address", || tells("203.0.113.77").filter(|it| *it));
     until("the old one to go", || tells(&before).filter(|it| !it));
+}
+
+#[test]
+fn a_laptop_with_a_new_address_gives_up_its_tcp_connections_without_waiting_for_pings() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (public, seed) = public(&mut world, folder.path());
+    let host = world.home(Nat::PortKeeping).unwrap();
+    world.let_out_only(&host, 4001).unwrap();
+    let seed = seed.replace("udp/4001/quic-v1", "tcp/4001");
+    let laptop = Node::start(&host, folder.path(), "laptop", Some(&seed));
+    let reader = Reader::start(&public, "news", 40);
+    until("a member", || laptop.peers().into_iter().find(|peer| peer["state"] == "alive"));
+    publish(&laptop, "news", "before", 20, Duration::from_millis(50));
+    sh(&host, "ip -4 addr flush dev eth0; ip addr add 192.168.1.77/24 dev eth0");
+    sh(&host, "ip route add default via 192.168.1.1");
+    let begun = Instant::now();
+    publish(&laptop, "news", "after", 20, Duration::ZERO);
+    assert_eq!(missing(&reader.finish(), &["before", "after"], 20), [""; 0]);
+    eprintln!("heard again by TCP after {:?}", begun.elapsed());
+    let log = fs::read_to_string(laptop.data.with_extension("log")).unwrap();
+    assert!(log.contains("no answer since a network changed"), "{log}");
+}
+
+#[test]
+#[ignore = "takes over a minute: testnet/nightly.sh networks"]
+fn a_home_finds_back_to_a_seed_that_was_off_and_has_a_dead_address() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (mut public, seed) = public(&mut world, folder.path());
+    let rules = "chain to { type filter hook input priority 0; tcp dport 4001 drop; }";
+    sh(&public.host, &format!("nft 'table ip firewall {{ {rules}; }}'"));
+    let host = world.home(Nat::PortKeeping).unwrap();
+    let home = Node::start(&host, folder.path(), "home", Some(&seed));
+    until("a member", || home.peers().into_iter().find(|peer| peer["state"] == "alive"));
+    public.kill();
+    thread::sleep(Duration::from_secs(60));
+    let public = Node::start(&public.host, folder.path(), "public", None);
+    let (begun, id) = (Instant::now(), public.id());
+    until("a link", || is_connected(&home, &id).then_some(()));
+    eprintln!("back at its seed after {:?}", begun.elapsed());
 }

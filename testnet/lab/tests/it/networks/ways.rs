@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use aether_lab::hosts::{Ip, Nat};
 
-use super::{Node, Reader, missing, public, publish, until, world};
+use super::{Node, Reader, missing, public, publish, sh, until, world};
 
 /// Two nodes read what the other publishes, and one has a file of the other's, which takes a
 /// connection between the two.
@@ -72,4 +72,20 @@ fn a_home_behind_two_routers_has_direct_links() {
     meet(folder.path(), [&inner, &home]);
     let id = home.id();
     until("a direct link", || (inner.is_relayed(&id) == Some(false)).then_some(()));
+}
+
+#[test]
+fn a_first_node_in_a_cloud_serves_homes_though_it_has_hundreds_of_private_addresses() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (host, ip) = world.cloud().unwrap();
+    sh(&host, "seq -f 'addr add 172.18.%g.1/24 dev lo' 200 | ip -batch -");
+    let cloud = Node::start(&host, folder.path(), "cloud", None);
+    let seed = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", cloud.id());
+    let homes = ["ann", "bob"].map(|name| {
+        Node::start(&world.home(Nat::PortKeeping).unwrap(), folder.path(), name, Some(&seed))
+    });
+    meet(folder.path(), homes.each_ref());
+    assert_eq!(cloud.ask(&["status"]).unwrap()["reachability"], "public");
+    assert_ne!(homes[0].ask(&["status"]).unwrap()["reachability"], "public");
 }
