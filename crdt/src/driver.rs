@@ -162,13 +162,10 @@ impl Driver {
         let mut stopping = pin!(stopping);
         let mut is_open = true;
         // What the life before had still to delete.
-        self.commit();
+        let mut put_off = self.commit();
         while is_open || self.is_busy() {
             let wake = self.rooms.values().filter_map(|room| room.wake).min();
-            let mut until = wake.unwrap_or(Time::MAX).min(self.looked + LOOK);
-            if self.is_lingering() {
-                until = until.min(self.linger);
-            }
+            let mut until = wake.into_iter().chain(put_off).fold(self.looked + LOOK, Time::min);
             if let Some(stopped) = self.stopped.filter(|_| is_open) {
                 if self.has_documents() && self.now() < stopped + LAST_EDITS {
                     until = until.min(self.now() + LOOK_FOR_DOCUMENTS);
@@ -216,7 +213,7 @@ impl Driver {
                 () = &mut stopping, if self.stopped.is_none() => self.stop(),
                 () = tokio::time::sleep(wait) => self.on_timeout(),
             }
-            self.commit();
+            put_off = self.commit();
         }
         self.end().await;
     }
@@ -354,18 +351,21 @@ impl Driver {
     }
 
     /// Drafts what waits and commits what is gathered, if no commit is under way; else drafts what
-    /// is much.
-    fn commit(&mut self) {
+    /// is much. Returns when to call it again if it has put something off: all writers may be
+    /// waiting, and then nothing else wakes the driver.
+    fn commit(&mut self) -> Option<Time> {
         if self.committing.is_some() {
-            return self.draft_all(AHEAD);
+            self.draft_all(AHEAD);
+            return None;
         }
         if self.is_lingering() {
-            return;
+            return Some(self.linger);
         }
         self.draft_all(1);
         self.sweep();
         if self.gathered.batch.is_empty() {
-            return;
+            // Edits that changed nothing may have others behind them.
+            return self.is_busy().then(|| self.now());
         }
         let mut changes = std::mem::take(&mut self.gathered);
         self.begin(&mut changes);
@@ -375,6 +375,7 @@ impl Driver {
         let ticket = self.store.commit(batch, Durability::Synced);
         self.committing = Some((changes, ticket));
         self.since = self.now();
+        None
     }
 
     /// Drafts what waits in each space, if that is so many edits.

@@ -95,6 +95,20 @@ async fn talk(one: &mut Side, other: &mut Side) {
 }
 
 #[tokio::test]
+async fn a_commit_that_waits_for_more_writers_names_the_time_to_go_on_without_them() {
+    let home = tempfile::tempdir().unwrap();
+    let mut side = open(home.path(), 1, None);
+    side.settle().await;
+    let _answer = side.put(b"key", 1);
+    let later = side.driver.now() + Duration::from_secs(3600);
+    (side.driver.answered, side.driver.linger) = (2, later);
+    assert_eq!(side.driver.commit(), Some(later));
+    side.driver.linger = Time::ZERO;
+    assert_eq!(side.driver.commit(), None);
+    assert!(side.driver.committing.is_some());
+}
+
+#[tokio::test]
 async fn what_a_full_disk_holds_up_is_written_in_its_order_once_there_is_room() {
     let (home, small) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let faults = Faults::new();
