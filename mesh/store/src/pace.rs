@@ -10,6 +10,8 @@
 //! 2. The engine's thread has nothing to do that takes long: [another one](crate::merges) merges.
 //! 3. The more tables wait to be merged, the longer a commit waits for each of its bytes. So rows
 //!    come no faster than they are merged, and no commit waits for a whole merge.
+//! 4. Commits wait only so long, so tables may pile up all the same. The last ones before the
+//!    limit are larger, which gives a slow merge the time that it needs.
 
 use std::{sync::Arc, thread, time::Duration};
 
@@ -27,6 +29,10 @@ const MAX_CLOSED: usize = 3;
 
 /// Tables of a keyspace that aren't merged yet, up to which commits don't wait.
 const MANY_TABLES: usize = 10;
+
+/// Tables from which on a write buffer takes so many times its usual bytes.
+const CROWDED: usize = 20;
+const STRETCH: u64 = 4;
 
 /// So many that nothing more is written. At thirty the engine stops all writes.
 const MAX_TABLES: usize = 28;
@@ -101,7 +107,8 @@ impl Pace {
 
     /// Closes the write buffer of a keyspace that was written to, if it is full.
     pub(crate) fn close_full(&self, keyspace: &Keyspace) -> Result<(), WriteError> {
-        if keyspace.tree.active_memtable().size() < self.write_buffer {
+        let stretch = if keyspace.tree.l0_run_count() < CROWDED { 1 } else { STRETCH };
+        if keyspace.tree.active_memtable().size() < self.write_buffer.saturating_mul(stretch) {
             if merges::is_due(keyspace) {
                 self.merges.tell(keyspace);
             }
@@ -137,5 +144,29 @@ fn wait(tables: usize) -> Duration {
     match tables.saturating_sub(MANY_TABLES) {
         0 => Duration::ZERO,
         more => Duration::from_millis(1 << more.min(MAX_TABLES)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Batch, Durability, Store};
+
+    #[test]
+    fn while_a_merge_takes_long_the_last_tables_hold_more() {
+        let store = Store::temporary(Options { write_buffer: 512, ..Options::default() }).unwrap();
+        let keyspace = store.keyspace("k").unwrap();
+        let _merging = keyspace.store.shared.merge_alone();
+        for _ in 0..MAX_TABLES + 4 {
+            // A buffer's worth, over all keys.
+            let mut batch = Batch::new();
+            batch.put(&keyspace, [0], &[0; 256]).put(&keyspace, [255], &[0; 256]);
+            store.commit(batch, Durability::Buffered).wait().unwrap();
+            while keyspace.engine.tree.sealed_memtable_count() > 0 {
+                thread::sleep(Duration::from_millis(1));
+            }
+            assert!(has_room(&keyspace.store.shared, &keyspace.engine));
+        }
+        assert!(keyspace.engine.tree.l0_run_count() > CROWDED);
     }
 }

@@ -30,8 +30,8 @@ pub struct Options {
     /// Bytes of memory for blocks that were read. 16 MiB by default.
     pub cache: u64,
     /// Bytes of writes that each keyspace gathers in memory before it writes a table, up to four
-    /// times as many while tables are being written. Smaller saves memory, larger saves writes.
-    /// 8 MiB by default.
+    /// times as many while tables are being written, and again while merges lag. Smaller saves
+    /// memory, larger saves writes. 8 MiB by default.
     pub write_buffer: u64,
     /// Threads that write tables, besides the storage thread and one that merges them. 1 by
     /// default.
