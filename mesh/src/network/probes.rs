@@ -39,10 +39,19 @@ impl Network {
     }
 
     pub(super) fn close_silent(&mut self, now: Time) {
+        let is_over = |at: &Time| now >= *at + PROBE_TIMEOUT;
         for (peer, state) in &mut self.peers {
-            for (connection, link) in &mut state.connections {
-                if link.probed.take_if(|at| now >= *at + PROBE_TIMEOUT).is_some() {
-                    tracing::info!(%peer, "closed: no answer since a network changed");
+            let links = &mut state.connections;
+            let Some(probed) = links.values().find_map(|link| link.probed.filter(is_over)) else {
+                continue;
+            };
+            tracing::info!(%peer, "closed: no answer since a network changed");
+            // If no old connection is left, the peer has begun anew, and gossipsub greets it only
+            // once the new ones are closed, too.
+            let is_lost =
+                links.values().all(|link| link.probed.is_some() || link.since + SETTLE > probed);
+            for (connection, link) in links {
+                if link.probed.take_if(|at| is_over(at)).is_some() || is_lost {
                     self.swarm.close_connection(*connection);
                 }
             }
