@@ -4,9 +4,9 @@
 #   testnet/nightly.sh [PART ...]     all of them unless named
 #
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
-#             a twentieth of that of those that play years
+#             a twentieth of that of those that play years; then seeds that are new
 #   values    100,000 values of each kind, in by each door and out by each other; and 5,000 payments
-#             while nodes are killed and answers lost
+#             while nodes are killed and answers lost; and 10,000 pages from an edge that lies
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk
 #   tour      the testnet with 25 nodes, and with 50
@@ -28,6 +28,8 @@ seeds() {
     local status=0 seeds=${AETHER_SEEDS:-20000}
     AETHER_SEEDS=$seeds cargo test --locked --profile soak --workspace --test sim \
         --no-fail-fast -- --skip years || status=1
+    AETHER_SECONDS=60 cargo test --locked --profile soak --workspace --test sim \
+        --no-fail-fast -- feeds:: a_group a_validator all_restart || status=1
     AETHER_SEEDS=$((seeds / 20 + 1)) cargo test --locked --profile soak --workspace --test sim \
         --test years --no-fail-fast years || status=1
     return "$status"
@@ -36,7 +38,8 @@ seeds() {
 values() {
     AETHER_SEEDS=100000 cargo test --locked -p aether-node --lib -- \
         by_every_door read_each_other any_text whatever_is_exported &&
-        AETHER_PAYMENTS=5000 cargo test --locked -p aether-node --test it each_payment
+        AETHER_PAYMENTS=5000 cargo test --locked -p aether-node --test it each_payment &&
+        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it liars::
 }
 
 kills() {

@@ -20,7 +20,6 @@ use tokio::{
 
 use crate::edges::One;
 
-const PAGES: usize = 10_000;
 /// What it changes, and into what: no other words of a node have it.
 const TRUTH: &[u8] = b"honest";
 const LIE: &[u8] = b"forged";
@@ -93,9 +92,10 @@ fn page(number: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_ten_thousand_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
+async fn of_many_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
+    let count = std::env::var("AETHER_PAGES").map_or(1000, |count| count.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
-    for number in 0..PAGES {
+    for number in 0..count {
         std::fs::write(folder.path().join(number.to_string()), page(number)).unwrap();
     }
     let (behind, honest) = (plain().await, plain().await);
@@ -106,7 +106,7 @@ async fn of_ten_thousand_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
     one.node.dial(address).await.unwrap();
     one.edge.set_source(Source::Files(added.id().to_string())).await.unwrap();
 
-    let pages = stream::iter(0..PAGES).map(async |number| {
+    let pages = stream::iter(0..count).map(async |number| {
         let (status, text, _) = one.get(&format!("/{number}")).await;
         assert_eq!((status, text), (200, page(number)));
     });
@@ -119,7 +119,7 @@ async fn of_ten_thousand_pages_from_a_liar_no_wrong_byte_reaches_a_client() {
     let all = async { tokio::join!(served, cut_off).0 };
     // A deadline that only a defect reaches.
     let served = tokio::time::timeout(Duration::from_secs(1200), all).await;
-    assert_eq!(served.expect("it takes a minute"), PAGES);
+    assert_eq!(served.expect("it takes a minute"), count);
     assert!(lies.load(Ordering::Relaxed) > 0);
     for node in [&one.node, &behind, &honest] {
         node.shutdown().await;
