@@ -13,7 +13,6 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
 };
-use socket2::SockRef;
 use tokio::{
     net::TcpListener,
     sync::{Semaphore, watch},
@@ -44,6 +43,7 @@ const MAX_FIELDS: usize = 100;
 const STREAMS: u32 = 128;
 /// Bytes that wait in the kernel for a client that is slower than the cache: enough to keep it
 /// busy. More would cost memory for each, and give some clients all that others wait for.
+#[cfg(target_os = "linux")]
 const UNSENT: u32 = 256 << 10;
 /// Most connections at a time. Others wait to be taken.
 const CONNECTIONS: usize = 16 << 10;
@@ -139,7 +139,8 @@ impl<O: Origin> Server<O> {
             let (stream, peer) = accept(&listener).await?;
             // Small answers leave at once; if that can't be had, they leave later.
             let _ = stream.set_nodelay(true);
-            let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
+            #[cfg(target_os = "linux")]
+            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
             while connections.try_join_next().is_some() {}
             let mut stream = TimeoutStream::new(stream);
             stream.set_write_timeout(Some(patience));
