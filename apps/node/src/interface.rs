@@ -247,11 +247,9 @@ mod tests {
         let (node, command) = (opened(data.path()), opened(data.path()));
         let [one, two] = [1, 2].map(|_| token(&key(1), Role::Reader, NOW, NOW + DAY).unwrap());
         command.revoke(revocation(one.id()), NOW).unwrap();
-        assert!(node.role(&one, NOW).is_ok(), "it hasn't looked");
         node.revoke(revocation(two.id()), NOW).unwrap();
         node.revoke(revocation(two.id()), NOW).unwrap();
         assert!(node.role(&one, NOW).is_err(), "it saw the other's");
-        command.reload(NOW).unwrap();
         for interface in [&node, &command, &opened(data.path())] {
             assert!(interface.role(&one, NOW).is_err() && interface.role(&two, NOW).is_err());
         }

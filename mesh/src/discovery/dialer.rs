@@ -339,17 +339,6 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_keeps_its_address_however_many_others_it_tells() {
-        let (mut dialer, seed) = (dialer(3), PeerId::random());
-        dialer.seed(address(1).with_p2p(seed).unwrap());
-        for port in 2..40 {
-            dialer.found(seed, address(port));
-        }
-        assert_eq!(dialer.addresses(&seed).len(), MAX_ADDRESSES + 1);
-        assert!(dialer.addresses(&seed).contains(&address(1)));
-    }
-
-    #[test]
     fn a_site_without_the_internet_keeps_trying_its_seeds_though_it_has_peers_enough() {
         let (mut dialer, seed) = (dialer(1), PeerId::random());
         dialer.connected(PeerId::random());
@@ -490,7 +479,8 @@ mod tests {
         for port in 1..100 {
             dialer.found(seed, address(port));
         }
-        assert_eq!(dialer.addresses(&seed).len(), MAX_ADDRESSES);
+        assert_eq!(dialer.addresses(&seed).len(), MAX_ADDRESSES + 1);
+        assert!(dialer.addresses(&seed).contains(&address(1)), "the one that it was given with");
     }
 
     #[test]

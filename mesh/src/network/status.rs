@@ -162,8 +162,8 @@ impl Network {
         tracing::warn!(
             %peer,
             "a peer's clock is {minutes} minutes {side} this node's: messages on topics between \
-             nodes with such clocks are refused, unless the two are connected. Set the clock that is \
-             wrong; nothing needs a restart"
+             nodes with such clocks are refused, unless the two are connected. Set the clock that \
+             is wrong; nothing needs a restart"
         );
     }
 }

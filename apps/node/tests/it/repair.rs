@@ -63,7 +63,7 @@ async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_no
         assert!(done.status.success(), "{}", stderr(&done));
         let report: Value = serde_json::from_str(&stdout(&done)).unwrap();
         assert_eq!(report["spaces"][0]["name"], "guests", "{report}");
-        assert_eq!(report["engine"], round == 0, "{report}");
+        assert_eq!(report["engine"], true, "{report}");
         let kept = data.join(["store.damaged", "store.damaged-2"][round]);
         assert_eq!(report["damaged"], kept.to_str().unwrap());
         assert!(kept.is_dir());

@@ -116,7 +116,7 @@ async fn without_the_engine_all_comes_from_a_peer() {
     let homes = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let [mut one, other] = written([homes[0].path(), homes[1].path()], 5).await;
     drop(other);
-    std::fs::write(homes[1].path().join("engine/version"), "none").unwrap();
+    std::fs::remove_dir_all(homes[1].path().join("engine")).unwrap();
     let refused = Store::open(homes[1].path(), Options::default()).unwrap_err();
     assert!(refused.to_string().contains("repair the data folder"), "{refused}");
     let wreck = aether_store::Wreck::open(homes[1].path(), &Options::default()).unwrap();

@@ -25,22 +25,17 @@ impl Node {
     }
 }
 
-/// Two public nodes, of which the first listens on port 443, too; and how each is reached.
-fn publics(world: &mut World, folder: &Path) -> ([Node; 2], [String; 2]) {
-    const ARGUMENTS: [&str; 6] = [
-        "--preset",
-        "internet",
-        "--listen",
-        "/ip4/0.0.0.0/udp/4001/quic-v1",
-        "/ip4/0.0.0.0/tcp/4001",
-        "/ip4/0.0.0.0/tcp/443",
-    ];
-    let (host, ip) = world.public().unwrap();
-    let first = Node::start_with(&host, folder, "first", ARGUMENTS);
-    let seed = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", first.id());
-    let (host, ip) = world.public().unwrap();
-    let second = Node::start(&host, folder, "second", Some(&seed));
-    let other = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", second.id());
+/// Two public nodes that listen by QUIC and each at some more addresses; and how each is reached.
+fn publics(world: &mut World, folder: &Path, also: [&[&str]; 2]) -> ([Node; 2], [String; 2]) {
+    let mut start = |name, also: &[&str], seed: &[&str]| {
+        let (host, ip) = world.public().unwrap();
+        let listen = ["--preset", "internet", "--listen", "/ip4/0.0.0.0/udp/4001/quic-v1"];
+        let node = Node::start_with(&host, folder, name, [&listen, also, seed].concat());
+        let address = format!("/ip4/{ip}/udp/4001/quic-v1/p2p/{}", node.id());
+        (node, address)
+    };
+    let (first, seed) = start("first", also[0], &[]);
+    let (second, other) = start("second", also[1], &["--seed", &seed]);
     ([first, second], [seed, other])
 }
 
@@ -53,7 +48,8 @@ fn finding<'a>(diagnosis: &'a Value, about: &str) -> &'a Value {
 fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let (publics, [seed, _]) = publics(&mut world, folder.path());
+    // A NAT shows by QUIC alone, and on a busy machine TCP would win the race.
+    let (publics, [seed, _]) = publics(&mut world, folder.path(), [&[]; 2]);
     let homes = [("ann", Nat::PortKeeping), ("bob", Nat::PortKeeping), ("cyd", Nat::Symmetric)];
     let [ann, bob, cyd] = homes.map(|(name, nat)| {
         let host = world.home(nat).unwrap();
@@ -89,7 +85,8 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
 fn a_doctor_looks_around_where_no_node_runs() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let (_publics, seeds) = publics(&mut world, folder.path());
+    let tcp = ["/ip4/0.0.0.0/tcp/4001", "/ip4/0.0.0.0/tcp/443"];
+    let (_publics, seeds) = publics(&mut world, folder.path(), [&tcp, &tcp[..1]]);
     let by = |seed: &String, way: &str| seed.replace("udp/4001/quic-v1", way);
     let doctor = |host: &Host, seeds: &[String]| {
         let data = folder.path().join("none");
