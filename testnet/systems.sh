@@ -36,7 +36,8 @@ cat >"$tools/cc" <<'SCRIPT'
 #!/usr/bin/env bash
 arguments=()
 for argument; do [[ $argument == --target=* ]] || arguments+=("$argument"); done
-exec "$ZIG" cc -target "$ZIG_TARGET" -fno-sanitize=undefined "${arguments[@]}" -w
+[[ $* == *.cc* ]] && language=c++ || language=cc
+exec "$ZIG" "$language" -target "$ZIG_TARGET" -fno-sanitize=undefined "${arguments[@]}" -w
 SCRIPT
 cat >"$tools/ar" <<'SCRIPT'
 #!/usr/bin/env bash
