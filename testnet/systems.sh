@@ -37,7 +37,8 @@ cat >"$tools/cc" <<'SCRIPT'
 arguments=()
 for argument; do [[ $argument == --target=* ]] || arguments+=("$argument"); done
 [[ $* == *.cc* ]] && language=c++ || language=cc
-exec "$ZIG" "$language" -target "$ZIG_TARGET" -fno-sanitize=undefined "${arguments[@]}" -w
+exec "$ZIG" "$language" -target "$ZIG_TARGET" -fno-sanitize=undefined "${arguments[@]}" -w \
+    -idirafter "${0%/*}/include"
 SCRIPT
 cat >"$tools/ar" <<'SCRIPT'
 #!/usr/bin/env bash
@@ -45,6 +46,12 @@ cat >"$tools/ar" <<'SCRIPT'
 exec "$ZIG" ar "$@"
 SCRIPT
 chmod +x "$tools/cc" "$tools/ar"
+
+# Zig lacks two headers of Apple's SDK, from which mimalloc takes these two names.
+apple=$tools/include/CommonCrypto
+mkdir -p "$apple"
+echo 'enum { kCCSuccess };' >"$apple/CommonCryptoError.h"
+echo 'int CCRandomGenerateBytes(void *, unsigned long);' >"$apple/CommonRandom.h"
 
 for target; do
     env "ZIG_TARGET=${zig_targets[$target]}" "CC_${target//-/_}=$tools/cc" \
