@@ -165,7 +165,8 @@ fn ping() -> ping::Config {
 const ASKED_OF_RELAY: NonZeroU32 = NonZeroU32::new(60).expect("more than none");
 
 /// A relay for whole connections, not merely for hole punching: longer and larger circuits than
-/// upstream's defaults, fewer of them. None where it is never needed.
+/// upstream's defaults, and more: members probe each other, so three sites of ten need 300. None
+/// where it is never needed.
 fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
     let is_asked = config.roles.relay;
     if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {
@@ -174,8 +175,8 @@ fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
     let limits = relay::Config {
         max_circuit_duration: Duration::from_secs(3600),
         max_circuit_bytes: 1 << 30,
-        max_circuits: 64,
-        max_circuits_per_peer: 16,
+        max_circuits: 1024,
+        max_circuits_per_peer: 64,
         reservation_rate_limiters: Vec::new(),
         circuit_src_rate_limiters: Vec::new(),
         ..relay::Config::default()

@@ -203,6 +203,12 @@ impl Dialer {
         }
     }
 
+    /// Like [`try_again`](Self::try_again), also for lost peers whose dials haven't failed yet.
+    pub(crate) fn abandon_dials(&mut self) {
+        self.dialing.retain(|peer| !self.candidates.get(peer).is_some_and(|it| it.was_here));
+        self.try_again();
+    }
+
     pub(crate) fn disconnected(&mut self, peer: PeerId) {
         self.connected.remove(&peer);
     }
@@ -351,6 +357,17 @@ mod tests {
             dialer.failed(now, seed);
             now = now + dialer.config.alone;
         }
+    }
+
+    #[test]
+    fn a_lost_peer_is_dialed_again_without_waiting_for_a_dial_by_the_old_path() {
+        let (mut dialer, peer) = (dialer(3), PeerId::random());
+        dialer.found(peer, address(1));
+        dialer.connected(peer);
+        dialer.disconnected(peer);
+        assert_eq!(dialer.due(Time::ZERO).len(), 1);
+        dialer.abandon_dials();
+        assert_eq!(dialer.due(Time::ZERO).len(), 1);
     }
 
     #[test]

@@ -91,6 +91,10 @@ impl Network {
             BehaviourEvent::Mdns(Seen(seen)) => self.on_found(seen.into_iter()),
             BehaviourEvent::RendezvousClient(event) => self.on_rendezvous(event),
             BehaviourEvent::Relay(event) => self.libp2p_metrics.record(&event),
+            BehaviourEvent::RelayClient(relay::client::Event::ReservationReqAccepted {
+                renewal: false,
+                ..
+            }) => self.on_reserved(),
             BehaviourEvent::Dcutr(event) => {
                 self.libp2p_metrics.record(&event);
                 if let Ok(connection) = event.result {

@@ -8,14 +8,23 @@ use super::*;
 impl Network {
     #[tracing::instrument(level = "trace", skip(self))]
     pub(super) fn dial(&mut self) {
+        // Kademlia may dial all the time, and by dead addresses alone.
+        self.dial_if(match self.dialer.needs_seeds() {
+            true => PeerCondition::Disconnected,
+            false => PeerCondition::DisconnectedAndNotDialing,
+        });
+    }
+
+    /// A relay has taken this node on. Dials that began before may hang on a path that is gone.
+    pub(super) fn on_reserved(&mut self) {
+        self.dialer.abandon_dials();
+        self.dial_if(PeerCondition::Disconnected);
+    }
+
+    fn dial_if(&mut self, condition: PeerCondition) {
         for dial in self.dialer.due(self.clock.now()) {
             let result = match &dial {
                 Dial::Peer(peer, addresses) => {
-                    // Kademlia may dial all the time, and by dead addresses alone.
-                    let condition = match self.dialer.needs_seeds() {
-                        true => PeerCondition::Disconnected,
-                        false => PeerCondition::DisconnectedAndNotDialing,
-                    };
                     let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
                     self.swarm.dial(options.condition(condition).build())
                 }
