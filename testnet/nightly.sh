@@ -39,7 +39,7 @@ values() {
     AETHER_SEEDS=100000 cargo test --locked -p aether-node --lib -- \
         by_every_door read_each_other any_text whatever_is_exported &&
         AETHER_PAYMENTS=5000 cargo test --locked -p aether-node --test it each_payment &&
-        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it liars::
+        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it tampering::
 }
 
 kills() {

@@ -1,9 +1,9 @@
-//! One order that all members of a group share, though some of them lie.
+//! Byzantine fault-tolerant state machine replication.
 //!
-//! A [`Group`] has its members agree on an order of commands, which each applies to a
-//! [`StateMachine`] of its own: a ledger, a registry, a lock. It promises agreement as long as
-//! validators with less than a third of the stake lie or lose their logs, and progress while a
-//! quorum's messages arrive in time.
+//! The members of a [`Group`] agree on an order of commands, and each applies them to its own
+//! [`StateMachine`], such as a ledger, a registry or a lock. Agreement is guaranteed as long as
+//! validators that are Byzantine or lose their logs hold less than a third of the stake, and
+//! progress while a quorum's messages arrive in time.
 //!
 //! ```
 //! # #[cfg(feature = "net")]
@@ -51,30 +51,64 @@
 //!
 //! In reading order:
 //!
-//! - [`StateMachine`], [`State`], [`View`] and [`Context`]: what you write.
+//! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::subscribe`].
-//! - [`conformance`]: tests what you wrote.
-//! - [`Genesis`], [`Validators`] and [`Validator`]: what a group begins with.
-//! - [`proto`]: what decides: the core of Simplex (Chan and Pass, 2023), pure, so that it is
-//!   simulated as it runs.
+//! - [`conformance`]: a determinism check for your state machine.
+//! - [`Genesis`], [`Validators`] and [`Validator`]: a group's initial configuration.
+//! - [`proto`]: the core of Simplex (Chan and Pass, 2023). It is pure, so simulations run the
+//!   production code.
 //!
-//! What proves agreement, and a client that checks it from bytes alone, is the crate
+//! Consensus proofs, and a client that verifies them from bytes alone, are in the crate
 //! `aether-light`.
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows above its own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `env` | the clock and entropy |
+//! | `simplex` | agreement on the order of blocks |
+//! | `error` | errors of opening and using a group |
+//! | `storage` | finalized blocks and state rows on disk |
+//! | `elections` | changes of the validator set |
+//! | `snapshots` | checkpoints; building, fetching and installing snapshots |
+//! | `light` | the state tree, for proofs to light clients |
+//! | `execution` | the state machine, pending commands, applying blocks |
+//! | `group` | the handle, its task, the vote log and links to other members |
+//! | `conformance` | the determinism check |
+//! | `proto` | the public paths of the pure protocols |
 
+mod elections;
+mod execution;
+mod light;
 pub mod proto;
+mod simplex;
+mod snapshots;
 
 #[cfg(feature = "net")]
-mod driver;
+pub mod conformance;
+#[cfg(feature = "net")]
+mod env;
+#[cfg(feature = "net")]
+mod error;
 #[cfg(feature = "net")]
 mod group;
 #[cfg(feature = "net")]
-mod machine;
+mod storage;
 
 pub use aether_light::{Genesis, GroupId, Validator, Validators};
 
 #[cfg(feature = "net")]
 pub use self::{
-    driver::conformance,
-    group::{Applied, Blocks, Group, OpenError, Options, Sent, Status, SubmitError},
-    machine::{Context, Prepare, State, StateMachine, View},
+    error::{OpenError, SubmitError},
+    execution::{
+        machine::{Context, Prepare, State, StateMachine, View},
+        replies::Applied,
+    },
+    group::{
+        handle::{Blocks, Group, Sent},
+        options::Options,
+        status::Status,
+    },
 };

@@ -1,25 +1,16 @@
-//! What decides. Nothing here does I/O, reads a clock or draws at random.
+//! Pure protocol logic. Nothing here does I/O, reads a clock or uses randomness.
 //!
-//! [`simplex`] is the protocol of an epoch; its rules and why they are safe stand there. It says
-//! what [`record`]s have to be on disk before what [`message`]s leave, and its [`block`]s come out
-//! in one order everywhere. What stands in blocks is an [`item`], which a [`compact`] proposal only
-//! names, and [`sessions`] say which of them were applied before. [`checkpoints`] say when the
-//! state is kept as a [`snapshot`], [`elections`] who votes, and [`ballots`] whom the validators
-//! want.
+//! [`simplex`] is the protocol of one epoch, and documents its rules and safety argument. It
+//! determines which [`record`]s must be on disk before which [`message`]s are sent, and outputs
+//! [`block`]s in the same order on every member. Blocks contain [`item`]s, which a [`compact`]
+//! proposal refers to by short id, and which [`sessions`] deduplicate. [`checkpoints`] decide when
+//! to take a [`snapshot`], [`elections`] track the validator set, and [`ballots`] let validators
+//! vote on changing it.
 
-pub mod ballots;
-pub mod block;
-pub mod checkpoints;
-pub mod compact;
-pub mod elections;
-pub mod item;
-pub mod leaders;
-pub mod message;
-pub mod pace;
-pub mod record;
-mod round;
-pub mod sessions;
-pub mod simplex;
-pub mod snapshot;
-mod standing;
-pub mod tree;
+pub use crate::{
+    elections::proto::{ballots, epochs as elections},
+    execution::proto as sessions,
+    light::proto as tree,
+    simplex::proto::{block, compact, item, leaders, message, pace, record, replica as simplex},
+    snapshots::proto::{checkpoints, format as snapshot},
+};

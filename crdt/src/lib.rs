@@ -1,8 +1,8 @@
-//! State on which all replicas converge, though they work offline and some of their writers lie.
+//! Replicated state that converges even if replicas work offline and some writers are Byzantine.
 //!
-//! A [`Space`] holds documents, maps, sets, counters and registers. Every node that has the space
-//! has all of it, writes to it without asking anybody, and hears what others write as soon as it
-//! meets one that has it.
+//! A [`Space`] holds documents, maps, sets, counters and registers. Every node with the space has a
+//! full replica, writes without coordination, and receives others' writes as soon as it connects to
+//! a node that has them.
 //!
 //! ```no_run
 //! # #[cfg(feature = "net")]
@@ -26,67 +26,77 @@
 //!
 //! In reading order:
 //!
-//! - [`Spaces`], [`Space`] and [`Ticket`]: found one, or join one.
-//!   [`Space::export`] and [`Spaces::import`]: a backup of one, or a move.
-//! - [`Map`], [`Set`], [`Counter`], [`Register`]: read and write. [`Watch`]: hear of changes.
-//! - [`Document`]: edit together. [`Edit`](proto::document::edit::Edit) and
-//!   [`View`](proto::document::view::View) write and read one; [`Patches`] say what changes.
-//!   [`Document::update`] is for types of your own. A [`Draft`] is a branch that nobody else sees
-//!   until it is merged, [`Document::copy_to`] what it shows without its history.
-//! - [`Presence`]: who is there now, and where their [cursors](Cursor) are.
+//! - [`Spaces`], [`Space`] and [`Ticket`]: create or join a space.
+//!   [`Space::export`] and [`Spaces::import`]: back it up or move it.
+//! - [`Map`], [`Set`], [`Counter`], [`Register`]: read and write. [`Watch`]: subscribe to changes.
+//! - [`Document`]: edit collaboratively. [`Edit`](proto::document::edit::Edit) and
+//!   [`View`](proto::document::view::View) write and read a document; [`Patches`] reports changes.
+//!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
+//!   is merged, and [`Document::copy_to`] copies the content without its history.
+//! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
 //! - [`PartitionedMap`], [`Partitioning`], [`Level`]: a map that is split among members, each of
 //!   which holds a part of it.
-//! - [`proto`]: what decides, pure; what is on the wire and signed is written there. Its keystone
-//!   is the **feed**: one author's append-only log, whose entries are numbered, linked by BLAKE3
-//!   and signed with Ed25519. State is a pure function of a set of feed entries.
+//! - [`proto`]: the pure protocol logic, with the wire and signature formats. Its core is the
+//!   **feed**: one author's append-only log, whose entries are numbered, linked by BLAKE3 and
+//!   signed with Ed25519. State is a pure function of a set of feed entries.
 //!
-//! Who may read and write is said when a space is founded ([`Mode`]): everyone who has its ticket,
-//! or who is [granted](Space::grant) a [`Role`], which is taken back by [`Space::remove`]. All
-//! replicas judge grants and removals alike, in whatever order they hear of them
-//! ([`proto::access`]). Whoever may write can fill the disks of all others: grant it, or give the
-//! ticket of an open space, to those you trust with that.
+//! A space's [`Mode`], fixed at creation, determines who may read and write: everyone with its
+//! ticket, or members who are [granted](Space::grant) a [`Role`], which [`Space::remove`] revokes.
+//! All replicas evaluate grants and removals identically, in whatever order they receive them
+//! ([`proto::access`]). Any writer can fill the disks of all other nodes, so give write access, or
+//! the ticket of an open space, only to those you trust with that.
 //!
-//! What was overwritten or removed is kept until an owner [compacts](Space::compact) the space.
+//! Overwritten and removed values are retained until an owner [compacts](Space::compact) the space.
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows above its own. A feature's pure logic and formats are in its
+//! `proto`, which builds without the cargo feature `net`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `log` | entries and their operations, feeds, access control, the entry store |
+//! | `replication` | replicas, anti-entropy, the driver and the handle to a space |
+//! | `maps` | typed maps, sets, counters and registers, and watching them |
+//! | `documents` | Automerge documents: edits, undo, drafts and snapshots |
+//! | `presence` | ephemeral state of online peers, and cursors |
+//! | `partitioned` | maps that are sharded across members |
+//! | `spaces` | creating, joining, closing, exporting and compacting spaces |
+//! | `proto` | re-exports of the pure protocols |
 
+mod documents;
+mod log;
+#[cfg(feature = "net")]
+mod maps;
+mod partitioned;
+mod presence;
 pub mod proto;
-
-#[cfg(feature = "net")]
-mod archives;
-#[cfg(feature = "net")]
-mod collections;
-#[cfg(feature = "net")]
-mod compacting;
-#[cfg(feature = "net")]
-mod driver;
-#[cfg(feature = "net")]
-mod partitions;
-#[cfg(feature = "net")]
-mod space;
+mod replication;
 #[cfg(feature = "net")]
 mod spaces;
-#[cfg(feature = "net")]
-mod ticket;
 
 #[cfg(feature = "net")]
 pub use self::{
-    archives::{ExportError, ExportProgress, ImportError, Imported},
-    collections::{
-        ChangeError, Changed, CopyError, Counter, Cursor, CursorPosition, Document, DocumentError,
-        Draft, Key, LookupError, Map, MapBatch, MergeError, Missed, PatchEvent, Patches, Presence,
-        PresenceChanges, PresenceError, PresenceEvent, Present, Register, Revision, Set, Watch,
-        WriteError,
+    documents::{
+        ChangeError, CopyError, Document, DocumentError, Draft, MergeError, Missed, PatchEvent,
+        Patches, Revision,
     },
-    compacting::{CompactError, CompactProgress, Compacted},
-    driver::{
-        REPAIRED, RepairError, RepairProgress, Repaired, StartError, WriteFailed, repair_spaces,
-    },
-    partitions::{
+    log::proto::space::{Mode, Role},
+    maps::{Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch, WriteError},
+    partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,
         PartitionStatus, PartitionedMap, ScanCursor, ScanPage,
+        proto::{Level, Partitioning, PartitioningError},
     },
-    proto::partitions::{Level, Partitioning, PartitioningError},
-    proto::space::{Mode, Role},
-    space::{ChangeAccessError, Space},
-    spaces::{ClosedSpace, Member, OpenError, Spaces, Status},
-    ticket::{Ticket, TicketError, TicketMesh},
+    presence::{
+        Cursor, CursorPosition, Presence, PresenceChanges, PresenceError, PresenceEvent, Present,
+    },
+    replication::{
+        ChangeAccessError, Member, OpenError, REPAIRED, RepairError, RepairProgress, Repaired,
+        Space, StartError, Status, Ticket, TicketError, TicketMesh, WriteFailed, repair_spaces,
+    },
+    spaces::{
+        ClosedSpace, CompactError, CompactProgress, Compacted, ExportError, ExportProgress,
+        ImportError, Imported, Spaces,
+    },
 };

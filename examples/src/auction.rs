@@ -1,42 +1,42 @@
-//! An auction with sealed bids, on a ledger that four nodes keep: `cargo run --bin auction`.
+//! A sealed-bid auction on a ledger run by four nodes: `cargo run --bin auction`.
 //!
-//! A bid is a hash until all are in, so nobody can bid by what others do. The highest bid wins, and
-//! pays what the second offered (Vickrey, 1961). Who bids leaves a deposit, and loses it to the
-//! seller without showing the very bid that was made.
+//! Bids are submitted as hashes and revealed once all are in, so no bidder can react to another.
+//! The highest bidder wins and pays the second-highest bid (Vickrey, 1961). Each bidder leaves a
+//! deposit, which is forfeited to the seller unless the exact bid is revealed.
 
 use std::collections::BTreeMap;
 
 use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::Domain;
 use aether_ledger::{
-    Address, Application, Beginning, Event, Host, Ledger, Overdraft, Signers, Wallet,
+    Address, Application, Event, GenesisConfig, Host, Ledger, Overdraft, Signers, Wallet,
 };
 use aether_mesh::{Node, Preset};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 
 const BID: Domain = Domain::new("aether 2026-12 example auction bid v1");
-/// How long bidders have to show their bids, in milliseconds, once no more are taken.
-const PATIENCE: u64 = 3_600_000;
+/// How long bidders have to reveal their bids after bidding stops, in milliseconds.
+const REVEAL_PERIOD: u64 = 3_600_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Call {
-    /// Sells a thing.
+    /// Offers an item for sale.
     Offer { thing: String },
-    /// Bids on it: the hash of a bid, and the most that it can be.
+    /// Places a sealed bid: its hash, and a deposit that caps its amount.
     Bid { thing: String, sealed: [u8; 32], deposit: u64 },
-    /// The seller takes no more bids.
+    /// Stops the bidding. Only the seller may call this.
     Stop { thing: String },
-    /// Shows what was bid.
+    /// Reveals a bid.
     Show { thing: String, coins: u64, salt: [u8; 16] },
-    /// Sells it to the highest, once all have shown their bids, or had the time to.
+    /// Sells to the highest bidder, once all bids are revealed or the deadline has passed.
     Close { thing: String },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Sale {
     seller: Address,
-    /// Until when bids are shown, once no more are taken.
+    /// The deadline for revealing bids, set when bidding stops.
     until: Option<u64>,
     bids: BTreeMap<Address, Bid>,
 }
@@ -48,7 +48,7 @@ struct Bid {
     shown: Option<u64>,
 }
 
-/// What came of a sale.
+/// The outcome of a sale.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Sold {
     to: Option<Address>,
@@ -103,7 +103,7 @@ impl Application for Auction {
                 sale.bids.insert(sender, Bid { sealed, deposit, shown: None });
             }
             Call::Stop { .. } if sender == sale.seller && sale.until.is_none() => {
-                sale.until = Some(now + PATIENCE);
+                sale.until = Some(now + REVEAL_PERIOD);
             }
             Call::Show { coins, salt, .. } if sale.until.is_some_and(|until| now < until) => {
                 let bid = sale.bids.get_mut(&sender).ok_or(Refusal::Turn)?;
@@ -130,7 +130,7 @@ fn close(host: &mut Host<'_>, thing: &str, sale: &Sale) -> Result<(), Refusal> {
     let mut shown: Vec<(u64, Address)> = shown.collect();
     shown.sort_unstable();
     let winner = shown.pop();
-    // Alone, a bidder pays what it offered.
+    // A sole bidder pays their own bid.
     let price = shown.last().or(winner.as_ref()).map_or(0, |(coins, _)| *coins);
     let pot = Address::of_application("auction");
     for (bidder, bid) in &sale.bids {
@@ -165,7 +165,7 @@ async fn main() -> anyhow::Result<()> {
         name: "auction".to_owned(),
         time: 0,
         validators: Validators::new(keys().map(|key| Validator { key, stake: 1 }))?,
-        application: Beginning { accounts, ..Beginning::default() }.encode(),
+        application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
     };
     let mut people = Vec::new();
     for node in &nodes {
@@ -174,7 +174,7 @@ async fn main() -> anyhow::Result<()> {
         people.push(Wallet::new(group, node.secret_key().clone()));
     }
     people[0].call(&Call::Offer { thing: thing.clone() }).await?;
-    // One for each bidder; a real one is drawn at random.
+    // One salt per bidder. A real application would generate them at random.
     let bids = [(1, 40, [4; 16]), (2, 70, [7; 16]), (3, 55, [5; 16])];
     for (who, coins, salt) in bids {
         let sealed = seal(&people[who].address(), coins, &salt);
@@ -225,7 +225,7 @@ mod tests {
         let close = Call::Close { thing: thing() };
         let early = Err(Refused::Application(Refusal::Turn));
         assert_eq!(chain.call(&keys[2], &close), early, "one hasn't shown its bid");
-        chain.pass(std::time::Duration::from_millis(PATIENCE));
+        chain.pass(std::time::Duration::from_millis(REVEAL_PERIOD));
         chain.call(&keys[2], &close).unwrap();
         let sold = Sold { to: Some(chain.address(2)), price: 30 };
         assert_eq!(chain.read(b"sold a lighthouse"), Some(sold));

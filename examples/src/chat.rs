@@ -1,14 +1,14 @@
-//! A chat for the terminal, with no server in the middle.
+//! A terminal chat without a central server.
 //!
-//! On one network, two people need nothing but the same room:
+//! On the same network, two people only need to pick the same room:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin chat -- --name ada --room tea
 //! cargo run -p aether-examples --bin chat -- --name bob --room tea
 //! ```
 //!
-//! Elsewhere one of them passes the other an address that the program prints, as `--seed`.
-//! A line is a message; `/who` lists who is there; `/quit`, or the end of input, leaves.
+//! Across networks, pass an address printed by the other side as `--seed`. Each line is sent as a
+//! message; `/who` lists the participants; `/quit` or the end of input exits.
 
 use std::{
     collections::BTreeMap,
@@ -20,26 +20,26 @@ use clap::Parser;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-/// Talk with whoever is in the same room.
+/// Chat with everyone in the same room.
 #[derive(Parser)]
 struct Args {
     /// The name that others see.
     #[arg(long, env = "USER")]
     name: String,
-    /// The room: everyone in it hears everyone.
+    /// The room to join; every participant sees every message.
     #[arg(long, default_value = "lobby")]
     room: String,
-    /// Where somebody in the room is, unless on the same network; may be given again.
+    /// Address of a participant, if not on the same network; may be repeated.
     #[arg(long)]
     seed: Vec<Multiaddr>,
-    /// Stay on this machine.
+    /// Connect only to nodes on this machine.
     #[arg(long)]
     local: bool,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Line {
-    /// Said once on joining, and again to each newcomer, so that everyone knows the names.
+    /// Sent on joining, and again for each newcomer, so that everyone learns the names.
     Here {
         name: String,
     },
@@ -57,7 +57,7 @@ async fn main() -> anyhow::Result<()> {
     let Args { name, room, seed, local } = Args::parse();
     let preset = if local { Preset::Local } else { Preset::Lan };
     let node = Node::builder(preset).mesh("aether chat").seeds(seed).spawn().await?;
-    // Express: a person types too slowly to share envelopes.
+    // Express mode: people type too slowly to benefit from batching into envelopes.
     let topic = node.topic::<Line>(&room).await?.express();
     let mut lines = topic.subscribe().await?;
     let mut members = node.member_events();
@@ -87,7 +87,7 @@ async fn main() -> anyhow::Result<()> {
             event = lines.next_event() => match event {
                 None => break,
                 Some(Event::Message(message)) => {
-                    let newcomer = hear(&mut names, message.author, message.value);
+                    let newcomer = on_line(&mut names, message.author, message.value);
                     if newcomer {
                         topic.publish(&Line::Here { name: name.clone() }).await?;
                     }
@@ -111,11 +111,11 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Shows a line; whether it came from somebody who wasn't known.
-fn hear(names: &mut BTreeMap<PeerId, String>, author: PeerId, line: Line) -> bool {
+/// Prints a received line, and returns whether it announces a newcomer.
+fn on_line(names: &mut BTreeMap<PeerId, String>, author: PeerId, line: Line) -> bool {
     match line {
         Line::Here { name } => {
-            let name = plain(&name);
+            let name = sanitize(&name);
             let new = names.insert(author, name.clone()).is_none();
             if new {
                 print_line(&format!("* {name} is here"));
@@ -123,21 +123,21 @@ fn hear(names: &mut BTreeMap<PeerId, String>, author: PeerId, line: Line) -> boo
             new
         }
         Line::Says { name, text } => {
-            let (name, text) = (plain(&name), plain(&text));
+            let (name, text) = (sanitize(&name), sanitize(&text));
             print_line(&format!("{name}: {text}"));
             names.insert(author, name);
             false
         }
         Line::Leaves { name } => {
             names.remove(&author);
-            print_line(&format!("* {} leaves", plain(&name)));
+            print_line(&format!("* {} leaves", sanitize(&name)));
             false
         }
     }
 }
 
-/// What others send is shown as text, never obeyed as a terminal's control sequence.
-fn plain(text: &str) -> String {
+/// Strips control characters, so that remote text can't inject terminal escape sequences.
+fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(1000).collect()
 }
 
@@ -149,7 +149,7 @@ fn print_line(line: &str) {
 fn prompt(name: &str) {
     if std::io::stdout().is_terminal() {
         print!("{name}> ");
-        // A prompt that isn't shown harms nobody.
+        // Failing to show the prompt is harmless.
         let _ = std::io::stdout().flush();
     }
 }

@@ -8,7 +8,7 @@ use aether_mesh::{Node, Preset};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    // Somebody who listens. Usually another program, on another machine.
+    // The subscriber. Usually another program, on another machine.
     let bob = Node::spawn(Preset::Local).await?;
     let mut inbox = bob.topic::<String>("greetings").await?.subscribe().await?;
 

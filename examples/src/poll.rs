@@ -1,7 +1,7 @@
-//! A poll that nobody holds: some people count votes together, and none of them can cheat.
+//! A poll without a central authority: several validators count the votes, and none can cheat.
 //!
-//! Each of those who count makes a key, one of them founds the poll with all keys and gives the
-//! file to the others, and each runs it. Votes are typed in:
+//! Each validator generates a key. One of them founds the poll with all the keys and distributes
+//! the file, then each runs it. Votes are read from standard input:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin poll -- key --data ada
@@ -11,8 +11,8 @@
 //! show
 //! ```
 //!
-//! Of four one may lie, be away or be killed, and the others count on. Whoever has the file and no
-//! key in it may vote and read as well.
+//! With four validators, counting continues if one is malicious, offline or killed. Anyone with the
+//! file can vote and read, even without a key in it.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -25,16 +25,16 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-/// Counts votes, together.
+/// Count votes together.
 #[derive(Parser)]
 struct Args {
-    /// The mesh; only nodes of the same one meet.
+    /// Name of the mesh; only nodes of the same mesh connect.
     #[arg(long, global = true, default_value = "aether poll")]
     mesh: String,
-    /// Where another node is, unless on the same network; may be given again.
+    /// Address of another node, if not on the same network; may be repeated.
     #[arg(long, global = true)]
     seed: Vec<Multiaddr>,
-    /// Stay on this machine.
+    /// Connect only to nodes on this machine.
     #[arg(long, global = true)]
     local: bool,
     #[command(subcommand)]
@@ -43,34 +43,34 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Print the key of a data folder, which is made if it isn't there.
+    /// Print the public key of a data folder, creating the folder if needed.
     Key {
-        /// The folder.
+        /// The data folder.
         #[arg(long)]
         data: PathBuf,
     },
-    /// Write the file of a poll.
+    /// Create a poll file.
     Found {
-        /// The file.
+        /// The poll file to write.
         file: PathBuf,
-        /// What it is about.
+        /// The subject of the poll.
         #[arg(long)]
         name: String,
-        /// Who counts: given once for each.
+        /// A validator's public key; repeat for each validator.
         #[arg(long, value_parser = key)]
         key: Vec<PublicKey>,
     },
-    /// Vote, and count if the folder's key is one of the poll's.
+    /// Vote, and also count if the folder's key is one of the poll's validators.
     Run {
-        /// The file.
+        /// The poll file.
         file: PathBuf,
-        /// The folder with the key, and with the votes.
+        /// The data folder that holds the key and the votes.
         #[arg(long)]
         data: PathBuf,
     },
 }
 
-/// Votes for each word.
+/// A state machine that counts the votes for each word.
 struct Poll;
 
 impl StateMachine for Poll {
@@ -84,7 +84,7 @@ impl StateMachine for Poll {
     }
 }
 
-fn all(_: &Poll, view: &View<'_>) -> (u64, BTreeMap<String, u64>) {
+fn tally(_: &Poll, view: &View<'_>) -> (u64, BTreeMap<String, u64>) {
     let words = view.scan(b"").into_keys();
     let votes = words.map(|word| {
         let votes = view.read(&word).unwrap_or(0);
@@ -135,7 +135,7 @@ async fn main() -> anyhow::Result<()> {
             for address in node.addresses().await? {
                 println!("  --seed {address}");
             }
-            listen(&poll).await?;
+            read_commands(&poll).await?;
             poll.shutdown().await;
             node.shutdown().await;
         }
@@ -143,7 +143,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn listen(poll: &Group<Poll>) -> anyhow::Result<()> {
+async fn read_commands(poll: &Group<Poll>) -> anyhow::Result<()> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         match line.trim().split_once(' ') {
@@ -151,7 +151,7 @@ async fn listen(poll: &Group<Poll>) -> anyhow::Result<()> {
                 Ok(done) => println!("{word} has {} in block {}", done.reply, done.height),
                 Err(error) => println!("{word}: {error}"),
             },
-            None if line.trim() == "show" => match poll.query(all).await {
+            None if line.trim() == "show" => match poll.query(tally).await {
                 Ok((height, votes)) => {
                     for (word, votes) in &votes {
                         println!("  {votes} {word}");

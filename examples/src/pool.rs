@@ -1,6 +1,6 @@
-//! A pool of workers, with nothing in front of it.
+//! A worker pool that needs no load balancer in front of it.
 //!
-//! Start as many workers as you like, on one network or with `--seed`, and ask:
+//! Start any number of workers, on one network or with `--seed`, then send requests:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin pool -- work
@@ -8,7 +8,7 @@
 //! cargo run -p aether-examples --bin pool -- ask --numbers 200
 //! ```
 //!
-//! Kill workers, start others: as long as one is there, each number gets its answer, once.
+//! Kill and start workers freely: while one is running, each number gets exactly one answer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,16 +16,16 @@ use aether_mesh::{Call, Failure, Multiaddr, Node, Preset, Service};
 use clap::{Parser, Subcommand};
 use serde::{Deserialize, Serialize};
 
-/// Counts primes, together.
+/// Count primes on a pool of workers.
 #[derive(Parser)]
 struct Args {
-    /// The mesh; only nodes of the same one meet.
+    /// Name of the mesh; only nodes of the same mesh connect.
     #[arg(long, global = true, default_value = "aether pool")]
     mesh: String,
-    /// Where another node is, unless on the same network; may be given again.
+    /// Address of another node, if not on the same network; may be repeated.
     #[arg(long, global = true)]
     seed: Vec<Multiaddr>,
-    /// Stay on this machine.
+    /// Connect only to nodes on this machine.
     #[arg(long, global = true)]
     local: bool,
     #[command(subcommand)]
@@ -34,18 +34,18 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Answer until Ctrl-C.
+    /// Serve requests until Ctrl-C.
     Work {
-        /// The name that answers carry.
+        /// The worker's name, included in its answers.
         #[arg(long, default_value = "worker")]
         name: String,
-        /// Take so many milliseconds longer over each answer.
+        /// Delay each answer by this many milliseconds.
         #[arg(long, default_value_t = 0)]
         slow: u64,
     },
     /// Ask how many primes are below 1, 2, 3 and so on.
     Ask {
-        /// How many questions.
+        /// Number of requests to send.
         #[arg(long, default_value_t = 100)]
         numbers: u64,
     },
@@ -93,7 +93,7 @@ async fn ask(node: &Node, numbers: u64) -> anyhow::Result<()> {
     let mut answered = BTreeMap::<String, u64>::new();
     let mut last = 0;
     for below in 1..=numbers {
-        // It does no harm to count twice, so a worker that dies over it is no loss.
+        // Counting is idempotent, so the call can be retried if its worker dies.
         let call = client.call::<Answer>("count", &below).idempotent();
         let answer = call.deadline(Duration::from_secs(60)).await?;
         *answered.entry(answer.by).or_default() += 1;

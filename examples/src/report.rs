@@ -1,11 +1,11 @@
-//! A page that takes long to make, behind a cache that all servers of the page share.
+//! A page that is slow to render, behind a cache shared by all its servers.
 //!
 //! ```text
 //! cargo run -p aether-examples --bin report -- 8081
 //! cargo run -p aether-examples --bin report -- 8082 TICKET
 //! ```
 //!
-//! Whichever of the servers is asked, and by however many at once, the page is made once a minute.
+//! The page is rendered once a minute, however many requests arrive and at whichever server.
 
 use aether_cdn::{Edge, EdgeCache};
 use aether_crdt::Spaces;
@@ -22,7 +22,7 @@ async fn main() -> anyhow::Result<()> {
         Some(ticket) => spaces.join(&ticket).await?,
         None => spaces.create("reports").await?,
     };
-    let (edge, _attending) = Edge::open(&node, &space, EdgeCache::default()).await?;
+    let (edge, _guard) = Edge::open(&node, &space, EdgeCache::default()).await?;
 
     let routes = Router::new().route("/report", get(report).layer(edge.layer()));
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;

@@ -1,6 +1,6 @@
 //! Web servers whose users stay logged in, whichever of the servers dies.
 //!
-//! Every server keeps all sessions itself, so a load balancer may send each request to any:
+//! Every server replicates all sessions, so a load balancer may send any request to any server:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin sessions -- --data one create
@@ -9,8 +9,8 @@
 //! curl -b jar http://127.0.0.1:OTHER/
 //! ```
 //!
-//! A login is on the other servers a moment later; none waits for another. There are no passwords:
-//! this is about who remembers, not about who may.
+//! A login reaches the other servers a moment later; no server waits for another. There are no
+//! passwords: the example shows session storage, not authentication.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -27,22 +27,22 @@ use clap::{Parser, Subcommand};
 use serde::{Deserialize, Serialize};
 use tokio::{net::TcpListener, task::block_in_place};
 
-/// Serve a site whose sessions are on all of its servers.
+/// Serve a site whose sessions are replicated on all its servers.
 #[derive(Parser)]
 struct Args {
-    /// Where to listen for browsers; port 0 takes a free one.
+    /// The HTTP address to listen on; port 0 picks a free port.
     #[arg(long, default_value = "127.0.0.1:0")]
     http: SocketAddr,
-    /// Where this server keeps the sessions.
+    /// The data folder in which this server stores the sessions.
     #[arg(long, default_value = "sessions")]
     data: PathBuf,
-    /// The mesh; only nodes of the same one meet.
+    /// Name of the mesh; only nodes of the same mesh connect.
     #[arg(long, default_value = "aether sessions")]
     mesh: String,
-    /// Where another server is, unless on the same network; may be given again.
+    /// Address of another server, if not on the same network; may be repeated.
     #[arg(long)]
     seed: Vec<Multiaddr>,
-    /// Stay on this machine.
+    /// Connect only to nodes on this machine.
     #[arg(long)]
     local: bool,
     #[command(subcommand)]
@@ -51,11 +51,11 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Start {
-    /// Be the first server of a site.
+    /// Create a site, as its first server.
     Create,
-    /// Serve a site as well.
+    /// Join an existing site as another server.
     Join { ticket: String },
-    /// Go on with the site that is in the folder.
+    /// Reopen the site in the data folder.
     Open,
 }
 
@@ -67,8 +67,8 @@ struct Session {
 #[derive(Clone)]
 struct Site {
     sessions: Map<String, Session>,
-    /// No field of the session: two visits at once count as two, and one that meets a logout
-    /// doesn't write the session anew.
+    /// Visit counts. Separate from the session, so that concurrent visits all count, and a visit
+    /// concurrent with a logout doesn't restore the session.
     visits: Counter<String>,
 }
 
@@ -103,17 +103,17 @@ struct Login {
 }
 
 async fn login(State(site): State<Site>, login: Query<Login>) -> Result<Response, Failure> {
-    // Who guesses it is logged in: 128 bits.
+    // The token alone grants access, so it has 128 random bits.
     let token = format!("{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?);
     let session = Session { user: login.0.user };
-    // When this returns, it survives this server, unless that dies before it meets another.
+    // Once this returns, the session outlives this server, unless it dies before reaching a peer.
     site.sessions.put(&token, &session).await?;
     Ok((cookie(&token, ""), format!("welcome, {}\n", session.user)).into_response())
 }
 
 async fn whoami(State(site): State<Site>, headers: HeaderMap) -> Result<Response, Failure> {
     let token = token(&headers);
-    // A read is of this server's own copy, but may wait for its disk.
+    // Reads use the local replica, but may block on the disk.
     let Some(session) = block_in_place(|| site.sessions.get(&token))? else {
         return Ok((StatusCode::UNAUTHORIZED, "not logged in\n").into_response());
     };
@@ -129,20 +129,20 @@ async fn logout(State(site): State<Site>, headers: HeaderMap) -> Result<Response
     Ok((cookie("", "; Max-Age=0"), "goodbye\n").into_response())
 }
 
-/// The header that makes a browser keep a token, and show it to no script and no other site.
+/// Returns the header that stores a token in the browser, hidden from scripts and other sites.
 fn cookie(token: &str, more: &str) -> [(header::HeaderName, String); 1] {
     let cookie = format!("session={token}; Path=/; HttpOnly; SameSite=Strict{more}");
     [(header::SET_COOKIE, cookie)]
 }
 
-/// The token that a browser shows; empty if none, which is nobody's.
+/// Returns the request's session token, or an empty string, which matches no session.
 fn token(headers: &HeaderMap) -> String {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|all| all.to_str().ok());
     let mut each = cookies.flat_map(|all| all.split(';')).map(str::trim);
     each.find_map(|cookie| cookie.strip_prefix("session=")).unwrap_or_default().to_owned()
 }
 
-/// What went wrong is the server's business: the user hears only that something did.
+/// An internal error. The details are logged, and the user gets a generic message.
 struct Failure(anyhow::Error);
 
 impl<E: Into<anyhow::Error>> From<E> for Failure {

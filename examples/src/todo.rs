@@ -1,6 +1,6 @@
-//! A to-do list for several people, with no server in the middle.
+//! A shared to-do list without a central server.
 //!
-//! One begins it, and tells the others the ticket that is printed:
+//! One person creates the list and gives the printed ticket to the others:
 //!
 //! ```text
 //! cargo run -p aether-examples --bin todo -- --data ada create
@@ -8,7 +8,7 @@
 //! cargo run -p aether-examples --bin todo -- --data ada open
 //! ```
 //!
-//! Each works on its own too, and what was done apart comes together when two meet.
+//! Each replica also works offline, and the changes are merged when two of them connect.
 
 use std::path::PathBuf;
 
@@ -24,19 +24,19 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 const HELP: &str =
     "add TEXT, done N, move N M, remove N, edit N TEXT, undo, redo, list, ticket, quit";
 
-/// Keep a list together.
+/// Edit a shared to-do list.
 #[derive(Parser)]
 struct Args {
-    /// Where the list is kept; everyone has an own folder.
+    /// The data folder that stores the list; each person needs their own.
     #[arg(long, default_value = "todo")]
     data: PathBuf,
-    /// The mesh; only nodes of the same one meet.
+    /// Name of the mesh; only nodes of the same mesh connect.
     #[arg(long, default_value = "aether todo")]
     mesh: String,
-    /// Where somebody with the list is, unless on the same network; may be given again.
+    /// Address of a node with the list, if not on the same network; may be repeated.
     #[arg(long)]
     seed: Vec<Multiaddr>,
-    /// Stay on this machine.
+    /// Connect only to nodes on this machine.
     #[arg(long)]
     local: bool,
     #[command(subcommand)]
@@ -45,11 +45,11 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Start {
-    /// Begin a list.
+    /// Create a list.
     Create,
-    /// Take part in somebody's list.
+    /// Join someone else's list.
     Join { ticket: String },
-    /// Go on with the list that is in the folder.
+    /// Reopen the list in the data folder.
     Open,
 }
 
@@ -64,8 +64,8 @@ async fn main() -> anyhow::Result<()> {
         Start::Join { ticket } => spaces.join(&ticket).await?,
         Start::Open => spaces.get("todo").await?,
     };
-    // Everyone begins with the same empty list. If each made one, the list of one would hide that
-    // of the other.
+    // All replicas start from the same empty list. If each created its own, one list would hide the
+    // other after a merge.
     let list = space.document_from("list", &Template::of(&List::default())?);
 
     println!("{HELP}\nothers: todo join {}", space.ticket().await?);
@@ -85,13 +85,13 @@ async fn main() -> anyhow::Result<()> {
                 Some(line) => {
                     let line = line.to_owned();
                     let id = getrandom::u64()?;
-                    match list.update(move |list: &mut List| list.obey(&line, id)).await {
+                    match list.update(move |list: &mut List| list.execute(&line, id)).await {
                         Ok(()) => list.durable().await?,
                         Err(error) => println!("{error}"),
                     }
                 }
             },
-            // Here or elsewhere; what was missed is in what is shown now.
+            // A local or remote change. Showing the whole list also covers missed patches.
             Some(_) = patches.next() => show(&list).await?,
         }
     }
@@ -100,7 +100,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The list, as it is in the document.
+/// The list as stored in the document.
 #[derive(Default, Hydrate, Reconcile)]
 struct List {
     items: Vec<Item>,
@@ -108,30 +108,30 @@ struct List {
 
 #[derive(Hydrate, Reconcile)]
 struct Item {
-    /// By it, two who change the list at once know which item the other means.
+    /// A stable id, which identifies the item across concurrent changes.
     #[key]
     id: u64,
-    /// A text rather than a string: two who edit it at once keep what both have typed.
+    /// `Text` rather than `String`, so that concurrent edits are merged.
     text: Text,
     done: bool,
-    /// Items are shown by it, ascending. An item that moves only gets another place, so what
-    /// others do to it meanwhile isn't lost.
+    /// The sort key, ascending. Moving an item changes only this field, so concurrent edits to the
+    /// item aren't lost.
     place: u64,
 }
 
 impl List {
-    /// The items' indices, as they are shown.
-    fn shown(&self) -> Vec<usize> {
+    /// Returns the items' indices in display order.
+    fn display_order(&self) -> Vec<usize> {
         let mut shown: Vec<usize> = (0..self.items.len()).collect();
-        // Two who are apart give the same places; then the list's order decides, everywhere the
-        // same.
+        // Concurrent edits can assign equal places. Ties follow the list's order, which is the same
+        // on every replica.
         shown.sort_by_key(|index| self.items[*index].place);
         shown
     }
 
-    /// Does what was typed; a new item gets the id.
-    fn obey(&mut self, line: &str, id: u64) -> Result<(), EditError> {
-        let mut shown = self.shown();
+    /// Executes a command line. `id` is used if it adds an item.
+    fn execute(&mut self, line: &str, id: u64) -> Result<(), EditError> {
+        let mut shown = self.display_order();
         let count = shown.len();
         let number = |word: &str| match word.parse::<usize>() {
             Ok(number) if (1..=count).contains(&number) => Ok(number - 1),
@@ -152,7 +152,7 @@ impl List {
                 let (from, to) = (number(first)?, number(second)?);
                 let moved = shown.remove(from);
                 shown.insert(to, moved);
-                // What is the same as before isn't written.
+                // Unchanged values aren't written.
                 (0_u64..).zip(shown).for_each(|(place, item)| self.items[item].place = place);
             }
             _ => return Err(EditError::Custom(HELP.to_owned())),
@@ -165,9 +165,9 @@ async fn show(list: &Document) -> anyhow::Result<()> {
     let list: List = list.read().await?;
     let done = list.items.iter().filter(|item| item.done).count();
     println!("\n{} to do, {done} done", list.items.len() - done);
-    for (number, index) in (1..).zip(list.shown()) {
+    for (number, index) in (1..).zip(list.display_order()) {
         let Item { text, done, .. } = &list.items[index];
-        // What others write is shown as text, never obeyed as a terminal's control sequence.
+        // Strip control characters, so that remote text can't inject terminal escape sequences.
         let text: String = text.chars().filter(|c| !c.is_control()).take(1000).collect();
         println!("{number:3}. [{}] {text}", if *done { 'x' } else { ' ' });
     }

@@ -1,25 +1,27 @@
-//! The Rust side of `interop/js/run.sh`: a node for a program in another language to talk to.
+//! The Rust side of `interop/js/run.sh`: a peer for a program written in another language.
 //!
-//! `interop <multiaddress to listen on>` prints the address it is reached at, waits for a greeting
-//! on the topic `greetings` of the mesh `interop`, and answers until whoever greeted is gone. It
-//! fails if that takes more than a minute.
+//! `interop <multiaddress to listen on>` prints its address, waits for a greeting on the topic
+//! `greetings` of the mesh `interop`, and replies until the sender disconnects. It fails if that
+//! takes more than a minute.
 
 use std::{error::Error, time::Duration};
 
 use aether_mesh::{Message, Node, Preset};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let listen = std::env::args().nth(1).ok_or("usage: interop <multiaddress to listen on>")?;
     let node = Node::builder(Preset::Local).mesh("interop").listen([listen]).spawn().await?;
-    tokio::time::timeout(PATIENCE, talk(&node)).await.map_err(|_| "no greeting in a minute")??;
+    tokio::time::timeout(TIMEOUT, answer_greeting(&node))
+        .await
+        .map_err(|_| "no greeting in a minute")??;
     node.shutdown().await;
     Ok(())
 }
 
-async fn talk(node: &Node) -> Result<(), Box<dyn Error>> {
+async fn answer_greeting(node: &Node) -> Result<(), Box<dyn Error>> {
     let topic = node.topic::<String>("greetings").await?;
     let mut inbox = topic.subscribe().await?;
     let addresses = node.addresses().await?;
@@ -30,7 +32,7 @@ async fn talk(node: &Node) -> Result<(), Box<dyn Error>> {
     if value != "hello from JavaScript" {
         return Err(format!("another greeting was expected than {value:?}").into());
     }
-    // Over and over: nobody repairs for a program that isn't a member what gossip loses.
+    // Publish repeatedly: gossip losses aren't repaired for a program that isn't a member.
     loop {
         topic.publish(&"hello from Rust".to_owned()).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;

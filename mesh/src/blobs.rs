@@ -1,21 +1,25 @@
-//! Blobs: content of any size, called by its BLAKE3 hash, and fetched from whoever holds it.
+//! Blobs: content of any size, addressed by its BLAKE3 hash and fetched from any holder.
 //!
-//! - [`Blobs`]: what a program holds of a node: add, get, read, export, pin.
-//! - [`BlobStore`]: what is on disk, and its rules; it works without a node, too.
+//! - [`Blobs`]: the handle to a node's blobs: add, get, read, export, pin.
+//! - [`BlobStore`]: the on-disk store and its rules. It also works without a node.
 //!
-//! The driver is one task that knows what is served and sought; each download has a task of its own
-//! with the [`fetch`] protocol, and so has each stream at both ends. What
-//! touches the disk or hashes runs on threads that may block.
+//! A single driver task tracks the blobs being served and searched for. Each download runs the
+//! [`proto::fetch`] protocol in its own task, and each stream has a task at both ends. Disk I/O and
+//! hashing run on blocking threads.
 //!
-//! The store alone:
+//! Using the store on its own:
 //!
 //! ```
-//! use aether_mesh::blobs::{BlobStore, Options, Reach, groups};
+//! # #[cfg(feature = "net")]
+//! use aether_mesh::blobs::{BlobStore, Options, PinScope, groups};
 //!
+//! # #[cfg(not(feature = "net"))]
+//! # fn main() {}
+//! # #[cfg(feature = "net")]
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let alice = BlobStore::temporary(Options::default())?;
 //! let added = alice.add_bytes(&[7; 100_000])?;
-//! alice.pin(added.id(), "example", Reach::Blob)?;
+//! alice.pin(added.id(), "example", PinScope::Blob)?;
 //!
 //! let bob = BlobStore::temporary(Options::default())?;
 //! let download = bob.begin(added.id(), added.size())?;
@@ -36,82 +40,50 @@
 //! # }
 //! ```
 
+pub mod proto;
+
+#[cfg(feature = "net")]
+mod config;
+#[cfg(feature = "net")]
 mod download;
-mod driver;
+#[cfg(feature = "net")]
 mod handle;
+#[cfg(feature = "net")]
 mod metrics;
+#[cfg(feature = "net")]
 mod provider;
+#[cfg(feature = "net")]
 mod pulls;
+#[cfg(feature = "net")]
 mod serving;
+#[cfg(feature = "net")]
 mod store;
+#[cfg(feature = "net")]
+mod task;
 
-use std::time::Duration;
-
-pub(crate) use self::{
-    driver::{Driver, Request},
-    pulls::Awaited,
-};
+#[cfg(feature = "net")]
 pub use self::{
-    handle::{Blobs, GetError, Getting, MAX_READ},
+    config::Config,
+    handle::{Blobs, GetBuilder, GetError, MAX_READ},
     store::{
         AddError, Added, BeginError, BlobInfo, BlobStatus, BlobStore, Collection, CollectionError,
         Download, Encoder, Entry, Eviction, ExportError, FileError, GROUP, MAX_SIZE, OpenError,
-        Options, Pin, PinError, Progress, ProveError, QuotaExceeded, Reach, ReadError, Reader,
+        Options, Pin, PinError, PinScope, Progress, ProveError, QuotaExceeded, ReadError, Reader,
         RemoveError, WriteError, Writer, encoded_len, groups,
     },
 };
-use crate::{
-    framed,
-    proto::blob::{
-        fetch, finder,
-        frame::{Frame, FrameError},
-        serve,
-    },
+#[cfg(feature = "net")]
+pub(crate) use self::{
+    pulls::{PULL_TIMEOUT, PullWaiter},
+    task::{BlobsDriver, BlobsEvent, Request},
 };
 
-/// How a node keeps, fetches and serves blobs.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Bytes on disk that blobs may take, and what goes first.
-    pub store: Options,
-    /// How each blob is fetched.
-    pub fetch: fetch::Config,
-    /// How much is served at a time.
-    pub serve: serve::Config,
-    /// How holders are found.
-    pub finder: finder::Config,
-    /// Downloads under way at a time; others wait.
-    pub max_downloads: usize,
-}
+#[cfg(feature = "net")]
+#[deprecated = "renamed to `GetBuilder`"]
+#[doc(hidden)]
+pub type Getting = GetBuilder;
 
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            store: Options::default(),
-            fetch: fetch::Config::default(),
-            serve: serve::Config::default(),
-            finder: finder::Config::default(),
-            max_downloads: 16,
-        }
-    }
-}
-
-/// How often what is served is looked at, and who waits.
-const TICK: Duration = Duration::from_millis(500);
-
-impl framed::Frame for Frame {
-    type Error = FrameError;
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        self.encode(out);
-    }
-
-    fn decode(buffer: &mut bytes::BytesMut) -> Result<Option<Self>, FrameError> {
-        Self::decode(buffer)
-    }
-
-    /// Frames are counted, not weighed.
-    fn weight(&self) -> usize {
-        1
-    }
-}
+// The released name. Variants can't be imported through a type alias.
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub use self::PinScope as Reach;

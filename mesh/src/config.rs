@@ -1,4 +1,4 @@
-//! What a node is told before it starts.
+//! Node configuration.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -6,12 +6,14 @@ use aether_core::Genesis;
 use libp2p::Multiaddr;
 
 use crate::{
-    blobs,
-    proto::{access, budget, inbox, outbox, roster},
+    access, blobs,
+    common::proto::budget,
+    membership::proto as roster,
+    pubsub::proto::{inbox, outbox},
     services,
 };
 
-/// Where a node lives: sensible settings for all of the rest.
+/// A node's network environment, which selects defaults for all other settings.
 ///
 /// | | `Local` | `Lan` | `Internet`, `Closed` |
 /// |---|---|---|---|
@@ -20,10 +22,10 @@ use crate::{
 /// | mDNS | no (it doesn't see loopback) | yes | no |
 /// | DCUtR, AutoNAT v2, UPnP | no | no | yes |
 /// | gossip heartbeat | 200 ms | 700 ms | 1 s |
-/// | private addresses | used | used | not told to others |
+/// | private addresses | used | used | not advertised |
 ///
-/// Whether a mesh is closed is said by its genesis, and any preset will do for it. `Closed` is
-/// `Internet` for who wants to be sure: the node doesn't start in an open mesh.
+/// The genesis determines whether a mesh is closed, and a closed mesh works with any preset.
+/// `Closed` is `Internet` with a safeguard: the node refuses to start in an open mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Preset {
@@ -38,7 +40,7 @@ pub enum Preset {
 }
 
 impl Preset {
-    /// Whether NAT and strangers are to be expected.
+    /// Whether NAT and untrusted peers are expected.
     pub(crate) fn is_internet(self) -> bool {
         matches!(self, Self::Internet | Self::Closed)
     }
@@ -49,17 +51,17 @@ impl Preset {
     }
 }
 
-/// What a node does for others beside taking part.
+/// Optional services that a node provides to peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     /// Relays connections for nodes that can't be reached (libp2p circuit relay v2).
     pub relay: bool,
-    /// Keeps a list of nodes by namespace (libp2p rendezvous).
+    /// Maintains a list of nodes by namespace (libp2p rendezvous).
     pub rendezvous: bool,
 }
 
 impl Roles {
-    /// The names of those that are set, as other nodes see them: `relay`, `rendezvous`.
+    /// Returns the advertised names of the enabled roles: `relay`, `rendezvous`.
     pub fn names(self) -> Vec<String> {
         let relay = self.relay.then_some("relay");
         let rendezvous = self.rendezvous.then_some("rendezvous");
@@ -67,35 +69,35 @@ impl Roles {
     }
 }
 
-/// How much a node takes on.
+/// Resource limits of a node.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Established connections, all peers together.
+    /// Maximum established connections, across all peers.
     pub max_connections: u32,
-    /// Established connections to one peer.
+    /// Maximum established connections to one peer.
     pub max_connections_per_peer: u32,
-    /// Connections whose handshake isn't done, by direction.
+    /// Maximum connections still in their handshake, per direction.
     pub max_pending: u32,
-    /// Peers to look for; more may connect by themselves.
+    /// Number of connected peers that the dialer aims for; more may connect inbound.
     pub target_peers: usize,
-    /// Resident memory of the process, in bytes, above which no connection is made or accepted.
-    /// What those take that are there is bounded by connection and by protocol, whatever is said
-    /// here; but QUIC's windows are made small enough for all connections to fit into a quarter of
-    /// it, so a low limit with many connections makes transfers over long distances slower.
+    /// Resident memory of the process, in bytes, above which no connection is dialed or accepted.
+    /// Existing connections are bounded per connection and protocol regardless of this setting.
+    /// QUIC windows shrink so that all connections fit in a quarter of the limit, so a low limit
+    /// with many connections slows long-distance transfers.
     pub max_memory: Option<usize>,
-    /// Topics joined at a time. Gossipsub tells all of them in one message.
+    /// Maximum topics joined at a time. Gossipsub announces them all in one message.
     pub max_topics: usize,
-    /// Bytes of messages that wait to be sent, per topic.
+    /// Maximum bytes of messages queued for sending, per topic.
     pub max_outbox: usize,
-    /// Bytes of envelopes that wait for a subscriber to read them, per subscriber.
+    /// Maximum bytes of unread envelopes, per subscriber.
     pub max_unread: usize,
-    /// Bytes on disk of large messages of topics, those that were published and those that were
-    /// read, kept for other readers. The oldest go first.
+    /// Maximum bytes of large topic messages, published or received, retained on disk for other
+    /// readers. The oldest are evicted first.
     pub max_large: u64,
-    /// Streams that each peer may have open here, over all names. The transports allow 256 per
-    /// connection, the node's own protocols included.
+    /// Maximum inbound streams per peer, across all names. The transports allow 256 per connection,
+    /// including the node's own protocols.
     pub max_streams: usize,
-    /// What each peer may send.
+    /// Per-peer rate limits and penalties.
     pub budget: budget::Config,
 }
 
@@ -117,66 +119,66 @@ impl Default for Limits {
     }
 }
 
-/// Everything that a node is told. Made by [`Config::new`] and changed field by field, or through
+/// The complete configuration of a node. Create it with [`Config::new`] and set its fields, or use
 /// [`Builder`](crate::Builder).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// Where the node lives.
+    /// The node's network environment.
     pub preset: Preset,
-    /// The mesh that it is part of.
+    /// The mesh to join.
     pub genesis: Genesis,
-    /// Where it keeps its identity, address book and counters. Without it nothing is kept, and
-    /// each start is a new identity unless a key is given.
+    /// The data folder, for the identity, address book and counters. Without it nothing persists,
+    /// and each start creates a new identity unless a key is supplied.
     pub data: Option<PathBuf>,
-    /// Addresses to listen on; an empty list only dials.
+    /// Addresses to listen on. If empty, the node only dials.
     pub listen: Vec<Multiaddr>,
-    /// Addresses that others reach the node at, when it can't see them itself.
+    /// External addresses to advertise, for when the node can't discover them itself.
     pub external: Vec<Multiaddr>,
-    /// Nodes to begin with. `/dnsaddr/name` stands for all that the name leads to.
+    /// Bootstrap nodes. `/dnsaddr/name` expands to all addresses that the name resolves to.
     pub seeds: Vec<Multiaddr>,
-    /// Names to ask for nodes in DNS.
+    /// DNS names to query for nodes.
     pub dns: Vec<String>,
-    /// The DNS server to ask, instead of the system's.
+    /// The DNS server to use instead of the system's.
     pub dns_server: Option<SocketAddr>,
-    /// Look for nodes on the local network by mDNS.
+    /// Whether to discover nodes on the local network by mDNS.
     pub mdns: bool,
-    /// Rendezvous nodes, with peer ids: register there and ask there.
+    /// Rendezvous nodes to register with and query, including their peer ids.
     pub rendezvous: Vec<Multiaddr>,
-    /// Relays, with peer ids, to be reachable through.
+    /// Relays to listen through, including their peer ids.
     pub relays: Vec<Multiaddr>,
-    /// What the node does for others.
+    /// Services that the node provides to peers.
     pub roles: Roles,
-    /// Whether a node of the Internet relays for others by itself, once they reach it without a
-    /// relay: 64 connections at a time, of an hour and 1 GiB each at most.
+    /// Whether an Internet node automatically acts as a relay once it is directly reachable: at
+    /// most 1,024 connections and 64 per peer, each limited to an hour and 1 GiB.
     pub relay_when_public: bool,
-    /// The program and its version, as others see it. At most 64 bytes.
+    /// The program name and version advertised to peers. At most 64 bytes.
     pub agent: String,
-    /// How much the node takes on.
+    /// Resource limits.
     pub limits: Limits,
-    /// How messages are coalesced and paced.
+    /// Settings for coalescing and pacing messages.
     pub outbox: outbox::Config,
-    /// How gaps are filled.
+    /// Settings for gap repair.
     pub inbox: inbox::Config,
-    /// How members are watched.
+    /// Settings for failure detection.
     pub roster: roster::Config,
-    /// How services are offered, found and called.
+    /// Settings for offering, discovering and calling services.
     pub services: services::Config,
-    /// How blobs are kept, fetched and served.
+    /// Settings for storing, fetching and serving blobs.
     pub blobs: blobs::Config,
-    /// How often access is talked about, in a closed mesh.
+    /// Timing of the access protocol in a closed mesh.
     pub access: access::Config,
-    /// Link protocol versions that the node speaks, newest first.
+    /// Supported link protocol versions, newest first.
     pub(crate) link_versions: Vec<u32>,
-    /// Whether TCP isn't encrypted.
+    /// Whether TCP is unencrypted.
     #[cfg(feature = "bench")]
     pub(crate) is_plain: bool,
 }
 
 impl Config {
-    /// The settings of a preset, in the open mesh named `aether`.
+    /// Returns the preset's defaults, for the open mesh named `aether`.
     pub fn new(preset: Preset) -> Self {
-        let genesis = crate::access::unnamed();
+        let genesis = default_genesis();
         let listen: &[&str] = match preset {
             Preset::Local => &["/ip4/127.0.0.1/udp/0/quic-v1", "/ip4/127.0.0.1/tcp/0"],
             Preset::Lan => &["/ip4/0.0.0.0/udp/0/quic-v1", "/ip4/0.0.0.0/tcp/0"],
@@ -190,7 +192,7 @@ impl Config {
         let listen = listen.iter().map(|text| text.parse().expect("constants parse")).collect();
         let mut limits = Limits::default();
         if preset == Preset::Local {
-            // Fifty nodes on one machine see each other's load as their own.
+            // Fifty nodes on one machine compete for the same resources.
             limits.target_peers = 12;
         }
         Self {
@@ -221,7 +223,7 @@ impl Config {
         }
     }
 
-    /// How long an idle connection is kept.
+    /// Returns how long an idle connection stays open.
     pub(crate) fn idle_timeout(&self) -> Duration {
         match self.preset {
             Preset::Local => Duration::from_secs(3600),
@@ -230,11 +232,10 @@ impl Config {
         }
     }
 
-    /// Refuses settings that can't work. [`Builder::spawn`](crate::Builder::spawn) asks this first;
-    /// a program that reads settings from somewhere can ask it earlier, to say where the wrong one
-    /// stands.
+    /// Validates the settings. [`Builder::spawn`](crate::Builder::spawn) calls this first; a
+    /// program that loads settings can call it earlier, to report where the invalid one came from.
     ///
-    /// | field | what it must be |
+    /// | field | requirement |
     /// |---|---|
     /// | `rendezvous`, `relays` | addresses that end in `/p2p/<peer id>` |
     /// | `outbox.max_batch` | from 1 to 65,536 bytes, the most that an envelope carries |
@@ -243,8 +244,8 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// The first field that is wrong, by its name in the table, a colon, a space, and what is wrong
-    /// with it: `relays: /ip4/192.0.2.3/tcp/4001 must end in /p2p/<peer id>`.
+    /// Returns `<field>: <problem>` for the first invalid field, named as in the table: `relays:
+    /// /ip4/192.0.2.3/tcp/4001 must end in /p2p/<peer id>`.
     pub fn check(&self) -> Result<(), String> {
         let without_peer = |address: &&Multiaddr| crate::discovery::split_peer((*address).clone());
         for (what, addresses) in [("rendezvous", &self.rendezvous), ("relays", &self.relays)] {
@@ -253,10 +254,10 @@ impl Config {
             }
         }
         let batch = self.outbox.max_batch;
-        if batch == 0 || batch > crate::proto::envelope::MAX_PAYLOAD {
+        if batch == 0 || batch > crate::pubsub::proto::envelope::MAX_PAYLOAD {
             return Err(format!("outbox.max_batch: {batch} is not within 1 to 65536 bytes"));
         }
-        if self.limits.max_outbox < crate::proto::envelope::MAX_PAYLOAD {
+        if self.limits.max_outbox < crate::pubsub::proto::envelope::MAX_PAYLOAD {
             return Err("limits.max_outbox: must hold one message, so 65536 bytes at least".into());
         }
         if self.limits.max_topics == 0 || self.limits.max_topics > 96 {
@@ -264,6 +265,11 @@ impl Config {
         }
         Ok(())
     }
+}
+
+/// Returns the genesis used when no mesh is configured.
+pub(crate) fn default_genesis() -> Genesis {
+    Genesis::open("aether").expect("the name is within its bounds")
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Finding peers: many sources, one dialer.
+//! Peer discovery: many sources, one dialer.
 //!
-//! Seed addresses, mDNS, Kademlia, DNS, rendezvous, the roster's cards and the remembered address
-//! book run side by side; each only says "this peer may be there". The [`dialer`](dialer::Dialer)
-//! alone decides whom to dial and when.
+//! Seed addresses, mDNS, Kademlia, DNS, rendezvous, the roster's cards and the persisted address
+//! book run concurrently and only supply candidate addresses. The [`dialer`](dialer::Dialer) alone
+//! decides which peers to dial and when.
 
-pub(crate) mod book;
+pub(crate) mod address_book;
 pub(crate) mod dialer;
 pub(crate) mod dns;
 pub(crate) mod mdns;
@@ -18,7 +18,7 @@ use std::{
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-/// The address without a peer id at its end, and the peer id.
+/// Splits the trailing peer id, if any, off an address.
 pub(crate) fn split_peer(mut address: Multiaddr) -> (Multiaddr, Option<PeerId>) {
     match address.iter().last() {
         Some(Protocol::P2p(peer)) => {
@@ -29,27 +29,27 @@ pub(crate) fn split_peer(mut address: Multiaddr) -> (Multiaddr, Option<PeerId>) 
     }
 }
 
-/// How far an address reaches, narrowest first.
+/// The scope in which an address is routable, narrowest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reach {
+pub(crate) enum Scope {
     /// This machine.
     Machine,
-    /// The local network: private and link-local ranges, and those behind a provider's own NAT.
+    /// The local network: private, link-local and carrier-grade NAT ranges.
     Local,
-    /// Everyone; names count as such.
+    /// The Internet. DNS names count as global.
     Global,
 }
 
-/// How far an address reaches, by its first component.
-pub(crate) fn reach(address: &Multiaddr) -> Reach {
+/// Returns the scope of an address, based on its first component.
+pub(crate) fn scope(address: &Multiaddr) -> Scope {
     let ip = match address.iter().next() {
         Some(Protocol::Ip4(ip)) => IpAddr::V4(ip),
         Some(Protocol::Ip6(ip)) => IpAddr::V6(ip),
-        Some(Protocol::Memory(_)) => return Reach::Machine,
-        _ => return Reach::Global,
+        Some(Protocol::Memory(_)) => return Scope::Machine,
+        _ => return Scope::Global,
     };
     if ip.is_loopback() || ip.is_unspecified() {
-        return Reach::Machine;
+        return Scope::Machine;
     }
     let local = match ip {
         IpAddr::V4(ip) => ip.is_private() || ip.is_link_local() || is_shared(ip),
@@ -58,27 +58,26 @@ pub(crate) fn reach(address: &Multiaddr) -> Reach {
             ip.segments()[0] & 0xfe00 == 0xfc00 || ip.segments()[0] & 0xffc0 == 0xfe80
         }
     };
-    if local { Reach::Local } else { Reach::Global }
+    if local { Scope::Local } else { Scope::Global }
 }
 
-/// 100.64.0.0/10 (RFC 6598): providers give it to customers who share an address, and overlay
-/// networks use it.
+/// Whether `ip` is in 100.64.0.0/10 (RFC 6598), used by carrier-grade NAT and overlay networks.
 fn is_shared(ip: Ipv4Addr) -> bool {
     let [first, second, ..] = ip.octets();
     first == 100 && second & 0b1100_0000 == 64
 }
 
-/// Whether an address names a transport that nodes have.
+/// Whether an address names a supported transport.
 pub(crate) fn has_transport(address: &Multiaddr) -> bool {
     address.iter().any(|it| matches!(it, Protocol::Tcp(_) | Protocol::QuicV1 | Protocol::Memory(_)))
 }
 
-/// Whether an address leads through a relay.
+/// Whether an address goes through a relay.
 pub(crate) fn is_relayed(address: &Multiaddr) -> bool {
     address.iter().any(|part| part == Protocol::P2pCircuit)
 }
 
-/// The relay that an address leads through.
+/// Returns the relay that an address goes through.
 pub(crate) fn relay(address: &Multiaddr) -> Option<PeerId> {
     let mut last = None;
     for part in address {
@@ -91,9 +90,9 @@ pub(crate) fn relay(address: &Multiaddr) -> Option<PeerId> {
     None
 }
 
-/// A peer's addresses, with one of those that lead through the same relay. A dial tries all of
-/// them, and each of those takes one of the few connections that a relay makes for a node. Whoever
-/// chooses takes the same one, by TCP, which gets through everywhere.
+/// Reduces a peer's relayed addresses to one per relay. A dial tries all addresses, and each uses
+/// one of the few circuits that a relay grants a node. The choice is deterministic and prefers TCP,
+/// which works on every network.
 pub(crate) fn one_per_relay(addresses: impl IntoIterator<Item = Multiaddr>) -> Vec<Multiaddr> {
     let mut addresses: Vec<Multiaddr> = addresses.into_iter().collect();
     addresses.sort_unstable();
@@ -109,20 +108,20 @@ mod tests {
     #[test]
     fn reaches() {
         let cases = [
-            ("/ip4/127.0.0.1/tcp/1", Reach::Machine),
-            ("/ip6/::1/tcp/1", Reach::Machine),
-            ("/memory/5", Reach::Machine),
-            ("/ip4/10.1.2.3/udp/1/quic-v1", Reach::Local),
-            ("/ip6/fd00::2/tcp/1", Reach::Local),
-            ("/ip6/fe80::1/tcp/1", Reach::Local),
-            ("/ip4/100.64.1.2/tcp/1", Reach::Local),
-            ("/ip4/100.127.255.1/tcp/1", Reach::Local),
-            ("/ip4/100.128.0.1/tcp/1", Reach::Global),
-            ("/ip4/8.8.8.8/tcp/1", Reach::Global),
-            ("/dns4/example.org/tcp/1", Reach::Global),
+            ("/ip4/127.0.0.1/tcp/1", Scope::Machine),
+            ("/ip6/::1/tcp/1", Scope::Machine),
+            ("/memory/5", Scope::Machine),
+            ("/ip4/10.1.2.3/udp/1/quic-v1", Scope::Local),
+            ("/ip6/fd00::2/tcp/1", Scope::Local),
+            ("/ip6/fe80::1/tcp/1", Scope::Local),
+            ("/ip4/100.64.1.2/tcp/1", Scope::Local),
+            ("/ip4/100.127.255.1/tcp/1", Scope::Local),
+            ("/ip4/100.128.0.1/tcp/1", Scope::Global),
+            ("/ip4/8.8.8.8/tcp/1", Scope::Global),
+            ("/dns4/example.org/tcp/1", Scope::Global),
         ];
         for (address, expected) in cases {
-            assert_eq!(reach(&address.parse().unwrap()), expected, "{address}");
+            assert_eq!(scope(&address.parse().unwrap()), expected, "{address}");
         }
     }
 

@@ -1,6 +1,6 @@
-//! The node's identity: an Ed25519 key, kept in a file that its owner alone can read.
+//! The node's identity: an Ed25519 key, stored in a file that only its owner can read.
 //!
-//! The file is text, three lines, so that a person sees what it is and a torn copy shows:
+//! The file has three lines of text, so that it is recognizable and a damaged copy is detected:
 //!
 //! ```text
 //! aether secret key v1
@@ -23,7 +23,7 @@ use rand::TryRng as _;
 const TITLE: &str = "aether secret key v1";
 const CHECKSUM: Domain = Domain::new("aether 2026-11 key file v1");
 
-/// A fresh key from the system's source of randomness.
+/// Generates a key from the system's source of randomness.
 pub fn generate() -> Result<SecretKey, IdentityError> {
     let mut seed = [0; 32];
     rand::rngs::SysRng.try_fill_bytes(&mut seed).map_err(|_| IdentityError::Entropy)?;
@@ -43,7 +43,7 @@ pub fn load(path: &Path) -> Result<SecretKey, IdentityError> {
     let io = |source| IdentityError::Io { path: at(), source };
     #[cfg(unix)]
     check_mode(&file, path)?;
-    // A key file has 103 bytes: whatever is much larger isn't one, and isn't read whole.
+    // A key file has 103 bytes, so there is no need to read a much larger file in full.
     let mut text = Vec::new();
     (&mut file).take(1024).read_to_end(&mut text).map_err(io)?;
     parse(&text).ok_or_else(|| {
@@ -55,7 +55,7 @@ pub fn load(path: &Path) -> Result<SecretKey, IdentityError> {
     })
 }
 
-/// Refuses a key that everybody can read. Windows has no modes: there a key gets its access list
+/// Rejects a world-readable key file. Windows has no modes; there the file gets its access list
 /// when it is saved.
 #[cfg(unix)]
 fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
@@ -65,7 +65,7 @@ fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
     if mode & 0o007 != 0 {
         return Err(IdentityError::Mode { path: path.to_path_buf(), mode });
     }
-    // Whoever mounts a volume may open all files in it to a group of its own, each time.
+    // Mounting a volume may grant a group access to all its files, on every mount.
     if mode & 0o070 != 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
         let path = path.display();
         tracing::warn!(%path, "a group could read the key; now its owner alone can");
@@ -73,7 +73,7 @@ fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
     Ok(())
 }
 
-/// Reads a key file, or makes one with a fresh key if there is none.
+/// Reads a key file, or creates one with a new key if it is missing.
 pub fn load_or_create(path: &Path) -> Result<SecretKey, IdentityError> {
     match load(path) {
         Err(IdentityError::Missing { .. }) => {
@@ -110,7 +110,7 @@ fn parse(text: &[u8]) -> Option<SecretKey> {
     (render(&key) == text).then_some(key)
 }
 
-/// Why there is no identity.
+/// An error loading, generating or saving an identity.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -120,7 +120,7 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
     },
-    /// Refused to replace a key.
+    /// The file already exists and was not replaced.
     #[error(
         "{} exists already and is left as it is; choose another path, or move it away first",
         path.display()
@@ -129,7 +129,7 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
     },
-    /// Others can read the key.
+    /// Other users can read the key file.
     #[error(
         "the key file {} has mode {mode:03o}, so others on this machine can read it; \
          run `chmod 600 {}`, and make a new key if you don't trust them",
@@ -141,7 +141,7 @@ pub enum IdentityError {
         /// Its permission bits.
         mode: u32,
     },
-    /// Began as a key file and isn't whole.
+    /// The key file is truncated or corrupt.
     #[error(
         "the key file {} is torn or was edited; restore it from a copy, \
          or move it away to start with a new identity",
@@ -151,7 +151,7 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
     },
-    /// Some other file.
+    /// The file is not a key file.
     #[error(
         "{} is not an Aether key file, and is left as it is; \
          point to another path, or move it away to have a new key made",
@@ -161,15 +161,15 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
     },
-    /// The system's word.
+    /// An I/O error.
     #[error("can't use the key file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// No randomness to be had.
+    /// The system's source of randomness failed.
     #[error("the system gave no randomness for a new key")]
     Entropy,
 }
@@ -177,7 +177,7 @@ pub enum IdentityError {
 /// The protobuf header of an Ed25519 public key (libp2p specification, "Peer Ids and Keys").
 const ED25519: [u8; 4] = [0x08, 0x01, 0x12, 0x20];
 
-/// libp2p's name for a key.
+/// Returns the libp2p peer id of a key.
 pub fn peer_id(key: &PublicKey) -> PeerId {
     let mut encoded = ED25519.to_vec();
     encoded.extend_from_slice(key.as_bytes());
@@ -185,7 +185,7 @@ pub fn peer_id(key: &PublicKey) -> PeerId {
     PeerId::from_multihash(hash).expect("an identity multihash of 36 bytes is a peer id")
 }
 
-/// The key that a peer id holds; `None` if it isn't of an Ed25519 key.
+/// Extracts the key from a peer id. Returns `None` unless it is an Ed25519 key.
 pub fn public_key(peer: &PeerId) -> Option<PublicKey> {
     let key = peer.as_ref().digest().strip_prefix(&ED25519)?;
     Some(PublicKey::from_bytes(key.try_into().ok()?))
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn torn_and_foreign_files_are_told_apart_and_kept() {
+    fn torn_and_foreign_files_are_distinguished_and_kept() {
         let folder = folder();
         let path = folder.path().join("identity.key");
         let whole = render(&SecretKey::from_bytes([1; 32]));

@@ -1,8 +1,8 @@
-//! Peers that find each other and talk, with no server in the middle.
+//! Peer-to-peer discovery and messaging, without a central server.
 //!
-//! A program embeds a [`Node`]. Nodes of one mesh discover each other, know who is alive, and
-//! publish typed, signed messages on [`Topic`]s, offer and call [`Service`]s, fetch [`Blobs`] from
-//! whoever holds them, and open [`Stream`]s to each other.
+//! A program embeds a [`Node`]. Nodes of one mesh discover each other and track which members are
+//! alive. They publish typed, signed messages on [`Topic`]s, offer and call [`Service`]s, fetch
+//! [`Blobs`] from any peer that has them, and open [`Stream`]s to each other.
 //!
 //! ```
 //! # #[cfg(feature = "net")]
@@ -29,89 +29,111 @@
 //!
 //! In reading order:
 //!
-//! - [`Node`], [`Preset`], [`Builder`] and [`Config`]: start and stop.
-//! - [`Topic`], [`Receipt`], [`Subscription`], [`Message`]: talk.
-//! - [`Service`], [`Call`], [`Serving`]: answer. [`Client`], [`Calling`]: ask.
-//! - [`Blobs`], [`BlobId`]: content by its hash.
-//! - [`Stream`], [`Incoming`]: bytes in both directions between two nodes.
-//! - [`Member`], [`MemberEvents`]: who is there.
-//! - [`NetworkStatus`] and [`MetricsRegistry`]: what is going on.
+//! - [`Node`], [`Preset`], [`Builder`] and [`Config`]: startup and shutdown.
+//! - [`Topic`], [`Receipt`], [`Subscription`], [`Message`]: publish and subscribe.
+//! - [`Service`], [`Call`], [`ServiceHandle`]: serving calls.
+//! - [`Client`], [`CallBuilder`]: making calls.
+//! - [`Blobs`], [`BlobId`]: content-addressed data.
+//! - [`Stream`], [`Incoming`]: bidirectional byte streams between two nodes.
+//! - [`Member`], [`MemberEvents`]: membership.
+//! - [`NetworkStatus`] and [`MetricsRegistry`]: monitoring.
 //! - [`identity`]: key files.
 //! - [`access`]: closed meshes, where only members connect.
-//! - [`proto`]: the protocols themselves, pure; what is on the wire is written there.
+//! - [`proto`]: the protocols as pure state machines, and their wire formats.
 //!
-//! What is on the wire: libp2p's own protocols, gossipsub among them; Aether's signed
-//! [envelope](proto::envelope) inside gossipsub's messages; the [link](proto::link) between two
-//! nodes, for repair and membership; [sessions](proto::service::frame) for calls of services; and
-//! [streams](proto::blob::frame) of blobs. A program in another language needs libp2p and the
-//! envelope to take part in a topic.
+//! The wire carries libp2p's own protocols, including gossipsub; Aether's signed
+//! [envelope](proto::envelope) inside gossipsub messages; the [link](proto::link) between two
+//! nodes, for repair and membership; [sessions](proto::service::frame) for service calls; and blob
+//! [streams](proto::blob::frame). A program in another language needs libp2p and the envelope to
+//! take part in a topic.
 //!
-//! What isn't promised: messages are not stored beyond some megabytes of recent ones, so a node
-//! that was away for long doesn't get what it missed; an open mesh is open to everyone who knows
-//! its name (a [closed](access) one is not).
+//! Limitations: only a few megabytes of recent messages are stored, so a node that was offline for
+//! long doesn't receive what it missed. Anyone who knows the name of an open mesh can join it
+//! (unlike a [closed](access) one).
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows before its own. Within a feature, `proto` is the pure
+//! protocol with its wire format, and `task` is the driver that runs it.
+//!
+//! | module | job |
+//! |---|---|
+//! | `common` | clocks, per-peer budgets, and other parts that every feature uses |
+//! | `identity` | key files and peer ids |
+//! | `metrics` | the metrics registry |
+//! | `discovery` | address sources, the dialer, NAT detection and relay selection |
+//! | `streams` | named byte streams, and frames on them |
+//! | `driver` | the commands that features send to the network |
+//! | `access` | closed meshes: admission, renewal and revocation |
+//! | `blobs` | storing, finding, fetching and serving content |
+//! | `services` | offering, discovering and calling services |
+//! | `membership` | the roster and failure detection |
+//! | `link` | direct frames between neighbours |
+//! | `pubsub` | topics: sealing, ordering and repairing messages |
+//! | `config` | presets and settings |
+//! | `net` | transports, the swarm, and routing its events to the features |
+//! | `node` | the node handle, startup and shutdown |
+//! | `proto` | re-exports of all pure protocols |
 
-pub mod proto;
-
-#[cfg(feature = "net")]
 pub mod access;
-#[cfg(feature = "net")]
-mod behaviour;
-#[cfg(feature = "net")]
 pub mod blobs;
-#[cfg(feature = "net")]
-mod clock;
+mod common;
+mod link;
+mod membership;
+pub mod proto;
+mod pubsub;
+pub mod services;
+
 #[cfg(feature = "net")]
 mod config;
 #[cfg(feature = "net")]
 mod discovery;
 #[cfg(feature = "net")]
-mod framed;
-#[cfg(feature = "net")]
-mod gossip;
+mod driver;
 #[cfg(feature = "net")]
 pub mod identity;
 #[cfg(feature = "net")]
-mod link;
-#[cfg(feature = "net")]
-mod members;
-#[cfg(feature = "net")]
 mod metrics;
 #[cfg(feature = "net")]
-mod network;
+mod net;
 #[cfg(feature = "net")]
 mod node;
 #[cfg(feature = "net")]
-pub mod services;
-#[cfg(feature = "net")]
 mod streams;
-#[cfg(feature = "net")]
-mod topic;
-#[cfg(feature = "net")]
-mod topics;
-#[cfg(feature = "net")]
-mod transport;
 
 #[cfg(feature = "net")]
 pub use self::{
     blobs::{BlobStore, Blobs, GetError},
+    common::handle::Closed,
     config::{Config, Limits, Preset, Roles},
-    members::{Member, MemberEvent, MemberEvents},
-    metrics::MetricsRegistry,
-    network::{
-        Connection, Direction, NameServer, NetworkStatus, Outward, Reachability, WrongClock,
+    discovery::{
+        dns::NameServer,
+        nat::{Egress, Reachability},
     },
-    node::{AccessError, BlockError, Builder, Closed, Node, Running, SpawnError},
+    membership::{Member, MemberEvent, MemberEvents},
+    metrics::MetricsRegistry,
+    net::{Connection, Direction, NetworkStatus, WrongClock},
+    node::{AccessError, BlockError, Builder, Node, Running, SpawnError},
+    pubsub::{
+        Event, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message, PublishError, PullError, Receipt,
+        Subscription, Topic, TopicError, Unsent,
+    },
     services::{
-        Announced, Call, CallFailed, Calling, Client, Context, Failure, Hedge, Items, Replies,
-        ServeError, Service, Serving,
+        Announced, Call, CallBuilder, CallFailed, Client, Context, Failure, Hedge, Items, Replies,
+        ServeError, Service, ServiceHandle,
     },
     streams::{AcceptError, Incoming, MAX_STREAM_NAME, OpenError, Stream},
-    topic::{
-        Event, MAX_INLINE, MAX_MESSAGE, MAX_TOPIC_NAME, Message, PublishError, PullError, Receipt,
-        Subscription, Topic, TopicError,
-    },
-    topics::Unsent,
 };
 pub use aether_core::BlobId;
 #[cfg(feature = "net")]
 pub use libp2p::{Multiaddr, PeerId};
+
+#[cfg(feature = "net")]
+#[deprecated = "renamed to `CallBuilder`"]
+#[doc(hidden)]
+pub type Calling<R> = CallBuilder<R>;
+
+#[cfg(feature = "net")]
+#[deprecated = "renamed to `ServiceHandle`"]
+#[doc(hidden)]
+pub type Serving = ServiceHandle;

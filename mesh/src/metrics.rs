@@ -15,7 +15,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use crate::proto::budget::Fault;
+use crate::common::proto::budget::Fault;
 
 /// The node's registry: programs register their own metrics beside the node's.
 #[derive(Clone, Debug)]
@@ -29,13 +29,13 @@ impl MetricsRegistry {
         Self { registry: Arc::new(Mutex::new(registry)), families: Arc::default() }
     }
 
-    /// The registry, to register more.
+    /// Locks the registry, to register more metrics.
     pub fn lock(&self) -> MutexGuard<'_, Registry> {
         self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Metrics that several parts of a program share, such as families with a label for each: they
-    /// are registered when the first asks for them, and once only, since names may not come twice.
+    /// Returns metrics shared by several components, such as families with a label for each. They
+    /// are registered once, on first use, since names must be unique.
     pub fn shared<T: Any + Send + Sync>(
         &self,
         register: impl FnOnce(&mut Registry) -> T,
@@ -46,7 +46,7 @@ impl MetricsRegistry {
         shared.downcast().expect("it is found by its type")
     }
 
-    /// All metrics in the OpenMetrics text format.
+    /// Encodes all metrics in the OpenMetrics text format.
     pub fn encode(&self) -> String {
         let mut text = String::new();
         encode(&mut text, &self.lock()).expect("writing to memory does not fail");
@@ -59,7 +59,7 @@ pub(crate) struct Reason {
     pub(crate) reason: &'static str,
 }
 
-/// What the drivers count.
+/// The drivers' metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     pub(crate) sealed: Counter,
@@ -139,7 +139,7 @@ impl Metrics {
         metrics
     }
 
-    pub(crate) fn drop_for(&self, reason: &'static str) {
+    pub(crate) fn record_drop(&self, reason: &'static str) {
         self.dropped.get_or_create(&Reason { reason }).inc();
     }
 
@@ -148,7 +148,7 @@ impl Metrics {
     }
 }
 
-/// Makes metrics, each registered at once.
+/// A helper that creates and registers metrics.
 pub(crate) struct Registrar<'a>(pub(crate) &'a mut Registry);
 
 impl Registrar<'_> {

@@ -1,6 +1,7 @@
-//! Streams: raw, ordered bytes in both directions between two nodes, by name.
+//! Named, ordered, bidirectional byte streams between two nodes.
 
 mod behaviour;
+pub(crate) mod framed;
 mod handler;
 
 use std::{
@@ -21,26 +22,23 @@ use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
 pub(crate) use self::{
     behaviour::{Behaviour, Event},
-    handler::{Open, Opening, Refusal},
+    handler::{OpenFailure, OpenRequest, OutboundStream},
 };
-use crate::{
-    network::Command,
-    node::{Closed, Node},
-};
+use crate::common::handle::{Closed, KeepAlive, request};
 
-/// Longest name of a stream, in bytes.
+/// Maximum length of a stream name, in bytes.
 pub const MAX_STREAM_NAME: usize = 64;
 
-/// How long a stream is waited for: a dial may take 10 seconds, and opening it as long.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for opening a stream. Dialing and negotiation may each take 10 seconds.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Streams that wait to be taken by the program, per name.
-pub(crate) const MAX_UNTAKEN: usize = 64;
+/// Maximum inbound streams waiting to be accepted, per name.
+const MAX_BACKLOG: usize = 64;
 
-/// Names that a node takes streams under.
+/// Maximum names under which a node accepts streams.
 pub(crate) const MAX_NAMES: usize = 64;
 
-/// The protocol name on the wire; `None` if the name can't be one.
+/// Returns the protocol for a stream name, or `None` if the name is invalid.
 pub(crate) fn protocol(mesh: &MeshId, name: &str) -> Option<StreamProtocol> {
     let fits = (1..=MAX_STREAM_NAME).contains(&name.len());
     if !fits || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -50,7 +48,7 @@ pub(crate) fn protocol(mesh: &MeshId, name: &str) -> Option<StreamProtocol> {
     StreamProtocol::try_from_owned(name).ok()
 }
 
-/// The protocol under which any stream can be opened, whatever its name.
+/// Returns the common protocol, under which a stream of any name can be opened.
 pub(crate) fn common_protocol(mesh: &MeshId) -> StreamProtocol {
     let name = format!("/aether/{}/stream", mesh.short());
     StreamProtocol::try_from_owned(name).expect("begins with a slash")
@@ -58,23 +56,23 @@ pub(crate) fn common_protocol(mesh: &MeshId) -> StreamProtocol {
 
 /// A stream of bytes to and from one peer.
 ///
-/// **Promise.** What is read was written by the peer that [`peer`](Self::peer) names, in that
-/// order, without a gap, and was encrypted on the way. Writing waits when the reader doesn't read:
-/// what lies between the two is the transport's window per stream, up to 10 MB.
+/// **Guarantees.** Bytes come from the node that [`peer`](Self::peer) names, in order and without
+/// gaps, and are encrypted in transit. Writes wait if the reader falls behind by the transport's
+/// per-stream window, up to 10 MB.
 ///
-/// **End.** [`shutdown`](tokio::io::AsyncWriteExt::shutdown) ends the own direction, and the other
-/// end reads to its end. Dropping a stream ends both directions, and over QUIC what the other end
-/// sees then is the same as a shutdown: a reader that must know whether it has all needs a length
-/// or an end mark in what is said. A stream ends with its connection, which it keeps open.
+/// **Closing.** [`shutdown`](tokio::io::AsyncWriteExt::shutdown) closes the write half, and the
+/// peer reads to the end. Dropping a stream closes both directions. Over QUIC the peer can't
+/// distinguish that from a shutdown, so detecting truncation needs a length or an end marker in the
+/// data. A stream keeps its connection open and ends if the connection does.
 ///
-/// **Cost.** Opening one takes a round trip on a connection that is there.
+/// **Cost.** Opening a stream takes one round trip on an existing connection.
 pub struct Stream {
     io: Compat<swarm::Stream>,
     peer: PeerId,
     name: Arc<str>,
-    /// Its place among those that the end that opened it may have.
-    _room: Option<OwnedSemaphorePermit>,
-    /// Says that its connection is in use.
+    /// Counts against the opener's stream limit.
+    _permit: Option<OwnedSemaphorePermit>,
+    /// Marks the connection as in use.
     _in_use: Arc<()>,
 }
 
@@ -83,18 +81,18 @@ impl Stream {
         io: swarm::Stream,
         peer: PeerId,
         name: Arc<str>,
-        room: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
         in_use: Arc<()>,
     ) -> Self {
-        Self { io: io.compat(), peer, name, _room: room, _in_use: in_use }
+        Self { io: io.compat(), peer, name, _permit: permit, _in_use: in_use }
     }
 
-    /// The node at the other end; the transport has verified that it has this identity's key.
+    /// Returns the remote peer, as authenticated by the transport.
     pub fn peer(&self) -> PeerId {
         self.peer
     }
 
-    /// The name that the stream was opened under.
+    /// Returns the name that the stream was opened under.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -134,92 +132,120 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// Opens a stream on the network.
+/// A request to the network driver.
+#[derive(Debug)]
+pub(crate) enum Request {
+    Accept {
+        protocol: StreamProtocol,
+        name: Arc<str>,
+        queue: mpsc::Sender<Stream>,
+        reply: oneshot::Sender<Result<(), AcceptError>>,
+    },
+    Open {
+        peer: PeerId,
+        opening: OpenRequest,
+    },
+}
+
+/// Starts accepting a protocol's streams through the network driver.
+pub(crate) async fn accept(
+    network: &mpsc::Sender<impl From<Request>>,
+    protocol: StreamProtocol,
+    name: &str,
+) -> Result<mpsc::Receiver<Stream>, AcceptError> {
+    let (queue, incoming) = mpsc::channel(MAX_BACKLOG);
+    let name = name.into();
+    request(network, |reply| Request::Accept { protocol, name, queue, reply }.into()).await??;
+    Ok(incoming)
+}
+
+/// Opens a stream through the network driver.
 pub(crate) async fn open(
-    network: &mpsc::Sender<Command>,
+    network: &mpsc::Sender<impl From<Request>>,
     peer: PeerId,
     protocol: StreamProtocol,
     name: &str,
 ) -> Result<Stream, OpenError> {
     let unreachable = |reason: &str| OpenError::Unreachable { peer, reason: reason.to_owned() };
     let (reply, answer) = oneshot::channel();
-    let opening = Opening { protocol, reply };
-    network.send(Command::OpenStream { peer, opening }).await.map_err(|_| Closed)?;
-    let Ok(answer) = tokio::time::timeout(PATIENCE, answer).await else {
+    let opening = OpenRequest { protocol, reply };
+    network.send(Request::Open { peer, opening }.into()).await.map_err(|_| Closed)?;
+    let Ok(answer) = tokio::time::timeout(OPEN_TIMEOUT, answer).await else {
         return Err(unreachable("no answer, or too many streams to it are open"));
     };
     match answer {
-        Ok(Ok(Open { stream, in_use, room })) => {
-            Ok(Stream::new(stream, peer, name.into(), Some(room), in_use))
+        Ok(Ok(OutboundStream { stream, in_use, permit })) => {
+            Ok(Stream::new(stream, peer, name.into(), Some(permit), in_use))
         }
-        Ok(Err(Refusal::NotTaken)) => Err(OpenError::NotTaken { peer, name: name.to_owned() }),
-        Ok(Err(Refusal::Unreachable(reason))) => Err(unreachable(&reason)),
+        Ok(Err(OpenFailure::Unsupported)) => {
+            Err(OpenError::NotTaken { peer, name: name.to_owned() })
+        }
+        Ok(Err(OpenFailure::Unreachable(reason))) => Err(unreachable(&reason)),
         Err(_) if network.is_closed() => Err(Closed.into()),
         Err(_) => Err(unreachable("the connection was lost")),
     }
 }
 
-/// Streams that others open under one name. When it is dropped, the name is no longer taken.
+/// A listener for inbound streams of one name. Dropping it stops accepting that name.
 #[derive(Debug)]
 pub struct Incoming {
     queue: mpsc::Receiver<Stream>,
-    /// Whoever waits for streams keeps the node running.
-    _node: Node,
+    /// Keeps the node running.
+    _node: KeepAlive,
 }
 
 impl Incoming {
-    pub(crate) fn new(queue: mpsc::Receiver<Stream>, node: Node) -> Self {
+    pub(crate) fn new(queue: mpsc::Receiver<Stream>, node: KeepAlive) -> Self {
         Self { queue, _node: node }
     }
 
-    /// The next stream; `None` once the node has stopped.
+    /// Returns the next stream, or `None` once the node has stopped.
     ///
-    /// 64 streams wait here; what comes beyond them is ended at once, so hand each to a task of its
-    /// own.
-    /// Cancelling loses nothing.
+    /// Up to 64 streams are queued and further ones are closed immediately, so handle each in its
+    /// own task. Cancel safe.
     pub async fn next(&mut self) -> Option<Stream> {
         self.queue.recv().await
     }
 }
 
-/// Why streams aren't taken.
+/// An error starting to accept streams.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcceptError {
     /// The node has stopped.
     #[error(transparent)]
     Closed(#[from] Closed),
-    /// The name can't be one.
+    /// The name is invalid.
     #[error("a stream's name is 1 to {MAX_STREAM_NAME} visible ASCII characters, not {name:?}")]
     Name {
         /// The name.
         name: String,
     },
-    /// Somebody in this program takes them already.
+    /// Another listener in this program already accepts this name.
     #[error("streams named {name:?} are taken by another part of this program")]
     Taken {
         /// The name.
         name: String,
     },
-    /// One name more than a node offers.
+    /// The node already accepts the maximum number of names.
     #[error("a node takes streams under {MAX_NAMES} names at most")]
     TooMany,
 }
 
-/// Why a stream wasn't opened.
+/// An error opening a stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The node has stopped.
     #[error(transparent)]
     Closed(#[from] Closed),
-    /// The name can't be one.
+    /// The name is invalid.
     #[error("a stream's name is 1 to {MAX_STREAM_NAME} visible ASCII characters, not {name:?}")]
     Name {
         /// The name.
         name: String,
     },
-    /// The peer is there and takes no streams of this name.
+    /// The peer is reachable but doesn't accept streams of this name.
     #[error("{peer} takes no streams named {name:?}")]
     NotTaken {
         /// The peer.
@@ -227,12 +253,12 @@ pub enum OpenError {
         /// The name.
         name: String,
     },
-    /// The peer can't be reached, or was lost on the way.
+    /// The peer can't be reached, or the connection was lost.
     #[error("can't reach {peer}: {reason}")]
     Unreachable {
         /// The peer.
         peer: PeerId,
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }

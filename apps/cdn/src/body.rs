@@ -1,4 +1,4 @@
-//! Bodies of messages: bytes that come once, and are read by many while they come and afterwards.
+//! Message bodies that are received once and read by many clients, during the transfer or after it.
 
 use std::{
     collections::BTreeMap,
@@ -14,15 +14,15 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
 
-/// Why a body ended early.
+/// An error that ended a body early.
 pub type Failure = Box<dyn Error + Send + Sync>;
 
-/// How far the slowest reader may be behind before the origin has to wait, in bytes. It counts only
-/// for what isn't kept.
+/// Maximum bytes by which the slowest reader may lag before the origin is paused. Applies only to
+/// bodies that aren't retained.
 const WINDOW: u64 = 1 << 20;
 
-/// Bytes up to which what has come in pieces is put into one: it is faster to give.
-const JOINED: u64 = 1 << 20;
+/// Chunks are coalesced into buffers of about this many bytes, which are faster to serve.
+const COALESCE_SIZE: u64 = 1 << 20;
 
 /// The body of a request or a response.
 pub struct Body(Kind);
@@ -30,22 +30,22 @@ pub struct Body(Kind);
 enum Kind {
     Whole(Option<Bytes>),
     Shared(Reader),
-    Passed(UnsyncBoxBody<Bytes, Failure>),
+    Streaming(UnsyncBoxBody<Bytes, Failure>),
 }
 
 impl Body {
-    /// Without a byte.
+    /// Returns an empty body.
     pub const fn empty() -> Self {
         Self(Kind::Whole(None))
     }
 
-    /// Any other, as it comes.
+    /// Wraps another body and streams it through.
     pub fn new<B>(body: B) -> Self
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Failure>,
     {
-        Self(Kind::Passed(body.map_err(Into::into).boxed_unsync()))
+        Self(Kind::Streaming(body.map_err(Into::into).boxed_unsync()))
     }
 }
 
@@ -78,8 +78,8 @@ impl http_body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
         match &mut self.get_mut().0 {
             Kind::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Kind::Shared(reader) => reader.poll(cx).map(|piece| Some(piece?.map(Frame::data))),
-            Kind::Passed(body) => Pin::new(body).poll_frame(cx),
+            Kind::Shared(reader) => reader.poll(cx).map(|chunk| Some(chunk?.map(Frame::data))),
+            Kind::Streaming(body) => Pin::new(body).poll_frame(cx),
         }
     }
 
@@ -87,7 +87,7 @@ impl http_body::Body for Body {
         match &self.0 {
             Kind::Whole(bytes) => bytes.is_none(),
             Kind::Shared(reader) => reader.end == Some(reader.at),
-            Kind::Passed(body) => body.is_end_stream(),
+            Kind::Streaming(body) => body.is_end_stream(),
         }
     }
 
@@ -98,7 +98,7 @@ impl http_body::Body for Body {
                 Some(end) => SizeHint::with_exact(end - reader.at),
                 None => SizeHint::default(),
             },
-            Kind::Passed(body) => body.size_hint(),
+            Kind::Streaming(body) => body.size_hint(),
         }
     }
 }
@@ -107,59 +107,59 @@ fn len(bytes: &Bytes) -> u64 {
     u64::try_from(bytes.len()).unwrap_or(u64::MAX)
 }
 
-/// Bytes that come from one source, and whoever reads them.
+/// A body buffer with one producer and any number of readers.
 ///
-/// What is kept can be read from its beginning at any time. What isn't is held only until the
-/// slowest reader has it, and the source waits for that.
-pub(crate) struct Content {
-    /// All of it, once it is here in one piece: what is asked for most is small.
+/// A retained body can be read from the start at any time. Otherwise bytes are held only until the
+/// slowest reader has consumed them, which applies backpressure to the producer.
+pub(crate) struct SharedBody {
+    /// The complete body, if it is a single chunk. A fast path: most popular bodies are small.
     whole: OnceLock<Bytes>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// By the offset of their first byte.
-    pieces: BTreeMap<u64, Bytes>,
+    /// Chunks, keyed by the offset of their first byte.
+    chunks: BTreeMap<u64, Bytes>,
     len: u64,
-    /// All before this is in few pieces.
-    joined: u64,
+    /// Offset up to which the chunks have been coalesced.
+    coalesced: u64,
     ended: Option<Result<(), Arc<str>>>,
-    is_kept: bool,
-    readers: BTreeMap<u64, Waiting>,
-    named: u64,
-    source: Option<Waker>,
+    is_retained: bool,
+    readers: BTreeMap<u64, ReaderState>,
+    next_reader_id: u64,
+    producer: Option<Waker>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct ReaderState {
     at: u64,
     waker: Option<Waker>,
 }
 
-/// Nobody reads it any more, and it isn't kept.
+/// The error for a body that isn't retained and has no readers left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unwanted;
+pub(crate) struct NoReaders;
 
-impl Content {
-    pub(crate) fn new(is_kept: bool) -> Arc<Self> {
+impl SharedBody {
+    pub(crate) fn new(is_retained: bool) -> Arc<Self> {
         let state = State {
-            pieces: BTreeMap::new(),
+            chunks: BTreeMap::new(),
             len: 0,
-            joined: 0,
+            coalesced: 0,
             ended: None,
-            is_kept,
+            is_retained,
             readers: BTreeMap::new(),
-            named: 0,
-            source: None,
+            next_reader_id: 0,
+            producer: None,
         };
         Arc::new(Self { whole: OnceLock::new(), state: Mutex::new(state) })
     }
 
-    /// All of it, at once.
+    /// Creates a body that is already complete.
     #[cfg(feature = "mesh")]
-    pub(crate) fn of(bytes: Bytes) -> Arc<Self> {
+    pub(crate) fn from_bytes(bytes: Bytes) -> Arc<Self> {
         let content = Self::new(true);
-        // It is new.
+        // Can't fail: the cell was just created.
         let _ = content.whole.set(bytes);
         content
     }
@@ -168,7 +168,7 @@ impl Content {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many bytes it has, once all are here.
+    /// Returns the length in bytes, once the body is complete.
     pub(crate) fn len(&self) -> Option<u64> {
         if let Some(whole) = self.whole.get() {
             return Some(len(whole));
@@ -177,25 +177,25 @@ impl Content {
         state.ended.as_ref().filter(|ended| ended.is_ok()).map(|_| state.len)
     }
 
-    /// How many bytes are here.
+    /// Returns the number of bytes buffered.
     #[cfg(test)]
-    fn held(&self) -> u64 {
+    fn buffered(&self) -> u64 {
         let state = self.state();
-        state.pieces.values().map(len).sum()
+        state.chunks.values().map(len).sum()
     }
 
-    /// All bytes, if they are here in one piece, or can be put into one without many.
+    /// Returns a copy of the body, if it is complete and retained.
     #[cfg(feature = "mesh")]
     pub(crate) fn whole(&self) -> Option<Vec<u8>> {
         if let Some(whole) = self.whole.get() {
             return Some(whole.to_vec());
         }
         let state = self.state();
-        let is_whole = matches!(state.ended, Some(Ok(()))) && state.is_kept;
-        is_whole.then(|| state.pieces.values().flatten().copied().collect())
+        let is_whole = matches!(state.ended, Some(Ok(()))) && state.is_retained;
+        is_whole.then(|| state.chunks.values().flatten().copied().collect())
     }
 
-    /// Bytes from offset to offset, or to the end; `None` if they have gone already.
+    /// Reads from `from` to `to`, or to the end. Returns `None` if those bytes were discarded.
     pub(crate) fn read(self: &Arc<Self>, from: u64, to: Option<u64>) -> Option<Body> {
         if let Some(whole) = self.whole.get() {
             let part = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(whole.len());
@@ -203,32 +203,32 @@ impl Content {
             return Some(whole.slice(part(from).min(end)..end).into());
         }
         let mut state = self.state();
-        let first = state.pieces.keys().next().copied().unwrap_or(state.len);
+        let first = state.chunks.keys().next().copied().unwrap_or(state.len);
         if first > from {
             return None;
         }
         let end = to.or_else(|| matches!(state.ended, Some(Ok(()))).then_some(state.len));
-        let name = state.named;
-        state.named += 1;
-        state.readers.insert(name, Waiting { at: from, waker: None });
+        let id = state.next_reader_id;
+        state.next_reader_id += 1;
+        state.readers.insert(id, ReaderState { at: from, waker: None });
         drop(state);
-        Some(Body(Kind::Shared(Reader { content: self.clone(), name, at: from, end })))
+        Some(Body(Kind::Shared(Reader { content: self.clone(), id, at: from, end })))
     }
 
-    /// Takes the next bytes, once there is room for them.
-    pub(crate) async fn push(&self, bytes: Bytes) -> Result<u64, Unwanted> {
+    /// Appends a chunk, waiting for capacity first.
+    pub(crate) async fn push(&self, bytes: Bytes) -> Result<u64, NoReaders> {
         std::future::poll_fn(|cx| {
             let mut state = self.state();
-            if state.is_kept {
+            if state.is_retained {
                 return Poll::Ready(Ok(()));
             }
             let Some(slowest) = state.readers.values().map(|it| it.at).min() else {
-                return Poll::Ready(Err(Unwanted));
+                return Poll::Ready(Err(NoReaders));
             };
             if state.len.saturating_sub(slowest) < WINDOW {
                 return Poll::Ready(Ok(()));
             }
-            state.source = Some(cx.waker().clone());
+            state.producer = Some(cx.waker().clone());
             Poll::Pending
         })
         .await?;
@@ -236,90 +236,90 @@ impl Content {
         let at = state.len;
         state.len += len(&bytes);
         if !bytes.is_empty() {
-            state.pieces.insert(at, bytes);
+            state.chunks.insert(at, bytes);
         }
-        if state.is_kept && state.len - state.joined >= JOINED {
-            state.join();
+        if state.is_retained && state.len - state.coalesced >= COALESCE_SIZE {
+            state.coalesce();
         }
         state.wake();
         Ok(state.len)
     }
 
-    /// No more bytes come.
+    /// Marks the body as complete or failed.
     pub(crate) fn end(&self, ended: Result<(), &Failure>) {
         let mut state = self.state();
-        if ended.is_ok() && state.is_kept {
-            let is_small = state.joined == 0;
-            state.join();
+        if ended.is_ok() && state.is_retained {
+            let is_small = state.coalesced == 0;
+            state.coalesce();
             if is_small {
-                // Nobody else ends it.
-                let _ = self.whole.set(state.pieces.values().next().cloned().unwrap_or_default());
-                self.tidy(&mut state);
+                // Can't fail: only the producer ends the body.
+                let _ = self.whole.set(state.chunks.values().next().cloned().unwrap_or_default());
+                self.drop_chunks(&mut state);
             }
         }
         state.ended = Some(ended.map_err(|error| error.to_string().into()));
         state.wake();
     }
 
-    /// Lets go the pieces of what is in one, once nobody reads them.
-    fn tidy(&self, state: &mut State) {
+    /// Drops the chunks once `whole` is set and no reader needs them.
+    fn drop_chunks(&self, state: &mut State) {
         if state.readers.is_empty() && self.whole.get().is_some() {
-            state.pieces.clear();
+            state.chunks.clear();
         }
     }
 
-    /// From now on it is held only for those who read it already.
+    /// Stops retaining the body: bytes are now held only for the current readers.
     pub(crate) fn release(&self) {
         let mut state = self.state();
-        state.is_kept = false;
-        state.forget();
+        state.is_retained = false;
+        state.discard_consumed();
     }
 }
 
 impl State {
     fn wake(&mut self) {
-        for waiting in self.readers.values_mut() {
-            if let Some(waker) = waiting.waker.take() {
+        for reader in self.readers.values_mut() {
+            if let Some(waker) = reader.waker.take() {
                 waker.wake();
             }
         }
     }
 
-    /// Makes one piece of those that came since the last time: what is written to clients at once
-    /// is a piece, and small ones cost more. A single one is copied, too, as it may be a small part
-    /// of what was read from the origin.
-    fn join(&mut self) {
-        let loose = self.pieces.split_off(&self.joined);
+    /// Merges the chunks received since the last call. Each chunk is one write to a client, so
+    /// small ones cost more. Even a single chunk is copied, as it may be a small slice of the
+    /// buffer read from the origin.
+    fn coalesce(&mut self) {
+        let loose = self.chunks.split_off(&self.coalesced);
         if !loose.is_empty() {
-            let loose: Vec<&[u8]> = loose.values().map(|piece| &piece[..]).collect();
-            self.pieces.insert(self.joined, loose.concat().into());
+            let loose: Vec<&[u8]> = loose.values().map(|chunk| &chunk[..]).collect();
+            self.chunks.insert(self.coalesced, loose.concat().into());
         }
-        self.joined = self.len;
+        self.coalesced = self.len;
     }
 
-    /// Lets go what all readers have.
-    fn forget(&mut self) {
-        if self.is_kept {
+    /// Discards the chunks that every reader has consumed.
+    fn discard_consumed(&mut self) {
+        if self.is_retained {
             return;
         }
         let slowest = self.readers.values().map(|it| it.at).min().unwrap_or(self.len);
-        while let Some(piece) = self.pieces.first_entry()
-            && piece.key() + len(piece.get()) <= slowest
+        while let Some(chunk) = self.chunks.first_entry()
+            && chunk.key() + len(chunk.get()) <= slowest
         {
-            piece.remove();
+            chunk.remove();
         }
-        if let Some(source) = self.source.take() {
-            source.wake();
+        if let Some(producer) = self.producer.take() {
+            producer.wake();
         }
     }
 }
 
-/// Reads [`Content`] from some offset on.
+/// A cursor into a [`SharedBody`].
 struct Reader {
-    content: Arc<Content>,
-    name: u64,
+    content: Arc<SharedBody>,
+    id: u64,
     at: u64,
-    /// `None` until it is known where it ends.
+    /// The end offset, or `None` if it is unknown.
     end: Option<u64>,
 }
 
@@ -330,40 +330,40 @@ impl Reader {
         }
         let mut state = self.content.state();
         let wanted = self.at..self.end.unwrap_or(u64::MAX);
-        let held = state.pieces.range(..=self.at).next_back();
-        let piece = held.and_then(|(start, piece)| part(piece, *start, wanted));
-        let Some(piece) = piece else {
+        let held = state.chunks.range(..=self.at).next_back();
+        let chunk = held.and_then(|(start, chunk)| slice_chunk(chunk, *start, wanted));
+        let Some(chunk) = chunk else {
             return match &state.ended {
                 Some(Ok(())) if self.end.is_none() => Poll::Ready(None),
                 Some(Ok(())) => Poll::Ready(Some(Err("it is shorter than was said".into()))),
                 Some(Err(error)) => Poll::Ready(Some(Err(error.to_string().into()))),
                 None => {
-                    let waiting = state.readers.entry(self.name).or_default();
-                    waiting.waker = Some(cx.waker().clone());
+                    let reader = state.readers.entry(self.id).or_default();
+                    reader.waker = Some(cx.waker().clone());
                     Poll::Pending
                 }
             };
         };
-        self.at += len(&piece);
-        state.readers.entry(self.name).or_default().at = self.at;
-        state.forget();
-        Poll::Ready(Some(Ok(piece)))
+        self.at += len(&chunk);
+        state.readers.entry(self.id).or_default().at = self.at;
+        state.discard_consumed();
+        Poll::Ready(Some(Ok(chunk)))
     }
 }
 
-/// What a piece that begins somewhere has of some bytes, if it has the first.
-fn part(piece: &Bytes, start: u64, wanted: Range<u64>) -> Option<Bytes> {
-    let (from, to) = (wanted.start - start, wanted.end.saturating_sub(start).min(len(piece)));
+/// Returns the `wanted` range of the chunk at `start`, if the chunk contains its first byte.
+fn slice_chunk(chunk: &Bytes, start: u64, wanted: Range<u64>) -> Option<Bytes> {
+    let (from, to) = (wanted.start - start, wanted.end.saturating_sub(start).min(len(chunk)));
     let bounds = (usize::try_from(from).ok()?, usize::try_from(to).ok()?);
-    (from < to).then(|| piece.slice(bounds.0..bounds.1))
+    (from < to).then(|| chunk.slice(bounds.0..bounds.1))
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
         let mut state = self.content.state();
-        state.readers.remove(&self.name);
-        state.forget();
-        self.content.tidy(&mut state);
+        state.readers.remove(&self.id);
+        state.discard_consumed();
+        self.content.drop_chunks(&mut state);
     }
 }
 
@@ -379,7 +379,7 @@ mod tests {
 
     #[tokio::test]
     async fn all_read_the_same_whenever_they_come() {
-        let content = Content::new(true);
+        let content = SharedBody::new(true);
         content.push("hello ".into()).await.unwrap();
         let early = text(content.read(0, None).unwrap());
         let part = text(content.read(4, Some(8)).unwrap());
@@ -400,7 +400,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_source_that_fails_fails_its_readers() {
-        let content = Content::new(true);
+        let content = SharedBody::new(true);
         content.push("hello".into()).await.unwrap();
         let early = content.read(0, None).unwrap();
         content.end(Err(&"reset".into()));
@@ -410,21 +410,21 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_not_kept_waits_for_its_slowest_reader() {
-        let content = Content::new(false);
-        let piece = Bytes::from(vec![7; 1 << 19]);
-        assert_eq!(content.push(piece.clone()).await, Err(Unwanted));
+        let content = SharedBody::new(false);
+        let chunk = Bytes::from(vec![7; 1 << 19]);
+        assert_eq!(content.push(chunk.clone()).await, Err(NoReaders));
         let mut slow = content.read(0, None).unwrap();
         for _ in 0..2 {
-            content.push(piece.clone()).await.unwrap();
+            content.push(chunk.clone()).await.unwrap();
         }
-        let full = tokio::time::timeout(Duration::from_millis(20), content.push(piece.clone()));
+        let full = tokio::time::timeout(Duration::from_millis(20), content.push(chunk.clone()));
         assert!(full.await.is_err(), "there is no room");
         slow.frame().await.unwrap().unwrap();
-        content.push(piece.clone()).await.unwrap();
-        assert_eq!(content.held(), 2 << 19, "what was read has gone");
+        content.push(chunk.clone()).await.unwrap();
+        assert_eq!(content.buffered(), 2 << 19, "what was read has gone");
         assert!(content.read(0, None).is_none(), "nobody can begin any more");
         drop(slow);
-        assert_eq!(content.push(piece).await, Err(Unwanted));
-        assert_eq!(content.held(), 0);
+        assert_eq!(content.push(chunk).await, Err(NoReaders));
+        assert_eq!(content.buffered(), 0);
     }
 }

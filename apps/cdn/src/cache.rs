@@ -1,7 +1,7 @@
-//! Answers requests from what is stored, or has them answered and stores that.
+//! The cache: serves requests from stored responses, or forwards them and stores the result.
 
-mod answers;
-mod asked;
+mod request;
+mod response;
 
 use std::{
     fmt,
@@ -19,53 +19,57 @@ use http::{
 };
 use http_body_util::BodyExt as _;
 
-pub(crate) use self::answers::plain;
+pub(crate) use self::response::text_response;
 use self::{
-    answers::{failed, give, has_failed, landed_for, signed, stand_in, unstored},
-    asked::{Asked, beside, for_all, onwards},
+    request::{KeyedRequest, origin_request, resolve, shared_request},
+    response::{
+        apply_conditions, gateway_error, has_failed, respond, serve_collapsed, serve_stale,
+        with_cache_status,
+    },
 };
 use crate::{
-    body::{Body, Content},
+    body::{Body, SharedBody},
+    eviction::rows,
     origin::{CacheLayer, Origin},
     purge::{self, Purge, Scope},
-    rows::rows,
     rules::{
         addresses::normal,
-        choosing::Selection,
         conditions,
         control::Control,
         fields::remove_hops,
         freshness::{Defaults, Policy, State, Times},
-        status::{Forwarded, Told},
-        storing::{self, Audience, Unfit},
+        status::{CacheStatus, Forwarded},
+        storing::{self, Audience, Uncacheable},
+        vary::Selection,
     },
-    shelf::{Departure, Depot, Flight, Landed, Row, Shelf, Stored},
+    store::{DiskTier, Flight, FlightOutcome, FlightRole, ResponseStore, Row, Stored},
 };
 
-/// For how long nobody waits for an address after what came from there couldn't be stored.
-const PASSING: Duration = Duration::from_secs(120);
+/// How long requests for a URL aren't collapsed after it returned an uncacheable response.
+const BYPASS_TTL: Duration = Duration::from_secs(120);
 
-/// How much a cache holds, and for how long.
+/// Size limits and default lifetimes of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Bytes of memory for responses.
+    /// Memory budget for responses, in bytes.
     pub memory: u64,
-    /// Most bytes of one response; larger ones pass through, and so do those that have more than an
-    /// eighth of the memory.
+    /// Maximum size of a stored response, in bytes. Larger responses pass through, as do those
+    /// above an eighth of `memory`.
     pub largest: u64,
-    /// Most responses of one address, for requests that differ in what `Vary` names.
+    /// Maximum responses per URL, for requests that differ in the headers named by `Vary`.
     pub variants: usize,
-    /// Bytes on disk, if there are any, beside those of blobs, which have a quota of their own.
+    /// Disk budget in bytes, if the cache has a disk. Excludes blobs, which have their own quota.
     pub disk: u64,
-    /// What goes first when there isn't room for all of it in memory.
+    /// The eviction policy for the memory.
     pub eviction: Eviction,
-    /// What goes for responses that say nothing of it.
+    /// Lifetimes for responses that don't specify their own.
     pub defaults: Defaults,
 }
 
 impl Default for Options {
-    /// 256 MiB, responses of up to an eighth of that, 16 for each address, 1 GiB on disk, and
-    /// S3-FIFO. What is stale stands in for a day, and errors are good for ten seconds.
+    /// 256 MiB of memory, responses of up to an eighth of that, 16 variants per URL, 1 GiB of disk,
+    /// and S3-FIFO. Stale responses may be served for a day if the origin fails, and errors are
+    /// cached for ten seconds.
     fn default() -> Self {
         Self {
             memory: 256 << 20,
@@ -81,50 +85,50 @@ impl Default for Options {
     }
 }
 
-/// What a cache has done since it was made, and what it holds.
+/// Request counts since the cache was created, and its current size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Requests that were answered by what was stored.
+    /// Requests served from stored responses.
     pub hits: u64,
-    /// Requests that went on to the origin, or waited for one that did.
+    /// Requests forwarded to the origin, or collapsed into one that was.
     pub misses: u64,
-    /// Addresses of which something is stored.
+    /// Number of cached URLs.
     pub addresses: usize,
-    /// Bytes that it takes.
+    /// Memory in use, in bytes.
     pub bytes: u64,
 }
 
 impl Stats {
-    pub(crate) fn read(shelf: &Shelf, counts: &Counts) -> Self {
-        let (addresses, bytes) = shelf.size();
+    pub(crate) fn read(store: &ResponseStore, counts: &Counts) -> Self {
+        let (addresses, bytes) = store.size();
         let [hits, misses] = counts.each_ref().map(|count| count.load(Ordering::Relaxed));
         Self { hits, misses, addresses, bytes }
     }
 }
 
-/// A shared HTTP cache, in memory and, [if wanted](Self::on), on disk.
+/// A shared HTTP cache, in memory and [optionally](Self::on) on disk.
 ///
-/// **Promise.** It follows RFC 9111, with RFC 5861 for what is stale, RFC 9211 for what it says of
-/// itself and RFC 9213 for what is said to it alone. Of many requests for one address that isn't
-/// stored, one goes to the origin; the others get the same bytes as they come. What was purged
-/// isn't used again, even if it was on its way.
+/// **Promise.** The cache follows RFC 9111, with RFC 5861 for stale responses, RFC 9211 for
+/// `Cache-Status` and RFC 9213 for targeted directives. Concurrent misses for a URL are collapsed:
+/// one request goes to the origin, and the others stream the same bytes. A purged response is never
+/// reused, even if it was in flight during the purge.
 ///
-/// What one user gets, another doesn't: requests with a `Cookie` or `Authorization` share only what
-/// says that it may be shared ([`Audience`]), and wait for each other only where something did. A
-/// response that sets a cookie isn't stored.
+/// Private responses stay private: requests with a `Cookie` or `Authorization` share only responses
+/// marked as shareable ([`Audience`]), and are collapsed only for URLs that have returned such a
+/// response. A response that sets a cookie isn't stored.
 ///
-/// **Bounds.** [`Options`] say how much it holds; [`Eviction`] what goes. A response that isn't
-/// stored takes at most 1 MiB on its way.
+/// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. A response that
+/// isn't stored buffers at most 1 MiB in transit.
 ///
-/// Cloning is cheap, and gives the same cache.
+/// Cloning is cheap, and clones share the same cache.
 #[derive(Clone)]
 pub struct EdgeCache {
-    shelf: Arc<Shelf>,
+    store: Arc<ResponseStore>,
     options: Options,
     counts: Arc<Counts>,
 }
 
-/// Hits, and misses.
+/// The hit counter and the miss counter.
 pub(crate) type Counts = [AtomicU64; 2];
 
 impl fmt::Debug for EdgeCache {
@@ -139,137 +143,140 @@ impl Default for EdgeCache {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the rules are told the time from here")]
+#[expect(clippy::disallowed_methods, reason = "the clock for the pure rules")]
 fn clock() -> SystemTime {
     SystemTime::now()
 }
 
 impl EdgeCache {
-    /// An empty cache.
+    /// Creates an empty cache.
     pub fn new(mut options: Options) -> Self {
         options.largest = options.largest.min(options.memory / 8);
-        Self::over(options, None)
+        Self::with_disk(options, None)
     }
 
-    /// A cache that finds again what it had stored before the program ended, in whatever way: it
-    /// is in the node's store, and larger bodies among its blobs. What can't be read there is asked
-    /// for anew. Its metrics are among the node's.
+    /// Opens a cache that survives restarts and crashes. Responses are persisted in the node's
+    /// store, and larger bodies as its blobs. Unreadable responses are fetched again. The cache's
+    /// metrics are registered with the node's.
     ///
     /// # Errors
-    /// What is stored can't be read.
+    /// Fails if the store can't be read.
     #[cfg(feature = "mesh")]
     pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, crate::DiskError> {
         let options = Options { largest: options.largest.min(options.memory / 8), ..options };
         let disk = crate::disk::Disk::open(node, options.disk)?;
-        let cache = Self::over(options, Some(Box::new(disk)));
-        let reading = Arc::downgrade(&cache.shelf);
-        let reading = Box::new(crate::metrics::Reading(reading, cache.counts.clone()));
-        node.metrics().lock().register_collector(reading);
+        let cache = Self::with_disk(options, Some(Box::new(disk)));
+        let collector = Arc::downgrade(&cache.store);
+        let collector = Box::new(crate::metrics::CacheCollector(collector, cache.counts.clone()));
+        node.metrics().lock().register_collector(collector);
         Ok(cache)
     }
 
-    fn over(options: Options, depot: Option<Box<dyn Depot>>) -> Self {
-        let shelf = Arc::new(Shelf::new(
+    fn with_disk(options: Options, disk: Option<Box<dyn DiskTier>>) -> Self {
+        let store = Arc::new(ResponseStore::new(
             rows(options.eviction, options.memory),
             options.variants.max(1),
-            depot,
+            disk,
         ));
-        Self { shelf, options, counts: Arc::default() }
+        Self { store, options, counts: Arc::default() }
     }
 
-    /// Puts this cache before a service, such as a route of `axum`.
+    /// Returns a layer that puts this cache in front of a service, such as an `axum` route.
     pub fn layer(&self) -> CacheLayer {
         CacheLayer(self.clone())
     }
 
-    /// What it has done, and what it holds.
+    /// Returns the request counts and the current size.
     pub fn stats(&self) -> Stats {
-        Stats::read(&self.shelf, &self.counts)
+        Stats::read(&self.store, &self.counts)
     }
 
-    /// Has responses forgotten before their time, stored or on their way: how many were stored. It
-    /// looks at all of them, unless the purge is of one address.
+    /// Invalidates matching responses, stored or in flight, and returns how many were stored. Scans
+    /// the whole cache unless the purge is for a single URL.
     pub fn purge(&self, purge: &Purge) -> usize {
-        self.shelf.purge(&purge.clone().normal(), clock())
+        self.store.purge(&purge.clone().normalized(), clock())
     }
 
-    /// Answers a request, and asks the origin if it has to.
+    /// Serves a request, forwarding it to the origin if necessary.
     pub async fn answer<O: Origin>(&self, request: Request<Body>, origin: &O) -> Response<Body> {
         let (parts, body) = request.into_parts();
-        let Some(asked) = Asked::new(parts) else {
-            return plain(StatusCode::BAD_REQUEST, "the request names no host");
+        let Some(req) = KeyedRequest::new(parts) else {
+            return text_response(StatusCode::BAD_REQUEST, "the request names no host");
         };
-        // A body isn't part of the address, and could make a difference nevertheless.
+        // The body isn't part of the cache key, but could still affect the response.
         let is_bare = http_body::Body::is_end_stream(&body);
-        let (response, told) = match asked.parts.method {
-            Method::GET if is_bare => self.look_up(&asked, origin).await,
-            Method::HEAD if is_bare => self.look_up(&asked, origin).await,
-            _ => self.write(&asked, body, origin).await,
+        let (response, outcome) = match req.parts.method {
+            Method::GET if is_bare => self.look_up(&req, origin).await,
+            Method::HEAD if is_bare => self.look_up(&req, origin).await,
+            _ => self.write_through(&req, body, origin).await,
         };
-        self.counts[usize::from(!told.is_hit())].fetch_add(1, Ordering::Relaxed);
-        signed(response, told)
+        self.counts[usize::from(!outcome.is_hit())].fetch_add(1, Ordering::Relaxed);
+        with_cache_status(response, outcome)
     }
 
-    async fn look_up<O: Origin>(&self, asked: &Asked, origin: &O) -> (Response<Body>, Told) {
+    async fn look_up<O: Origin>(
+        &self,
+        req: &KeyedRequest,
+        origin: &O,
+    ) -> (Response<Body>, CacheStatus) {
         let mut has_waited = false;
         loop {
             let now = clock();
-            let row = self.shelf.get(&asked.key);
+            let row = self.store.get(&req.key);
             let found = match &row {
-                Some(Row::Stored(known, _)) => asked.find(known),
+                Some(Row::Stored(known, _)) => req.find(known),
                 _ => None,
             };
             let why = match (&found, &row) {
                 (Some(stored), _) => {
-                    let state = stored.policy.state(now);
-                    let left = stored.policy.left(now);
-                    let told = if has_waited {
-                        Told::Collapsed
+                    let (state, left) = (stored.policy.state(now), stored.policy.left(now));
+                    let outcome = if has_waited {
+                        CacheStatus::Collapsed
                     } else {
-                        Told::Hit { left, is_stand_in: false }
+                        CacheStatus::Hit { left, is_stand_in: false }
                     };
                     if state != State::Stale
-                        && let Some(response) = give(stored, asked, Some(now))
+                        && let Some(response) = respond(stored, req, Some(now))
                     {
                         if state == State::Renewable {
-                            self.renew(asked, stored, origin);
+                            self.revalidate(req, stored, origin);
                         }
-                        return (response, told);
+                        return (response, outcome);
                     }
                     Forwarded::Stale
                 }
-                (None, Some(Row::Passed(until))) if *until > now => Forwarded::Bypass,
+                (None, Some(Row::Bypass(until))) if *until > now => Forwarded::Bypass,
                 (None, Some(Row::Stored(..))) => Forwarded::Varies,
                 (None, _) => Forwarded::Missing,
             };
-            if Control::of(asked.fields()).only_if_cached {
-                let told = Told::Forwarded { why, status: None, is_stored: false };
-                return (plain(StatusCode::GATEWAY_TIMEOUT, "it isn't stored"), told);
+            if Control::of(req.fields()).only_if_cached {
+                let outcome = CacheStatus::Forwarded { why, status: None, is_stored: false };
+                return (text_response(StatusCode::GATEWAY_TIMEOUT, "it isn't stored"), outcome);
             }
-            // What a HEAD gets isn't stored, so nobody waits for it.
-            if asked.parts.method == Method::HEAD {
-                return self.pass(asked, Body::empty(), origin, (why, found)).await;
+            // Responses to HEAD aren't stored, so these requests aren't collapsed.
+            if req.parts.method == Method::HEAD {
+                return self.pass(req, Body::empty(), origin, (why, found)).await;
             }
             let known = row.as_ref().map_or(Audience::Strangers, Row::audience);
-            // Each user may get another answer, and get it at another time.
-            if why == Forwarded::Bypass || known < asked.audience {
-                let flight = self.shelf.fly_alone(&asked.key);
-                return self.fetch(&flight, asked, found, why, origin).await;
+            // Don't collapse: each user may get a different response, at a different time.
+            if why == Forwarded::Bypass || known < req.audience {
+                let flight = self.store.solo_flight(&req.key);
+                return self.fetch(&flight, req, found, why, origin).await;
             }
-            match self.shelf.fly(&asked.key, row.as_ref()) {
-                Departure::Ask(flight) => {
-                    return self.fetch(&flight, asked, found, why, origin).await;
+            match self.store.join_flight(&req.key, row.as_ref()) {
+                FlightRole::Leader(flight) => {
+                    return self.fetch(&flight, req, found, why, origin).await;
                 }
-                Departure::Changed => {}
-                Departure::Wait(_) if has_waited => {
-                    let flight = self.shelf.fly_alone(&asked.key);
-                    return self.fetch(&flight, asked, found, why, origin).await;
+                FlightRole::Changed => {}
+                FlightRole::Follower(_) if has_waited => {
+                    let flight = self.store.solo_flight(&req.key);
+                    return self.fetch(&flight, req, found, why, origin).await;
                 }
-                Departure::Wait(mut landing) => {
-                    // It ends when the flight does.
-                    while landing.changed().await.is_ok() {}
-                    let landed = landing.borrow().clone();
-                    if let Some(answer) = landed_for(asked, landed, found, clock()) {
+                FlightRole::Follower(mut receiver) => {
+                    // The channel closes when the flight ends.
+                    while receiver.changed().await.is_ok() {}
+                    let result = receiver.borrow().clone();
+                    if let Some(answer) = serve_collapsed(req, result, found, clock()) {
                         return answer;
                     }
                     has_waited = true;
@@ -278,84 +285,85 @@ impl EdgeCache {
         }
     }
 
-    /// Asks the origin, and hands on what it says. What was found may stand in for it.
+    /// Forwards a request without storing the response. `found` may be served if the origin fails.
     async fn pass<O: Origin>(
         &self,
-        asked: &Asked,
+        req: &KeyedRequest,
         body: Body,
         origin: &O,
         (why, found): (Forwarded, Option<Arc<Stored>>),
-    ) -> (Response<Body>, Told) {
-        let answer = origin.fetch(onwards(asked, asked.fields().clone(), body)).await;
+    ) -> (Response<Body>, CacheStatus) {
+        let answer = origin.fetch(origin_request(req, req.fields().clone(), body)).await;
         let status = answer.as_ref().ok().map(Response::status);
-        let told = Told::Forwarded { why, status, is_stored: false };
-        let mut response = answer.unwrap_or_else(|error| failed(&error));
+        let outcome = CacheStatus::Forwarded { why, status, is_stored: false };
+        let mut response = answer.unwrap_or_else(|error| gateway_error(&error));
         remove_hops(response.headers_mut());
-        let stood_in = found.filter(|_| has_failed(&response));
-        let stood_in = stood_in.and_then(|stored| stand_in(&stored, asked, clock()));
-        stood_in.unwrap_or((response, told))
+        let fallback = found.filter(|_| has_failed(&response));
+        let fallback = fallback.and_then(|stored| serve_stale(&stored, req, clock()));
+        fallback.unwrap_or((response, outcome))
     }
 
-    /// Asks the origin for what isn't stored, or isn't fresh, and stores the answer if that is
-    /// allowed.
+    /// Fetches a missing or stale response from the origin, and stores it if allowed.
     async fn fetch<O: Origin>(
         &self,
         flight: &Flight,
-        asked: &Asked,
+        req: &KeyedRequest,
         mut found: Option<Arc<Stored>>,
         mut why: Forwarded,
         origin: &O,
-    ) -> (Response<Body>, Told) {
+    ) -> (Response<Body>, CacheStatus) {
         if why == Forwarded::Missing {
-            found = asked.find(&flight.recall().await);
+            found = req.find(&flight.load().await);
             if let Some(stored) = &found {
                 let now = clock();
-                let told = Told::Hit { left: stored.policy.left(now), is_stand_in: false };
+                let outcome =
+                    CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
                 let is_fresh = stored.policy.state(now) == State::Fresh;
-                if let Some(response) = is_fresh.then(|| give(stored, asked, Some(now))).flatten() {
-                    return (response, told);
+                if let Some(response) = is_fresh.then(|| respond(stored, req, Some(now))).flatten()
+                {
+                    return (response, outcome);
                 }
                 why = Forwarded::Stale;
             }
         }
-        let request = match flight.is_alone() {
-            true => onwards(asked, asked.fields().clone(), Body::empty()),
-            false => for_all(asked, found.as_deref()),
+        let request = match flight.is_solo() {
+            true => origin_request(req, req.fields().clone(), Body::empty()),
+            false => shared_request(req, found.as_deref()),
         };
-        let began = clock();
+        let started = clock();
         let answer = origin.fetch(request).await;
-        let times = Times { asked: began, came: clock() };
+        let times = Times { asked: started, came: clock() };
         let status = answer.as_ref().ok().map(Response::status);
-        let response = answer.unwrap_or_else(|error| failed(&error));
+        let response = answer.unwrap_or_else(|error| gateway_error(&error));
         if has_failed(&response) {
-            flight.tell(Landed::Failed(response.status()));
-            let stood_in = found.as_ref().and_then(|stored| stand_in(stored, asked, times.came));
-            if let Some(answer) = stood_in {
+            flight.notify(FlightOutcome::Failed(response.status()));
+            let fallback = found.as_ref().and_then(|stored| serve_stale(stored, req, times.came));
+            if let Some(answer) = fallback {
                 return answer;
             }
         }
         if status.is_none() {
-            return (response, Told::Forwarded { why, status, is_stored: false });
+            return (response, CacheStatus::Forwarded { why, status, is_stored: false });
         }
-        // Who asks alone has asked about what the client has, not about what is stored.
-        let is_unchanged = status == Some(StatusCode::NOT_MODIFIED) && !flight.is_alone();
+        // A solo flight sent the client's validators, not those of the stored response.
+        let is_unchanged = status == Some(StatusCode::NOT_MODIFIED) && !flight.is_solo();
         let (response, is_stored) = match found.filter(|_| is_unchanged) {
-            Some(stored) => match self.freshen(flight, asked, &stored, response.headers(), times) {
+            Some(stored) => match self.freshen(flight, req, &stored, response.headers(), times) {
                 Some(answer) => answer,
-                // It was found too large meanwhile.
-                None => return self.pass(asked, Body::empty(), origin, (why, None)).await,
+                // The stored body has turned out to be too large in the meantime.
+                None => return self.pass(req, Body::empty(), origin, (why, None)).await,
             },
-            None => self.take(flight, asked, response, times),
+            None => self.admit(flight, req, response, times),
         };
-        (response, Told::Forwarded { why, status, is_stored })
+        (response, CacheStatus::Forwarded { why, status, is_stored })
     }
 
-    /// Answers by a stored response of which the origin says that it is still good: whether it is
-    /// still stored, too. `None` if its bytes have gone.
+    /// Updates and serves a stored response that the origin has revalidated. Also returns whether
+    /// it is still stored. Returns `None` if its body was discarded.
     fn freshen(
         &self,
         flight: &Flight,
-        asked: &Asked,
+        req: &KeyedRequest,
         stored: &Stored,
         new: &HeaderMap,
         times: Times,
@@ -363,11 +371,11 @@ impl EdgeCache {
         let mut stored = stored.clone();
         conditions::freshen(&mut stored.fields, new);
         let control = control(&stored.fields);
-        let own = take_own(&mut stored.fields, &control);
+        let own = take_private(&mut stored.fields, &control);
         stored.policy =
             Policy::new(stored.status, &stored.fields, &control, times, self.options.defaults);
         stored.audience = Audience::of(&stored.fields, &control, &stored.policy);
-        // Who asks now makes no difference to what others got before.
+        // The current request has no bearing on a response stored for earlier ones.
         let checked = storing::check(
             (&Method::GET, &HeaderMap::new()),
             (stored.status, &stored.fields),
@@ -377,18 +385,18 @@ impl EdgeCache {
         let stored = Arc::new(stored);
         let is_stored = checked.is_ok() && flight.store(stored.clone());
         if checked.is_err() {
-            self.shelf.settle(flight.key(), &stored.content, (false, None));
+            self.store.finalize(flight.key(), &stored.content, (false, None));
         }
-        let mut response = give(&stored, asked, None)?;
+        let mut response = respond(&stored, req, None)?;
         response.headers_mut().extend(own);
         Some((response, is_stored))
     }
 
-    /// Stores a response if that is allowed, and answers by it: whether it is stored.
-    fn take(
+    /// Stores a response if allowed, and serves it. Also returns whether it was stored.
+    fn admit(
         &self,
         flight: &Flight,
-        asked: &Asked,
+        req: &KeyedRequest,
         response: Response<Body>,
         times: Times,
     ) -> (Response<Body>, bool) {
@@ -397,127 +405,134 @@ impl EdgeCache {
         let control = control(&parts.headers);
         let policy =
             Policy::new(parts.status, &parts.headers, &control, times, self.options.defaults);
-        let question = (&asked.parts.method, asked.fields());
+        let question = (&req.parts.method, req.fields());
         let check = |status| storing::check(question, (status, &parts.headers), &control, &policy);
         let checked = check(parts.status);
         let audience = Audience::of(&parts.headers, &control, &policy);
-        let selection = Selection::new(asked.fields(), &parts.headers);
+        let selection = Selection::new(req.fields(), &parts.headers);
         let len = http_body::Body::size_hint(&body).exact();
         let fits = len.is_none_or(|len| len <= self.options.largest);
-        // What has no end yet is a stream, of which each client wants its own.
-        let is_news = !flight.is_alone()
+        // A body of unknown length is treated as a stream: each client needs its own.
+        let is_shareable = !flight.is_solo()
             && len.is_some()
             && storing::is_of_the_moment(parts.status, &parts.headers, &control)
-            && matches!(checked, Ok(()) | Err(Unfit::Useless));
+            && matches!(checked, Ok(()) | Err(Uncacheable::Useless));
         if !(checked.is_ok() && selection.is_some() && fits) {
             let whole = check(StatusCode::OK).ok().map(|()| audience);
-            note(flight, asked, (parts.status, whole), times.came);
+            record_hint(flight, req, (parts.status, whole), times.came);
         }
-        let (true, Some(selection), true) = (checked.is_ok() || is_news, selection, fits) else {
+        let (true, Some(selection), true) = (checked.is_ok() || is_shareable, selection, fits)
+        else {
             let response = Response::from_parts(parts, body);
-            return (if flight.is_alone() { response } else { unstored(response, asked) }, false);
+            return (
+                if flight.is_solo() { response } else { apply_conditions(response, req) },
+                false,
+            );
         };
-        let own = take_own(&mut parts.headers, &control);
+        let own = take_private(&mut parts.headers, &control);
         let stored = Arc::new(Stored {
             status: parts.status,
             selection,
-            spelling: asked.spelling.clone(),
+            spelling: req.spelling.clone(),
             audience,
             policy,
-            content: Content::new(true),
+            content: SharedBody::new(true),
             len,
             tags: purge::tags(&parts.headers).into(),
             fields: parts.headers,
             name: None,
         });
-        let mut response = give(&stored, asked, None).expect("all of it is still to come");
+        let mut response = respond(&stored, req, None).expect("all of it is still to come");
         response.headers_mut().extend(own);
         let is_stored = checked.is_ok() && flight.store(stored.clone());
-        let is_given = is_news && flight.give(&stored);
-        if !(is_stored || is_given) {
+        let is_shared = is_shareable && flight.share(&stored);
+        if !(is_stored || is_shared) {
             stored.content.release();
         }
         self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
         (response, is_stored)
     }
 
-    /// Has the body of a response come, and settles then whether it stays, if it is stored.
-    fn fill(&self, key: Arc<str>, content: Arc<Content>, (body, is_stored): (Body, bool)) {
-        let (shelf, largest) = (self.shelf.clone(), self.options.largest);
+    /// Spawns a task that receives the body, then commits or removes the stored response.
+    fn fill(&self, key: Arc<str>, content: Arc<SharedBody>, (body, is_stored): (Body, bool)) {
+        let (store, largest) = (self.store.clone(), self.options.largest);
         #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
         tokio::spawn(async move {
-            let gone = || shelf.settle(&key, &content, (false, None));
+            let gone = || store.finalize(&key, &content, (false, None));
             let is_whole = pump(body, &content, (largest, gone)).await;
-            let name = match shelf.depot().filter(|_| is_whole && is_stored) {
-                Some(depot) => depot.hold(content.clone()).await,
+            let name = match store.disk().filter(|_| is_whole && is_stored) {
+                Some(disk) => disk.hold(content.clone()).await,
                 None => None,
             };
-            shelf.settle(&key, &content, (is_whole, name));
+            store.finalize(&key, &content, (is_whole, name));
         });
     }
 
-    /// Has a stale response renewed while it is used.
-    fn renew<O: Origin>(&self, asked: &Asked, stored: &Arc<Stored>, origin: &O) {
-        // Somebody does already.
-        let row = self.shelf.get(&asked.key);
-        let Departure::Ask(flight) = self.shelf.fly(&asked.key, row.as_ref()) else { return };
+    /// Revalidates a stale response in the background while it is being served.
+    fn revalidate<O: Origin>(&self, req: &KeyedRequest, stored: &Arc<Stored>, origin: &O) {
+        // Do nothing if a revalidation is already in flight.
+        let row = self.store.get(&req.key);
+        let FlightRole::Leader(flight) = self.store.join_flight(&req.key, row.as_ref()) else {
+            return;
+        };
         let (cache, origin, stored) = (self.clone(), origin.clone(), stored.clone());
-        let mut asked = asked.clone();
-        // Who asked may have wanted the head alone.
-        asked.parts.method = Method::GET;
+        let mut req = req.clone();
+        // The original request may have been a HEAD.
+        req.parts.method = Method::GET;
         #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
         tokio::spawn(async move {
-            drop(cache.fetch(&flight, &asked, Some(stored), Forwarded::Stale, &origin).await);
+            drop(cache.fetch(&flight, &req, Some(stored), Forwarded::Stale, &origin).await);
         });
     }
 
-    /// Has the origin do what no cache can, and forgets what that may have changed (RFC 9111,
-    /// section 4.4).
-    async fn write<O: Origin>(
+    /// Forwards a request that no cache can serve, and invalidates the URLs that it may have
+    /// changed (RFC 9111, section 4.4).
+    async fn write_through<O: Origin>(
         &self,
-        asked: &Asked,
+        req: &KeyedRequest,
         body: Body,
         origin: &O,
-    ) -> (Response<Body>, Told) {
-        let method = &asked.parts.method;
-        let began = clock();
-        let (response, told) = self.pass(asked, body, origin, (Forwarded::Method, None)).await;
+    ) -> (Response<Body>, CacheStatus) {
+        let method = &req.parts.method;
+        let started = clock();
+        let (response, outcome) = self.pass(req, body, origin, (Forwarded::Method, None)).await;
         let status = response.status();
         if method.is_safe() || !(status.is_success() || status.is_redirection()) {
-            return (response, told);
+            return (response, outcome);
         }
-        let mut changed = vec![asked.key.to_string()];
+        let mut changed = vec![req.key.to_string()];
         for name in [header::LOCATION, header::CONTENT_LOCATION] {
-            let place = response.headers().get(name).and_then(|place| place.to_str().ok());
-            changed.extend(place.and_then(|place| beside(&asked.key, place)));
+            let location = response.headers().get(name).and_then(|location| location.to_str().ok());
+            changed.extend(location.and_then(|location| resolve(&req.key, location)));
         }
         for address in changed {
             self.purge(&Purge { scope: Scope::Address(address), is_soft: false });
         }
-        let place = response.headers().get(header::CONTENT_LOCATION);
-        let is_of_itself = place.and_then(|place| place.to_str().ok()).is_some_and(|place| {
-            beside(&asked.key, place).is_some_and(|place| normal(&place) == asked.key[..])
-        });
+        let location = response.headers().get(header::CONTENT_LOCATION);
+        let is_of_itself =
+            location.and_then(|location| location.to_str().ok()).is_some_and(|location| {
+                resolve(&req.key, location).is_some_and(|location| normal(&location) == req.key[..])
+            });
         if is_of_itself
             && method == Method::POST
-            && let Departure::Ask(flight) = self.shelf.fly(&asked.key, None)
+            && let FlightRole::Leader(flight) = self.store.join_flight(&req.key, None)
         {
-            let times = Times { asked: began, came: clock() };
-            let (response, is_stored) = self.take(&flight, asked, response, times);
+            let times = Times { asked: started, came: clock() };
+            let (response, is_stored) = self.admit(&flight, req, response, times);
             let why = Forwarded::Method;
-            return (response, Told::Forwarded { why, status: Some(status), is_stored });
+            return (response, CacheStatus::Forwarded { why, status: Some(status), is_stored });
         }
-        (response, told)
+        (response, outcome)
     }
 }
 
-/// What is said to this cache.
+/// Returns the directives that apply to this cache.
 pub(crate) fn control(fields: &HeaderMap) -> Control {
     Control::targeted(fields).unwrap_or_else(|| Control::of(fields))
 }
 
-/// Takes out what is only for the client that has asked: cookies, and what the response says.
-fn take_own(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, HeaderValue)> {
+/// Removes the headers meant only for the requester: cookies and those marked private.
+fn take_private(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, HeaderValue)> {
     let mut own = Vec::new();
     for name in control.hidden.iter().chain([&header::SET_COOKIE]) {
         if let Entry::Occupied(entry) = fields.entry(name) {
@@ -528,34 +543,38 @@ fn take_own(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, Heade
     own
 }
 
-/// Notes what is learnt of an address from a response that isn't stored: `whole` is who could have
-/// all of it, of which this may be a part.
-fn note(
+/// Records a hint for a URL whose response wasn't stored. The response may be partial: `whole` is
+/// the audience for which the full response could be stored.
+fn record_hint(
     flight: &Flight,
-    asked: &Asked,
+    req: &KeyedRequest,
     (status, whole): (StatusCode, Option<Audience>),
     now: SystemTime,
 ) {
     let is_part = matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED);
-    // Others may fare better, if it is for this request that it isn't stored.
-    let is_own = asked.parts.method != Method::GET
-        || flight.is_alone() && asked.audience > Audience::Strangers;
+    // If this request made the response uncacheable, others may still get a cacheable one.
+    let is_own =
+        req.parts.method != Method::GET || flight.is_solo() && req.audience > Audience::Strangers;
     match whole.filter(|_| is_part) {
-        Some(audience) => flight.note(Row::Parts(audience)),
+        Some(audience) => flight.set_hint(Row::Partial(audience)),
         None if is_own || status.is_server_error() => {}
-        None => flight.note(Row::Passed(now + PASSING)),
+        None => flight.set_hint(Row::Bypass(now + BYPASS_TTL)),
     }
 }
 
-/// Reads a body to its end, or until nobody wants it: whether it is whole, and may be kept. One
-/// that is too large is said to be gone before it is.
-async fn pump(mut body: Body, content: &Arc<Content>, (largest, gone): (u64, impl Fn())) -> bool {
-    let mut is_kept = true;
+/// Reads a body until it ends or has no readers, and returns whether it is complete and may be
+/// retained. For an oversized body, calls `gone` before discarding any bytes.
+async fn pump(
+    mut body: Body,
+    content: &Arc<SharedBody>,
+    (largest, gone): (u64, impl Fn()),
+) -> bool {
+    let mut is_retained = true;
     loop {
         match body.frame().await {
             None => {
                 content.end(Ok(()));
-                return is_kept;
+                return is_retained;
             }
             Some(Err(error)) => {
                 content.end(Err(&error));
@@ -564,8 +583,8 @@ async fn pump(mut body: Body, content: &Arc<Content>, (largest, gone): (u64, imp
             Some(Ok(frame)) => {
                 let Ok(bytes) = frame.into_data() else { continue };
                 match content.push(bytes).await {
-                    Ok(len) if is_kept && len > largest => {
-                        is_kept = false;
+                    Ok(len) if is_retained && len > largest => {
+                        is_retained = false;
                         gone();
                         content.release();
                     }

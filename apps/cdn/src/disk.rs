@@ -1,8 +1,8 @@
-//! What is stored on disk, so that it is found again after a restart.
+//! The disk tier, which preserves responses across restarts.
 //!
-//! A row holds the responses of an address, with bodies of up to 64 KiB; larger ones are blobs,
-//! which other nodes can fetch, too. Rows aren't synced: after a crash the last few may be missing,
-//! and none is torn. Blobs are, and are verified when they are read.
+//! A row holds the responses for one URL, with bodies of up to 64 KiB inline. Larger bodies are
+//! blobs, which other nodes can also fetch. Rows aren't synced: a crash may lose the last few, but
+//! never tears one. Blobs are synced, and verified on read.
 
 use std::{
     hash::RandomState,
@@ -27,36 +27,36 @@ use quick_cache::{Lifecycle, Weighter, sync::Cache};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    body::{Content, Failure},
+    body::{Failure, SharedBody},
     cache::control,
     purge::Purge,
     rules::{addresses::normal, freshness::Policy, storing::Audience},
-    shelf::{Depot, Stored},
-    wire::{fields, plain},
+    store::{DiskTier, Stored},
+    wire::{decode_fields, encode_fields},
 };
 
-/// Bytes of a body that stand in its row.
-const INLINE: u64 = 64 << 10;
+/// Maximum size of a body stored inline in its row, in bytes.
+const MAX_INLINE: u64 = 64 << 10;
 
-/// Why a cache has no disk.
+/// An error opening a cache's disk tier.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiskError {
     /// The node's store can't be used.
     #[error(transparent)]
     Keyspace(#[from] KeyspaceError),
-    /// It can't be read.
+    /// The node's store can't be read.
     #[error("what the cache had stored can't be read")]
     Read(#[from] ReadError),
 }
 
-/// A response as it is in its row.
+/// The on-disk form of a response.
 #[derive(Serialize, Deserialize)]
 struct Record {
     status: u16,
     fields: Vec<(String, Value)>,
     selection: Vec<(String, Value)>,
-    /// Earlier releases don't say.
+    /// Absent in rows written by earlier releases.
     #[serde(default)]
     spelling: Option<String>,
     #[serde(default)]
@@ -64,22 +64,22 @@ struct Record {
     policy: Policy,
     tags: Vec<String>,
     len: u64,
-    body: Kept,
+    body: RecordBody,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Kept {
+enum RecordBody {
     Here(Value),
     Blob(String),
 }
 
 impl Record {
-    /// `None` if its body isn't kept.
-    fn of(stored: &Stored) -> Option<Self> {
+    /// Returns `None` if the body can't be persisted.
+    fn from_stored(stored: &Stored) -> Option<Self> {
         let (len, name) = (stored.content.len()?, stored.name.as_deref());
         let body = match name {
-            Some(name) => Kept::Blob(name.to_owned()),
-            None if len <= INLINE => Kept::Here(Value::Bytes(stored.content.whole()?)),
+            Some(name) => RecordBody::Blob(name.to_owned()),
+            None if len <= MAX_INLINE => RecordBody::Here(Value::Bytes(stored.content.whole()?)),
             None => return None,
         };
         let selection = stored.selection.iter();
@@ -87,7 +87,7 @@ impl Record {
             selection.map(|(name, value)| (name.to_string(), Value::Bytes(value.to_vec())));
         Some(Self {
             status: stored.status.as_u16(),
-            fields: plain(&stored.fields),
+            fields: encode_fields(&stored.fields),
             selection: selection.collect(),
             spelling: stored.spelling.as_deref().map(str::to_owned),
             audience: Some(stored.audience),
@@ -99,15 +99,15 @@ impl Record {
     }
 
     async fn read(self, blobs: &Blobs) -> Result<Stored, Failure> {
-        let fields = fields(self.fields)?;
+        let fields = decode_fields(self.fields)?;
         let audience = match self.audience {
             Some(audience) => audience,
-            None => told(&fields, &self.policy).ok_or("it may be one user's")?,
+            None => legacy_audience(&fields, &self.policy).ok_or("it may be one user's")?,
         };
         let (bytes, name) = match self.body {
-            Kept::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
-            Kept::Here(_) => return Err("a body isn't bytes".into()),
-            Kept::Blob(name) => {
+            RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
+            RecordBody::Here(_) => return Err("a body isn't bytes".into()),
+            RecordBody::Blob(name) => {
                 let id: BlobId = name.parse()?;
                 if !matches!(blobs.status(&id), BlobStatus::Complete { size } if size == self.len) {
                     return Err("its body was evicted".into());
@@ -127,7 +127,7 @@ impl Record {
             spelling: self.spelling.map(Into::into),
             audience,
             policy: self.policy,
-            content: Content::of(bytes),
+            content: SharedBody::from_bytes(bytes),
             len: Some(self.len),
             tags: self.tags.into(),
             name,
@@ -135,58 +135,58 @@ impl Record {
     }
 }
 
-/// Who may have what an earlier release has stored, if it says so: that release gave to everybody
-/// what one user had asked for.
-fn told(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
+/// Returns the audience of a response stored by an earlier release, if its headers state one. Those
+/// releases served one user's responses to everyone.
+fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
     let audience = Audience::of(fields, &control(fields), policy);
-    let is_said = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
-    is_said.then_some(audience)
+    let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
+    is_explicit.then_some(audience)
 }
 
-/// What is known of a row without reading it.
+/// In-memory metadata of a row.
 #[derive(Clone)]
-struct Known {
+struct RowMeta {
     len: usize,
-    /// The names of all its responses.
+    /// The tags of all responses in the row.
     tags: Arc<[String]>,
 }
 
-impl Known {
+impl RowMeta {
     fn new(len: usize, records: &[Record]) -> Self {
         Self { len, tags: records.iter().flat_map(|record| record.tags.clone()).collect() }
     }
 }
 
-/// Rows go by their length.
+/// Weighs rows by their length.
 #[derive(Clone)]
-struct Length;
+struct LengthWeighter;
 
-impl Weighter<Arc<str>, Known> for Length {
-    fn weight(&self, key: &Arc<str>, known: &Known) -> u64 {
+impl Weighter<Arc<str>, RowMeta> for LengthWeighter {
+    fn weight(&self, key: &Arc<str>, known: &RowMeta) -> u64 {
         u64::try_from(key.len() + known.len).unwrap_or(u64::MAX)
     }
 }
 
-/// Tells which rows have to go.
+/// Collects the keys of evicted rows.
 #[derive(Clone, Debug, Default)]
-struct Leaving;
+struct EvictionListener;
 
-impl Lifecycle<Arc<str>, Known> for Leaving {
+impl Lifecycle<Arc<str>, RowMeta> for EvictionListener {
     type RequestState = Vec<Arc<str>>;
 
-    fn on_evict(&self, leaving: &mut Vec<Arc<str>>, key: Arc<str>, _: Known) {
-        leaving.push(key);
+    fn on_evict(&self, evicted: &mut Vec<Arc<str>>, key: Arc<str>, _: RowMeta) {
+        evicted.push(key);
     }
 }
 
-/// Rows in the node's store, and its blobs.
+/// A disk tier backed by the node's store and blobs.
 pub(crate) struct Disk {
     store: Store,
     rows: Keyspace,
     blobs: Blobs,
-    /// Each row; which stay is decided as it is in memory.
-    known: Cache<Arc<str>, Known, Length, RandomState, Leaving>,
-    /// Whether the last body that was to be a blob isn't one.
+    /// An index of all rows, which picks the rows to evict in the same way as the memory tier.
+    index: Cache<Arc<str>, RowMeta, LengthWeighter, RandomState, EvictionListener>,
+    /// Whether the last attempt to store a body as a blob failed.
     has_failed: AtomicBool,
 }
 
@@ -195,19 +195,19 @@ impl Disk {
         let store = node.store().clone();
         let rows = store.keyspace("cdn")?;
         let items = usize::try_from(quota / (16 << 10)).unwrap_or(usize::MAX).max(64);
-        let known = Cache::with(items, quota, Length, RandomState::new(), Leaving);
+        let index = Cache::with(items, quota, LengthWeighter, RandomState::new(), EvictionListener);
         let has_failed = AtomicBool::default();
-        let disk = Self { rows, blobs: node.blobs(), known, store, has_failed };
+        let disk = Self { rows, blobs: node.blobs(), index, store, has_failed };
         let mut lost = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
-            // What can't be read is of an older build, and is overwritten in time.
+            // Undecodable rows come from an older build, and are eventually overwritten.
             if let (Ok(key), Ok(records)) =
                 (std::str::from_utf8(&key), ciborium::from_reader::<Vec<Record>, _>(&value[..]))
             {
-                // Earlier releases spelled keys as clients did: nobody looks there any more.
+                // Earlier releases didn't normalize keys, so such rows are now unreachable.
                 match normal(key) == key {
-                    true => disk.note(&key.into(), Known::new(value.len(), &records)),
+                    true => disk.index_row(&key.into(), RowMeta::new(value.len(), &records)),
                     false => lost.push(key.into()),
                 }
             }
@@ -216,11 +216,11 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Notes what is known of a row, and removes those that have no room any more.
-    fn note(&self, key: &Arc<str>, known: Known) {
-        let mut leaving = Vec::new();
-        self.known.insert_with_lifecycle(key.clone(), known, &mut leaving);
-        self.remove(&leaving);
+    /// Adds a row to the index, and removes the rows that this evicts.
+    fn index_row(&self, key: &Arc<str>, known: RowMeta) {
+        let mut evicted = Vec::new();
+        self.index.insert_with_lifecycle(key.clone(), known, &mut evicted);
+        self.remove(&evicted);
     }
 
     fn remove(&self, keys: &[Arc<str>]) {
@@ -231,7 +231,7 @@ impl Disk {
         for key in keys {
             batch.remove(&self.rows, key.as_bytes());
         }
-        // The store itself says so if the disk fails; the memory serves on.
+        // The store reports disk failures itself, and the memory tier keeps serving.
         drop(self.store.commit(batch, Durability::Buffered));
     }
 
@@ -241,10 +241,10 @@ impl Disk {
     }
 }
 
-impl Depot for Disk {
-    fn hold(&self, body: Arc<Content>) -> BoxFuture<'_, Option<Arc<str>>> {
+impl DiskTier for Disk {
+    fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>> {
         Box::pin(async move {
-            body.len().filter(|len| *len > INLINE)?;
+            body.len().filter(|len| *len > MAX_INLINE)?;
             let bytes = body.read(0, None)?.collect().await.ok()?.to_bytes();
             let added = self.blobs.add_bytes(bytes).await;
             match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {
@@ -259,9 +259,9 @@ impl Depot for Disk {
     }
 
     fn write(&self, key: &Arc<str>, stored: &[Arc<Stored>]) {
-        let records: Vec<Record> = stored.iter().filter_map(|it| Record::of(it)).collect();
+        let records: Vec<Record> = stored.iter().filter_map(|it| Record::from_stored(it)).collect();
         if records.is_empty() {
-            if self.known.remove(key).is_some() {
+            if self.index.remove(key).is_some() {
                 self.remove(std::slice::from_ref(key));
             }
             return;
@@ -272,17 +272,17 @@ impl Depot for Disk {
         }
         let mut batch = Batch::new();
         batch.put(&self.rows, key.as_bytes(), &row);
-        // If the disk is behind, this is asked for anew after a restart.
+        // If the disk is backlogged, skip the write: the response is refetched after a restart.
         if self.store.try_commit(batch, Durability::Buffered).is_ok() {
-            self.note(key, Known::new(row.len(), &records));
+            self.index_row(key, RowMeta::new(row.len(), &records));
         }
     }
 
     fn find(&self, key: &Arc<str>) -> BoxFuture<'_, Vec<Arc<Stored>>> {
         let key = key.clone();
         Box::pin(async move {
-            // Most of what nobody has asked for lately isn't there, and that is known here.
-            if self.known.get(&key).is_none() {
+            // Most cold URLs aren't on disk either, which the index shows without a read.
+            if self.index.get(&key).is_none() {
                 return Vec::new();
             }
             let mut found = Vec::new();
@@ -297,17 +297,18 @@ impl Depot for Disk {
     }
 
     fn purge(&self, purge: &Purge) {
-        // What is to be asked for before it is used may as well be fetched anew.
-        let meant: Vec<Arc<str>> = match purge.address() {
+        // Soft purges delete too: a response that needs revalidation may as well be refetched.
+        let matching: Vec<Arc<str>> = match purge.address() {
             Some(key) => vec![key.into()],
             None => {
-                let meant = self.known.iter().filter(|(key, known)| purge.means(key, &known.tags));
-                meant.map(|(key, _)| key).collect()
+                let matching =
+                    self.index.iter().filter(|(key, known)| purge.matches(key, &known.tags));
+                matching.map(|(key, _)| key).collect()
             }
         };
-        for key in &meant {
-            self.known.remove(key);
+        for key in &matching {
+            self.index.remove(key);
         }
-        self.remove(&meant);
+        self.remove(&matching);
     }
 }

@@ -1,4 +1,4 @@
-//! A folder of files that was published, as an origin.
+//! An origin that serves a published folder.
 
 use std::{fmt, sync::Arc};
 
@@ -15,12 +15,12 @@ use crate::{
     origin::Origin,
 };
 
-/// Bytes that are read of a file at a time.
-const PIECE: u64 = 1 << 20;
-// One read gives them.
-const _: () = assert!(PIECE <= MAX_READ);
+/// Number of bytes read from a file at a time.
+const CHUNK_SIZE: u64 = 1 << 20;
+// A chunk must fit in a single read.
+const _: () = assert!(CHUNK_SIZE <= MAX_READ);
 
-/// The files of a [`Collection`]: each is fetched from whoever has it, and verified by its hash.
+/// The files of a [`Collection`], each fetched from any peer that has it and verified by hash.
 #[derive(Clone)]
 pub(crate) struct Files {
     blobs: Blobs,
@@ -48,12 +48,12 @@ impl Files {
     }
 }
 
-/// A blob, read while it is sent.
+/// Returns a body that streams a blob.
 pub(crate) fn body(blobs: Blobs, entry: Entry) -> Body {
     let pieces = stream::try_unfold(0, move |at| {
         let blobs = blobs.clone();
         async move {
-            let end = entry.size.min(at + PIECE);
+            let end = entry.size.min(at + CHUNK_SIZE);
             if at == end {
                 return Ok(None);
             }
@@ -68,13 +68,13 @@ pub(crate) fn body(blobs: Blobs, entry: Entry) -> Body {
     Body::new(StreamBody::new(Box::pin(pieces)))
 }
 
-/// What a path finds in a folder.
+/// The result of looking up a path in a folder.
 #[derive(Debug, PartialEq, Eq)]
 enum Found {
     File(String, Entry),
-    /// It is a folder, whose links count from behind the slash.
+    /// A folder without its trailing slash, which relative links need.
     Folder,
-    /// What is said where nothing is.
+    /// No such file. Holds the 404 page, if there is one.
     Missing(Option<Entry>),
 }
 
@@ -101,7 +101,7 @@ impl Origin for Files {
             let refused = response.status(StatusCode::METHOD_NOT_ALLOWED);
             return Ok(refused.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);
         }
-        // Edges forget it when another folder is published; browsers ask.
+        // Edges purge when a new folder is published; browsers must revalidate.
         let response = response
             .header("cdn-cache-control", "max-age=31536000")
             .header(header::CACHE_CONTROL, "no-cache");

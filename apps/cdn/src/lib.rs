@@ -1,4 +1,4 @@
-//! An HTTP cache that follows the book, to embed in a program or to run at the edge.
+//! A standards-compliant HTTP cache, to embed in a program or to run at the edge.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -16,13 +16,13 @@
 //!
 //! In reading order:
 //!
-//! - [`EdgeCache`], [`Options`]: the cache. [`EdgeCache::layer`] puts it before a service of the
-//!   program.
-//! - [`Origin`], [`Upstream`], [`Upstreams`], [`Local`]: who answers what isn't stored.
-//! - [`Purge`], [`Scope`]: forget it before its time.
-//! - [`serve`], [`Server`]: serve it to the world.
-//! - [`Edge`], [`Source`]: a site that several edges of a mesh serve together.
-//! - [`rules`]: what may be stored, and when it may be used; pure.
+//! - [`EdgeCache`], [`Options`]: the cache. [`EdgeCache::layer`] puts it in front of an in-process
+//!   service.
+//! - [`Origin`], [`Upstream`], [`Upstreams`], [`Local`]: the backends that serve misses.
+//! - [`Purge`], [`Scope`]: invalidation of responses before they expire.
+//! - [`serve`], [`Server`]: the public HTTP server.
+//! - [`Edge`], [`Source`]: a site served jointly by several edges of a mesh.
+//! - [`rules`]: the pure rules for storing and reusing responses.
 
 mod body;
 mod cache;
@@ -30,17 +30,17 @@ mod cache;
 mod disk;
 #[cfg(feature = "mesh")]
 mod edge;
+mod eviction;
 #[cfg(feature = "mesh")]
 mod files;
 #[cfg(feature = "mesh")]
 mod metrics;
 mod origin;
 mod purge;
-mod rates;
-mod rows;
+mod rate_limit;
 pub mod rules;
 mod server;
-mod shelf;
+mod store;
 mod uploads;
 mod upstreams;
 #[cfg(feature = "mesh")]
@@ -49,7 +49,7 @@ mod wire;
 #[cfg(feature = "mesh")]
 pub use self::disk::DiskError;
 #[cfg(feature = "mesh")]
-pub use self::edge::{Attending, Edge, EdgeError, EdgeLayer, Receipt, Rule, Source, Warmed};
+pub use self::edge::{Edge, EdgeError, EdgeGuard, EdgeLayer, Receipt, Rule, Source, WarmReport};
 pub use aether_mesh::proto::blob::Eviction;
 
 pub use self::{
@@ -58,5 +58,19 @@ pub use self::{
     origin::{CacheLayer, Cached, Local, Origin, Storable, Upstream, UpstreamError},
     purge::{Purge, Scope},
     server::{Server, Tls, serve},
-    upstreams::{Standing, Upstreams},
+    upstreams::{UpstreamStatus, Upstreams},
 };
+
+#[cfg(feature = "mesh")]
+#[deprecated = "renamed to `WarmReport`"]
+#[doc(hidden)]
+pub type Warmed = WarmReport;
+
+#[cfg(feature = "mesh")]
+#[deprecated = "renamed to `EdgeGuard`"]
+#[doc(hidden)]
+pub type Attending = EdgeGuard;
+
+#[deprecated = "renamed to `UpstreamStatus`"]
+#[doc(hidden)]
+pub type Standing = UpstreamStatus;

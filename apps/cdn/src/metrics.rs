@@ -1,11 +1,11 @@
-//! Metrics of a node's caches, beside the node's own.
+//! Cache metrics, exported alongside the node's own.
 //!
 //! | name | |
 //! |---|---|
-//! | `aether_cdn_hits_total` | requests that were answered by what was stored |
-//! | `aether_cdn_misses_total` | requests for which somebody else was asked |
-//! | `aether_cdn_addresses` | addresses of which something is stored in memory |
-//! | `aether_cdn_stored_bytes` | bytes that it takes |
+//! | `aether_cdn_hits_total` | requests served from stored responses |
+//! | `aether_cdn_misses_total` | requests that needed the origin or another edge |
+//! | `aether_cdn_addresses` | URLs cached in memory |
+//! | `aether_cdn_stored_bytes` | memory in use, in bytes |
 
 use std::{
     fmt,
@@ -21,23 +21,23 @@ use prometheus_client::{
 
 use crate::{
     cache::{Counts, Stats},
-    shelf::Shelf,
+    store::ResponseStore,
 };
 
-/// Reads a cache when it is asked for its metrics, as long as it is there: the node that has the
-/// metrics is what the cache needs.
-pub(crate) struct Reading(pub(crate) Weak<Shelf>, pub(crate) Arc<Counts>);
+/// Collects a cache's metrics on each scrape, while the cache exists. The reference is weak because
+/// the cache depends on the node, which owns the metrics.
+pub(crate) struct CacheCollector(pub(crate) Weak<ResponseStore>, pub(crate) Arc<Counts>);
 
-impl fmt::Debug for Reading {
+impl fmt::Debug for CacheCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Reading")
     }
 }
 
-impl Collector for Reading {
+impl Collector for CacheCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(shelf) = self.0.upgrade() else { return Ok(()) };
-        let Stats { hits, misses, addresses, bytes } = Stats::read(&shelf, &self.1);
+        let Some(store) = self.0.upgrade() else { return Ok(()) };
+        let Stats { hits, misses, addresses, bytes } = Stats::read(&store, &self.1);
         let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
         let addresses = u64::try_from(addresses).unwrap_or(u64::MAX);
         let counters = [

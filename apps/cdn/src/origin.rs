@@ -1,4 +1,4 @@
-//! Where responses come from.
+//! Origins: the backends from which a cache fetches responses.
 
 use std::{
     fmt,
@@ -22,40 +22,40 @@ use tower_service::Service;
 use crate::{
     body::{Body, Failure},
     cache::EdgeCache,
-    server::cleaned,
-    uploads::{Lines, Pace, ask_first},
+    server::sanitize,
+    uploads::{OriginConnector, Progress, expect_continue},
 };
 
-/// Marks a request whose answer may be stored, in its extensions: others may be asked for it who
-/// have stored it.
+/// A request extension marking the response as storable, so that it may be fetched from another
+/// cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Storable;
 
-/// Answers what a cache can't. Cloning is cheap.
+/// A backend that serves the requests a cache can't. Cloning is cheap.
 pub trait Origin: Clone + Send + Sync + 'static {
-    /// Answers a request. What is for one connection only was taken out of it.
+    /// Serves a request. Its hop-by-hop headers have already been removed.
     fn fetch(
         &self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Failure>> + Send;
 }
 
-type Http = Client<HttpsConnector<Lines>, Body>;
+type Http = Client<HttpsConnector<OriginConnector>, Body>;
 
-/// For how long a connection is kept that nobody uses.
-const IDLE: Duration = Duration::from_secs(30);
-/// For how long one is that what can't be asked twice may use: servers keep theirs for longer.
-const SURE: Duration = Duration::from_secs(1);
+/// How long an idle connection stays in the pool.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Idle timeout of the pool for non-retryable requests: shorter than those of servers.
+const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A server that is asked by HTTP/1.1, in the clear or by TLS.
+/// An origin server reached over HTTP/1.1, with or without TLS.
 #[derive(Clone)]
 pub struct Upstream {
     client: Http,
-    /// Has no connection that the server may end just now, as many do after some idle seconds: what
-    /// is sent at that moment is lost.
-    careful: Http,
+    /// A client that pools only recently used connections. Many servers close a connection after a
+    /// few idle seconds, and a request sent at that moment is lost.
+    fresh_client: Http,
     base: Arc<Uri>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl fmt::Debug for Upstream {
@@ -64,39 +64,39 @@ impl fmt::Debug for Upstream {
     }
 }
 
-/// Why there can be no such upstream.
+/// An error configuring an upstream.
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
-    /// The address isn't one.
+    /// The address is invalid.
     #[error("{address} is no address: give one like http://127.0.0.1:3000")]
     Address {
-        /// What was given.
+        /// The rejected address.
         address: String,
-        /// Why not.
+        /// The parse error, if any.
         source: Option<InvalidUri>,
     },
-    /// There is no address at all.
+    /// No address was given.
     #[error("no server is given: give at least one address, like http://127.0.0.1:3000")]
     Nobody,
-    /// What is to show whether servers are well isn't a path.
+    /// The health check path is invalid.
     #[error("{path} is no path: give one like /health")]
     Health {
-        /// What was given.
+        /// The rejected path.
         path: String,
     },
-    /// There is no TLS.
+    /// TLS can't be set up.
     #[error("TLS can't be set up")]
     Tls(#[from] rustls::Error),
 }
 
 impl Upstream {
-    /// A server at an address such as `https://example.org`. A response has to begin within
-    /// `patience`, counted from when the server has last taken something of the request. By TLS it
-    /// has to show a certificate that this system trusts.
+    /// Creates an upstream for an address such as `https://example.org`. A response must start
+    /// within `timeout`, counted from when the server last accepted part of the request. With TLS,
+    /// the server must present a certificate that this system trusts.
     ///
     /// # Errors
-    /// The address isn't one of HTTP's, or has a path.
-    pub fn new(address: &str, patience: Duration) -> Result<Self, UpstreamError> {
+    /// Fails if the address isn't an HTTP or HTTPS URL, or has a path.
+    pub fn new(address: &str, timeout: Duration) -> Result<Self, UpstreamError> {
         let wrong = |source| UpstreamError::Address { address: address.to_owned(), source };
         let base: Uri = address.parse().map_err(|error| wrong(Some(error)))?;
         let is_known = matches!(base.scheme_str(), Some("http" | "https"));
@@ -106,39 +106,39 @@ impl Upstream {
         let mut http = HttpConnector::new();
         http.enforce_http(false);
         http.set_nodelay(true);
-        http.set_connect_timeout(Some(patience));
+        http.set_connect_timeout(Some(timeout));
         let https =
             HttpsConnectorBuilder::new().with_tls_config(tls()?).https_or_http().enable_http1();
-        let https = https.wrap_connector(Lines(http));
-        let [client, careful] = [IDLE, SURE].map(|idle| {
+        let https = https.wrap_connector(OriginConnector(http));
+        let [client, fresh_client] = [IDLE_TIMEOUT, FRESH_IDLE_TIMEOUT].map(|idle| {
             let mut client = Client::builder(TokioExecutor::new());
             client.pool_timer(TokioTimer::new()).pool_idle_timeout(idle).build(https.clone())
         });
-        Ok(Self { client, careful, base: Arc::new(base), patience })
+        Ok(Self { client, fresh_client, base: Arc::new(base), timeout })
     }
 
-    /// Its address, without a path.
+    /// Returns the server's address, without a path.
     pub fn address(&self) -> String {
         self.base.to_string().trim_end_matches('/').to_owned()
     }
 
-    /// Its host, and port if it isn't the usual.
+    /// Returns the server's host, with the port if the address has one.
     pub fn host(&self) -> HeaderValue {
         let host = self.base.authority().and_then(|host| host.as_str().parse().ok());
         host.expect("an address has a host, which is plain text")
     }
 
-    async fn ask(&self, client: &Http, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let (request, consent) = ask_first(request);
-        let (request, pace) = Pace::of(request);
-        let answer = pace.within(self.patience, client.request(request)).await;
-        let answer = answer.ok_or(Late { patience: self.patience })??;
-        Ok(consent.answered(answer.map(Body::new)))
+    async fn send(&self, client: &Http, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let (request, signal) = expect_continue(request);
+        let (request, progress) = Progress::track(request);
+        let answer = progress.wait(self.timeout, client.request(request)).await;
+        let answer = answer.ok_or(TimedOut { patience: self.timeout })??;
+        Ok(signal.attach(answer.map(Body::new)))
     }
 }
 
-/// How servers are asked by TLS. On a system without certificates to trust none can be, but others
-/// can.
+/// Builds the TLS client configuration. On a system without root certificates, HTTPS requests fail
+/// but plain HTTP still works.
 fn tls() -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone());
@@ -155,19 +155,19 @@ fn tls() -> Result<ClientConfig, rustls::Error> {
     })
 }
 
-/// The server didn't answer in time.
+/// The error for a server that didn't respond in time.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the origin hasn't answered within {} s", patience.as_secs_f32())]
-pub(crate) struct Late {
+pub(crate) struct TimedOut {
     pub(crate) patience: Duration,
 }
 
-/// Whether a request can safely be sent twice (RFC 9110, section 9.2.2), and is all here.
-pub(crate) fn may_repeat(request: &Request<Body>) -> bool {
+/// Whether a request is idempotent (RFC 9110, section 9.2.2) and has no body.
+pub(crate) fn is_retryable(request: &Request<Body>) -> bool {
     request.method().is_idempotent() && http_body::Body::is_end_stream(request.body())
 }
 
-/// Whether a connection has ended without an answer.
+/// Whether the connection closed without a response.
 fn has_hung_up(error: &Failure) -> bool {
     error.downcast_ref::<legacy::Error>().is_some_and(|error| !error.is_connect())
 }
@@ -180,21 +180,21 @@ impl Origin for Upstream {
         *request.uri_mut() = Uri::from_parts(parts)?;
         *request.version_mut() = http::Version::HTTP_11;
         request.headers_mut().insert(header::HOST, self.host());
-        if !may_repeat(&request) {
-            return self.ask(&self.careful, request).await;
+        if !is_retryable(&request) {
+            return self.send(&self.fresh_client, request).await;
         }
         let mut again = Request::new(Body::empty());
         *again.method_mut() = request.method().clone();
         *again.uri_mut() = request.uri().clone();
         *again.headers_mut() = request.headers().clone();
-        match self.ask(&self.client, request).await {
-            Err(error) if has_hung_up(&error) => self.ask(&self.careful, again).await,
+        match self.send(&self.client, request).await {
+            Err(error) if has_hung_up(&error) => self.send(&self.fresh_client, again).await,
             answer => answer,
         }
     }
 }
 
-/// A service of this program, such as a route of `axum`.
+/// An origin that calls an in-process service, such as an `axum` route.
 #[derive(Clone, Debug)]
 pub struct Local<S>(pub S);
 
@@ -213,7 +213,7 @@ where
     }
 }
 
-/// Puts a cache before a service: see [`EdgeCache::layer`].
+/// A layer that puts a cache in front of a service: see [`EdgeCache::layer`].
 #[derive(Clone, Debug)]
 pub struct CacheLayer(pub(crate) EdgeCache);
 
@@ -225,12 +225,12 @@ impl<S> Layer<S> for CacheLayer {
     }
 }
 
-/// A cache before an origin, as a service.
+/// A service consisting of a cache in front of an origin.
 #[derive(Clone, Debug)]
 pub struct Cached<O> {
     pub(crate) cache: EdgeCache,
     pub(crate) origin: O,
-    /// What clients ask for, whichever host they name.
+    /// The host that replaces the one that clients name.
     pub(crate) host: Option<HeaderValue>,
 }
 
@@ -251,7 +251,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let (Self { cache, origin, host }, mut request) = (self.clone(), request.map(Body::new));
         if let Some(host) = host {
-            request = cleaned(request, host);
+            request = sanitize(request, host);
         }
         Box::pin(async move { Ok(cache.answer(request, &origin).await) })
     }

@@ -1,36 +1,37 @@
-//! What is to be forgotten before its time.
+//! Purges: invalidation of responses before they expire.
 
 use http::{HeaderMap, HeaderName};
 
 use crate::rules::{addresses::normal, fields::members};
 
-/// What a purge means.
+/// The set of responses that a purge applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Scope {
-    /// An address: a host, and a path with its query, such as `example.org/a?b`.
+    /// One address: a host and a path with its query, such as `example.org/a?b`.
     Address(String),
-    /// All addresses that begin so.
+    /// All addresses with this prefix.
     Prefix(String),
-    /// What its origin has given this name: in `Surrogate-Key`, `Cache-Tag` or `Cache-Groups`.
+    /// Responses with this tag in `Surrogate-Key`, `Cache-Tag` or `Cache-Groups`.
     Tag(String),
-    /// Everything.
+    /// All responses.
     All,
 }
 
-/// Has responses forgotten before their time.
+/// A request to invalidate responses before they expire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Purge {
-    /// Which.
+    /// The responses to invalidate.
     pub scope: Scope,
-    /// Whether they are kept, and used again if the origin says that they are still good, or fails.
+    /// Whether to only mark them stale, so that they are reused if the origin revalidates them or
+    /// fails.
     pub is_soft: bool,
 }
 
 impl Scope {
-    /// The same, where addresses are paths of this host.
+    /// Qualifies a scope of paths with `host`.
     #[cfg(feature = "mesh")]
-    pub(crate) fn of_host(self, host: &str) -> Self {
+    pub(crate) fn with_host(self, host: &str) -> Self {
         match self {
             Self::Address(path) => Self::Address(format!("{host}{path}")),
             Self::Prefix(path) => Self::Prefix(format!("{host}{path}")),
@@ -41,8 +42,8 @@ impl Scope {
 }
 
 impl Purge {
-    /// The same, with addresses in the form in which they are known.
-    pub(crate) fn normal(self) -> Self {
+    /// Normalizes the address or prefix to the form used in cache keys.
+    pub(crate) fn normalized(self) -> Self {
         let of = |address: String| {
             let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
             format!("{}{}", host.to_ascii_lowercase(), normal(path))
@@ -55,7 +56,7 @@ impl Purge {
         Self { scope, ..self }
     }
 
-    /// The only address that is meant, if it is only one.
+    /// Returns the address, if the purge targets exactly one.
     pub(crate) fn address(&self) -> Option<&str> {
         match &self.scope {
             Scope::Address(address) => Some(address),
@@ -63,7 +64,7 @@ impl Purge {
         }
     }
 
-    pub(crate) fn means(&self, key: &str, tags: &[String]) -> bool {
+    pub(crate) fn matches(&self, key: &str, tags: &[String]) -> bool {
         match &self.scope {
             Scope::Address(address) => key == address,
             Scope::Prefix(prefix) => key.starts_with(&prefix[..]),
@@ -73,10 +74,10 @@ impl Purge {
     }
 }
 
-/// Most names of a response.
+/// Maximum number of tags per response.
 const MAX_TAGS: usize = 256;
 
-/// The names that an origin has given a response.
+/// Returns the tags that the origin attached to a response.
 pub(crate) fn tags(fields: &HeaderMap) -> Vec<String> {
     let words = fields.get_all(HeaderName::from_static("surrogate-key")).into_iter();
     let words = words.flat_map(|line| line.as_bytes().split(u8::is_ascii_whitespace));

@@ -1,11 +1,10 @@
 //! The rules of HTTP caching, pure: no clock, no network, no storage.
 //!
-//! The cache is a shared one (RFC 9111, section 1). What clients say in `Cache-Control` is advice
-//! that strangers could abuse against an origin (section 5.2.1): of it `no-store` and
-//! `only-if-cached` are heeded.
+//! This is a shared cache (RFC 9111, section 1). A request's `Cache-Control` directives are
+//! advisory and could be abused against the origin (section 5.2.1), so only `no-store` and
+//! `only-if-cached` are honoured.
 
 pub mod addresses;
-pub mod choosing;
 pub mod conditions;
 pub mod control;
 pub mod fields;
@@ -13,8 +12,13 @@ pub mod freshness;
 pub mod ranges;
 pub mod status;
 pub mod storing;
+pub mod vary;
 
-/// Fields of a message, for tests.
+// The released name of `vary`.
+#[doc(hidden)]
+pub use self::vary as choosing;
+
+/// Builds a header map for tests.
 #[cfg(test)]
 fn fields_of(lines: &[(&'static str, &str)]) -> http::HeaderMap {
     let mut fields = http::HeaderMap::new();

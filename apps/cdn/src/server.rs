@@ -1,4 +1,4 @@
-//! Serves a cache to the world.
+//! The public HTTP server in front of a cache.
 
 use std::{
     collections::BTreeMap, convert::Infallible, io, net::SocketAddr, num::NonZeroU32, sync::Arc,
@@ -23,32 +23,32 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{
     body::Body,
-    cache::{EdgeCache, plain},
+    cache::{EdgeCache, text_response},
     origin::Origin,
-    rates::Rates,
+    rate_limit::ClientLimiter,
     uploads::Upload,
 };
 
-/// How long a client may take to send the head of a request.
-const HEAD: Duration = Duration::from_secs(10);
-/// How long a client may take nothing of what it has asked for, unless something else is said.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How often it is seen whether a client by HTTP/2 is still there.
-const PING: Duration = Duration::from_secs(30);
-/// Most bytes of a head.
+/// Timeout for a client to send a request head.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Default timeout for a client that has stopped reading its response.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between HTTP/2 keep-alive pings.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum size of a request head, in bytes.
 const MAX_HEAD: usize = 64 << 10;
-/// Most fields of a head.
+/// Maximum number of headers in a request.
 const MAX_FIELDS: usize = 100;
-/// Most requests at a time on a connection of HTTP/2.
-const STREAMS: u32 = 128;
-/// Bytes that wait in the kernel for a client that is slower than the cache: enough to keep it
-/// busy. More would cost memory for each, and give some clients all that others wait for.
+/// Maximum concurrent requests on an HTTP/2 connection.
+const MAX_STREAMS: u32 = 128;
+/// Maximum unsent bytes in the kernel for a slow client: enough to keep it busy. More would cost
+/// memory per connection, and let some clients starve the others.
 #[cfg(target_os = "linux")]
-const UNSENT: u32 = 256 << 10;
-/// Most connections at a time. Others wait to be taken.
-const CONNECTIONS: usize = 16 << 10;
+const MAX_UNSENT: u32 = 256 << 10;
+/// Maximum concurrent connections. Further ones wait to be accepted.
+const MAX_CONNECTIONS: usize = 16 << 10;
 
-/// What strangers could make an origin answer differently by, and isn't part of an address.
+/// Headers outside the cache key with which a client could change the origin's response.
 const UNKEYED: [HeaderName; 9] = [
     header::FORWARDED,
     HeaderName::from_static("x-forwarded-host"),
@@ -61,11 +61,11 @@ const UNKEYED: [HeaderName; 9] = [
     HeaderName::from_static("x-http-method-override"),
 ];
 
-/// Serves an origin through a cache, by HTTP/1.1 and HTTP/2, until the future is dropped: a
-/// [`Server`] with nothing else said.
+/// Serves an origin through a cache, over HTTP/1.1 and HTTP/2, until the future is dropped.
+/// Shorthand for a [`Server`] with default settings.
 ///
 /// # Errors
-/// No more connections can be taken.
+/// Fails if the listener can no longer accept connections.
 pub async fn serve<O: Origin>(
     listener: TcpListener,
     cache: EdgeCache,
@@ -75,80 +75,80 @@ pub async fn serve<O: Origin>(
     Server::new(cache, origin, host).run(listener).await
 }
 
-/// How a server shows who it is: each connection goes by what is there when it begins, so that a
-/// certificate can be replaced.
+/// A server's TLS configuration. Each connection uses the value current when it is accepted, so the
+/// certificate can be replaced at run time.
 pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 
-/// Serves sites through a cache, by HTTP/1.1 and HTTP/2. Each request is logged with the target
-/// `aether_cdn::access`, at the level `debug`.
+/// An HTTP/1.1 and HTTP/2 server that serves sites through a cache. Each request is logged at
+/// `debug` level with the target `aether_cdn::access`.
 #[derive(Clone, Debug)]
 pub struct Server<O> {
     cache: EdgeCache,
     site: (O, HeaderValue),
-    named: BTreeMap<String, (O, HeaderValue)>,
+    virtual_hosts: BTreeMap<String, (O, HeaderValue)>,
     tls: Option<Tls>,
-    rates: Option<Arc<Rates>>,
-    patience: Duration,
+    limiter: Option<Arc<ClientLimiter>>,
+    write_timeout: Duration,
 }
 
 impl<O: Origin> Server<O> {
-    /// Serves what an origin has. Whatever host clients name, it is asked for `host`.
+    /// Creates a server for an origin, which sees `host` whichever host clients name.
     pub fn new(cache: EdgeCache, origin: O, host: HeaderValue) -> Self {
-        let (site, named) = ((origin, host), BTreeMap::new());
-        Self { cache, site, named, tls: None, rates: None, patience: PATIENCE }
+        let (site, virtual_hosts) = ((origin, host), BTreeMap::new());
+        Self { cache, site, virtual_hosts, tls: None, limiter: None, write_timeout: WRITE_TIMEOUT }
     }
 
-    /// Clients that name this host, such as `blog.example.org`, get what another origin has, which
-    /// is asked for `host`. No two origins are asked for the same one.
+    /// Adds a virtual host: requests for `name`, such as `blog.example.org`, go to another origin,
+    /// which sees `host`. Each origin must have a distinct `host`.
     pub fn site(mut self, name: &str, origin: O, host: HeaderValue) -> Self {
-        self.named.insert(name.to_ascii_lowercase(), (origin, host));
+        self.virtual_hosts.insert(name.to_ascii_lowercase(), (origin, host));
         self
     }
 
-    /// Serves by TLS. To speak HTTP/2 the configuration has to name it (`h2`) among its protocols.
+    /// Enables TLS. For HTTP/2, the configuration must list `h2` among its ALPN protocols.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// Refuses requests of a client that sends more than so many a second, with status 429. Clients
-    /// by IPv6 are one if the first 64 bits of their addresses are the same.
+    /// Limits each client's requests per second, and rejects the excess with status 429. IPv6
+    /// addresses in one /64 count as one client.
     pub fn rate(mut self, per_second: NonZeroU32) -> Self {
-        self.rates = Some(Arc::new(Rates::new(per_second)));
+        self.limiter = Some(Arc::new(ClientLimiter::new(per_second)));
         self
     }
 
-    /// Ends the connections of clients that take nothing of what they have asked for, for longer
-    /// than this: by default a minute.
-    pub fn patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    /// Sets the timeout after which a client that has stopped reading its response is disconnected.
+    /// The default is one minute.
+    pub fn patience(mut self, timeout: Duration) -> Self {
+        self.write_timeout = timeout;
         self
     }
 
     /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// No more connections can be taken.
+    /// Fails if the listener can no longer accept connections.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
-        let room = Arc::new(Semaphore::new(CONNECTIONS));
-        let patience = self.patience;
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let timeout = self.write_timeout;
         let (server, builder) = (Arc::new(self), Arc::new(protocols()));
         let mut connections = JoinSet::new();
         loop {
-            let place = room.clone().acquire_owned().await.map_err(io::Error::other)?;
+            let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
             let (stream, peer) = accept(&listener).await?;
-            // Small answers leave at once; if that can't be had, they leave later.
+            // Send small responses immediately. If this fails, they are only delayed.
             let _ = stream.set_nodelay(true);
             #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
+            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT);
             while connections.try_join_next().is_some() {}
             let mut stream = TimeoutStream::new(stream);
-            stream.set_write_timeout(Some(patience));
+            stream.set_write_timeout(Some(timeout));
             let stream = Box::pin(stream);
             let (server, builder) = (server.clone(), builder.clone());
             let tls = server.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
             connections.spawn(async move {
-                let _place = place;
+                let _permit = permit;
                 let answer = |request| {
                     let server = server.clone();
                     async move { Ok::<_, Infallible>(server.answer(request, &peer).await) }
@@ -157,7 +157,8 @@ impl<O: Origin> Server<O> {
                     None => {
                         builder.serve_connection(TokioIo::new(stream), service_fn(answer)).await
                     }
-                    Some(tls) => match tokio::time::timeout(HEAD, tls.accept(stream)).await {
+                    Some(tls) => match tokio::time::timeout(HEAD_TIMEOUT, tls.accept(stream)).await
+                    {
                         Ok(Ok(stream)) => {
                             builder.serve_connection(TokioIo::new(stream), service_fn(answer)).await
                         }
@@ -174,30 +175,31 @@ impl<O: Origin> Server<O> {
 
     async fn answer(&self, request: Request<Incoming>, peer: &SocketAddr) -> Response<Body> {
         let (method, path) = (request.method().clone(), request.uri().clone());
-        let (origin, host) = self.meant(&request);
-        let (request, answered) = Upload::of(request);
-        let refused = self.rates.as_ref().and_then(|rates| rates.refuses(peer.ip()));
+        let (origin, host) = self.site_for(&request);
+        let (request, drain) = Upload::wrap(request);
+        let refused = self.limiter.as_ref().and_then(|limiter| limiter.throttle(peer.ip()));
         let response = match refused {
             Some(seconds) => {
-                let mut response = plain(StatusCode::TOO_MANY_REQUESTS, "too many requests");
+                let mut response =
+                    text_response(StatusCode::TOO_MANY_REQUESTS, "too many requests");
                 response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
                 response
             }
-            None => self.cache.answer(cleaned(request, host.clone()), origin).await,
+            None => self.cache.answer(sanitize(request, host.clone()), origin).await,
         };
         log(peer, &method, &path, &response);
-        answered.by(response)
+        drain.attach(response)
     }
 
-    /// The site that a request is for.
-    fn meant(&self, request: &Request<Incoming>) -> &(O, HeaderValue) {
-        if self.named.is_empty() {
+    /// Returns the site that a request is addressed to.
+    fn site_for(&self, request: &Request<Incoming>) -> &(O, HeaderValue) {
+        if self.virtual_hosts.is_empty() {
             return &self.site;
         }
-        let said = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-        let said = said.and_then(|host| host.parse::<Authority>().ok());
-        let host = request.uri().host().or(said.as_ref().map(Authority::host));
-        let named = host.and_then(|host| self.named.get(&host.to_ascii_lowercase()));
+        let authority = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+        let authority = authority.and_then(|host| host.parse::<Authority>().ok());
+        let host = request.uri().host().or(authority.as_ref().map(Authority::host));
+        let named = host.and_then(|host| self.virtual_hosts.get(&host.to_ascii_lowercase()));
         named.unwrap_or(&self.site)
     }
 }
@@ -205,16 +207,16 @@ impl<O: Origin> Server<O> {
 fn protocols() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     let mut first = builder.http1();
-    first.timer(TokioTimer::new()).header_read_timeout(HEAD).max_headers(MAX_FIELDS);
+    first.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_headers(MAX_FIELDS);
     first.max_buf_size(MAX_HEAD);
     let mut second = builder.http2();
-    second.timer(TokioTimer::new()).max_concurrent_streams(STREAMS);
+    second.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
     second.max_header_list_size(u32::try_from(MAX_HEAD).unwrap_or(u32::MAX));
-    second.keep_alive_interval(PING);
+    second.keep_alive_interval(PING_INTERVAL);
     builder
 }
 
-/// A line for whoever counts visitors.
+/// Writes a line to the access log.
 fn log(peer: &SocketAddr, method: &Method, path: &Uri, response: &Response<Body>) {
     tracing::debug!(
         target: "aether_cdn::access",
@@ -223,7 +225,7 @@ fn log(peer: &SocketAddr, method: &Method, path: &Uri, response: &Response<Body>
         %path,
         status = response.status().as_u16(),
         bytes = http_body::Body::size_hint(response.body()).exact(),
-        cache = response.headers().get("cache-status").and_then(|told| told.to_str().ok()),
+        cache = response.headers().get("cache-status").and_then(|value| value.to_str().ok()),
         "request"
     );
 }
@@ -231,7 +233,7 @@ fn log(peer: &SocketAddr, method: &Method, path: &Uri, response: &Response<Body>
 /// The errors for too many open sockets: `WSAEMFILE` and `WSAENOBUFS`, or `ENFILE` and `EMFILE`.
 const EXHAUSTED: [i32; 2] = if cfg!(windows) { [10024, 10055] } else { [23, 24] };
 
-/// The next connection. One that ends before it is taken isn't the listener's end.
+/// Accepts the next connection. A connection aborted in the backlog isn't fatal.
 async fn accept(listener: &TcpListener) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
     loop {
         match listener.accept().await {
@@ -245,8 +247,8 @@ async fn accept(listener: &TcpListener) -> io::Result<(tokio::net::TcpStream, So
     }
 }
 
-/// What the origin gets depends on nothing that the address doesn't say.
-pub(crate) fn cleaned(mut request: Request<Body>, host: HeaderValue) -> Request<Body> {
+/// Sets the host and strips unkeyed headers, so that the origin sees only the keyed URL.
+pub(crate) fn sanitize(mut request: Request<Body>, host: HeaderValue) -> Request<Body> {
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = path.map_or_else(Default::default, Uri::from);
     let fields = request.headers_mut();

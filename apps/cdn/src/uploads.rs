@@ -1,9 +1,9 @@
-//! Uploads that a server may refuse before it has all of them: its client gets to hear why.
+//! Upload handling, so that a client still gets the response if the server rejects its body early.
 //!
-//! - [`Upload`]: one that comes, of which the rest is read once the client has its answer.
-//! - [`ask_first`]: one that goes on only if the server wants it.
-//! - [`Pace`]: how long a server is waited for that takes one.
-//! - [`Line`]: a connection to a server that has hung up, on which is heard what it said.
+//! - [`Upload`]: an incoming body, whose remainder is drained once the client has its response.
+//! - [`expect_continue`]: withholds a body until the server requests it.
+//! - [`Progress`]: the response timeout for a server that is receiving a body.
+//! - [`OriginStream`]: a connection whose response stays readable after the server hangs up.
 
 use std::{
     io,
@@ -36,44 +36,43 @@ use tower_service::Service;
 
 use crate::body::{Body, Failure};
 
-/// For how long the rest of an upload is read that nobody wants. A connection that ends before
-/// that takes the answer with it.
+/// How long the remainder of a rejected upload is drained. Closing the connection mid-upload would
+/// lose the response.
 const LINGER: Duration = Duration::from_secs(30);
-/// How long a server is waited for that may know nothing of `Expect`.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Timeout for `100 Continue`, since the server may not support `Expect`.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether a client waits to be told that it may send its body (RFC 9110, section 10.1.1).
-fn waits(fields: &HeaderMap) -> bool {
-    let said = fields.get(header::EXPECT);
-    said.is_some_and(|said| said.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+/// Whether the client awaits `100 Continue` before sending its body (RFC 9110, section 10.1.1).
+fn has_expect(fields: &HeaderMap) -> bool {
+    let state = fields.get(header::EXPECT);
+    state.is_some_and(|state| state.as_bytes().eq_ignore_ascii_case(b"100-continue"))
 }
 
-/// The body of a request as it comes.
+/// An incoming request body.
 pub(crate) struct Upload {
     body: Option<Incoming>,
-    /// Whether its client sends it: one that waits does if it is read.
+    /// Whether the client is sending. One that awaits `100 Continue` starts on the first read.
     is_sent: bool,
-    rest: Option<oneshot::Sender<Rest>>,
+    rest: Option<oneshot::Sender<Remainder>>,
 }
 
-/// What nobody has read of it.
-struct Rest {
+/// The unread remainder of an upload.
+struct Remainder {
     body: Incoming,
     is_sent: bool,
 }
 
 impl Upload {
-    /// The body of a request, and what its answer has to go through.
-    pub(crate) fn of(request: Request<Incoming>) -> (Request<Body>, Answered) {
+    /// Wraps a request's body, and returns a guard to attach to the response.
+    pub(crate) fn wrap(request: Request<Incoming>) -> (Request<Body>, DrainGuard) {
         if http_body::Body::is_end_stream(request.body()) {
-            return (request.map(|_| Body::empty()), Answered(None));
+            return (request.map(|_| Body::empty()), DrainGuard(None));
         }
         let (left, rest) = oneshot::channel();
-        // By HTTP/2 nobody is told to go on by reading, and what isn't read takes the answer with
-        // it.
-        let is_sent = !waits(request.headers()) || request.version() == Version::HTTP_2;
+        // In HTTP/2, reading doesn't trigger `100 Continue`, and an unread body loses the response.
+        let is_sent = !has_expect(request.headers()) || request.version() == Version::HTTP_2;
         let upload = |body| Self { body: Some(body), is_sent, rest: Some(left) };
-        (request.map(upload).map(Body::new), Answered(Some(rest)))
+        (request.map(upload).map(Body::new), DrainGuard(Some(rest)))
     }
 }
 
@@ -107,25 +106,25 @@ impl Drop for Upload {
     fn drop(&mut self) {
         let body = self.body.take().filter(|body| !http_body::Body::is_end_stream(body));
         if let (Some(body), Some(rest)) = (body, self.rest.take()) {
-            // Nobody is there any more if the client has gone.
-            let _ = rest.send(Rest { body, is_sent: self.is_sent });
+            // The receiver is gone if the client has disconnected.
+            let _ = rest.send(Remainder { body, is_sent: self.is_sent });
         }
     }
 }
 
-/// Has the rest of an upload read once its client has the answer.
-pub(crate) struct Answered(Option<oneshot::Receiver<Rest>>);
+/// A guard that drains the remainder of an upload once the client has the response.
+pub(crate) struct DrainGuard(Option<oneshot::Receiver<Remainder>>);
 
-impl Answered {
-    pub(crate) fn by(self, response: Response<Body>) -> Response<Body> {
+impl DrainGuard {
+    pub(crate) fn attach(self, response: Response<Body>) -> Response<Body> {
         if self.0.is_none() {
             return response;
         }
-        response.map(|body| Body::new(With { body, _until_its_end: self }))
+        response.map(|body| Body::new(GuardedBody { body, _guard: self }))
     }
 }
 
-impl Drop for Answered {
+impl Drop for DrainGuard {
     fn drop(&mut self) {
         let Some(mut left) = self.0.take() else { return };
         let rest = left.try_recv();
@@ -135,27 +134,27 @@ impl Drop for Answered {
         let read = async move {
             let Ok(mut rest) = (match rest {
                 Ok(rest) => Ok(rest),
-                // A server may answer, and read on.
+                // A server may respond and keep reading.
                 Err(_) => left.await,
             }) else {
                 return;
             };
             while rest.is_sent && matches!(rest.body.frame().await, Some(Ok(_))) {}
         };
-        // Without a runtime there is no connection any more.
+        // Without a runtime, the connection is gone too.
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(tokio::time::timeout(LINGER, read));
         }
     }
 }
 
-/// A body, and what is to be there until it has been read.
-struct With<T> {
+/// A body with a guard that lives until the body has been read.
+struct GuardedBody<T> {
     body: Body,
-    _until_its_end: T,
+    _guard: T,
 }
 
-impl<T: Unpin> http_body::Body for With<T> {
+impl<T: Unpin> http_body::Body for GuardedBody<T> {
     type Data = Bytes;
     type Error = Failure;
 
@@ -175,67 +174,73 @@ impl<T: Unpin> http_body::Body for With<T> {
     }
 }
 
-/// What a server has said to a client that waits.
+/// The server's reaction to `Expect: 100-continue`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Said {
-    Nothing,
-    GoOn,
-    /// Its answer, though it has no body.
-    Answer,
+enum ExpectState {
+    Pending,
+    Continue,
+    /// The server sent its final response without requesting the body.
+    Responded,
 }
 
-/// Has a request go to a server without its body if the client waits, until the server wants that.
-/// The response has to go through what is given back.
-pub(crate) fn ask_first(mut request: Request<Body>) -> (Request<Body>, Consent) {
-    if !waits(request.headers()) || http_body::Body::is_end_stream(request.body()) {
-        return (request, Consent(None));
+/// Withholds the body of a request with `Expect: 100-continue` until the server requests it. The
+/// returned signal must be attached to the response.
+pub(crate) fn expect_continue(mut request: Request<Body>) -> (Request<Body>, ContinueSignal) {
+    if !has_expect(request.headers()) || http_body::Body::is_end_stream(request.body()) {
+        return (request, ContinueSignal(None));
     }
-    let (say, said) = watch::channel(Said::Nothing);
-    let say = Arc::new(say);
-    let told = say.clone();
+    let (sender, state) = watch::channel(ExpectState::Pending);
+    let sender = Arc::new(sender);
+    let notifier = sender.clone();
     on_informational(&mut request, move |response| {
         if response.status() == StatusCode::CONTINUE {
-            told.send_replace(Said::GoOn);
+            notifier.send_replace(ExpectState::Continue);
         }
     });
-    let leave: BoxFuture<'static, _> = Box::pin(leave(said));
-    (request.map(|body| Body::new(Waiting { leave: Some(leave), body })), Consent(Some(say)))
+    let gate: BoxFuture<'static, _> = Box::pin(wait_for_continue(state));
+    (
+        request.map(|body| Body::new(GatedBody { gate: Some(gate), body })),
+        ContinueSignal(Some(sender)),
+    )
 }
 
-/// Ends when a body is to be sent, or fails when it isn't wanted any more.
-async fn leave(mut said: watch::Receiver<Said>) -> Result<(), Failure> {
-    let heard = said.wait_for(|said| *said != Said::Nothing);
-    match tokio::time::timeout(PATIENCE, heard).await.map(|heard| heard.map(|said| *said)) {
-        Err(_) | Ok(Ok(Said::GoOn)) => return Ok(()),
+/// Resolves when the body should be sent, or fails once it is no longer wanted.
+async fn wait_for_continue(mut state: watch::Receiver<ExpectState>) -> Result<(), Failure> {
+    let changed = state.wait_for(|state| *state != ExpectState::Pending);
+    match tokio::time::timeout(CONTINUE_TIMEOUT, changed)
+        .await
+        .map(|changed| changed.map(|state| *state))
+    {
+        Err(_) | Ok(Ok(ExpectState::Continue)) => return Ok(()),
         _ => {}
     }
-    // What fails takes the connection with it, so the answer has to have come.
-    while said.changed().await.is_ok() {}
+    // A body error closes the connection, so wait until the response has been read.
+    while state.changed().await.is_ok() {}
     Err("the server has answered without it".into())
 }
 
-/// Tells a body that waits what the server says of it.
-pub(crate) struct Consent(Option<Arc<watch::Sender<Said>>>);
+/// Signals the server's reaction to a withheld body.
+pub(crate) struct ContinueSignal(Option<Arc<watch::Sender<ExpectState>>>);
 
-impl Consent {
-    pub(crate) fn answered(self, response: Response<Body>) -> Response<Body> {
-        let Some(say) = &self.0 else { return response };
-        say.send_if_modified(|said| {
-            let has_waited = *said == Said::Nothing;
-            *said = if has_waited { Said::Answer } else { *said };
+impl ContinueSignal {
+    pub(crate) fn attach(self, response: Response<Body>) -> Response<Body> {
+        let Some(sender) = &self.0 else { return response };
+        sender.send_if_modified(|state| {
+            let has_waited = *state == ExpectState::Pending;
+            *state = if has_waited { ExpectState::Responded } else { *state };
             has_waited
         });
-        response.map(|body| Body::new(With { body, _until_its_end: self }))
+        response.map(|body| Body::new(GuardedBody { body, _guard: self }))
     }
 }
 
-/// A body that isn't begun before there is leave to.
-struct Waiting {
-    leave: Option<BoxFuture<'static, Result<(), Failure>>>,
+/// A body that isn't polled until its gate resolves.
+struct GatedBody {
+    gate: Option<BoxFuture<'static, Result<(), Failure>>>,
     body: Body,
 }
 
-impl http_body::Body for Waiting {
+impl http_body::Body for GatedBody {
     type Data = Bytes;
     type Error = Failure;
 
@@ -243,10 +248,10 @@ impl http_body::Body for Waiting {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
-        if let Some(leave) = &mut self.leave {
-            let leave = ready!(leave.as_mut().poll(cx));
-            self.leave = None;
-            if let Err(error) = leave {
+        if let Some(gate) = &mut self.gate {
+            let gate = ready!(gate.as_mut().poll(cx));
+            self.gate = None;
+            if let Err(error) = gate {
                 return Poll::Ready(Some(Err(error)));
             }
         }
@@ -258,26 +263,26 @@ impl http_body::Body for Waiting {
     }
 }
 
-/// Tells when a server has taken something of a body.
-pub(crate) struct Pace(watch::Receiver<()>);
+/// Signals each time the server accepts part of a request body.
+pub(crate) struct Progress(watch::Receiver<()>);
 
-impl Pace {
-    pub(crate) fn of(request: Request<Body>) -> (Request<Body>, Self) {
+impl Progress {
+    pub(crate) fn track(request: Request<Body>) -> (Request<Body>, Self) {
         let (took, taken) = watch::channel(());
         if http_body::Body::is_end_stream(request.body()) {
             return (request, Self(taken));
         }
-        let tell = move |frame| {
+        let on_frame = move |frame| {
             took.send_replace(());
             frame
         };
-        (request.map(|body| Body::new(body.map_frame(tell))), Self(taken))
+        (request.map(|body| Body::new(body.map_frame(on_frame))), Self(taken))
     }
 
-    /// Waits for an answer, but not for longer than this after the server has last taken something.
-    pub(crate) async fn within<T>(
+    /// Waits for the response, for at most `timeout` since the upload last made progress.
+    pub(crate) async fn wait<T>(
         mut self,
-        patience: Duration,
+        timeout: Duration,
         answer: impl Future<Output = T>,
     ) -> Option<T> {
         let mut answer = pin!(answer);
@@ -285,20 +290,20 @@ impl Pace {
             tokio::select! {
                 answer = &mut answer => return Some(answer),
                 Ok(()) = self.0.changed() => {}
-                () = tokio::time::sleep(patience) => return None,
+                () = tokio::time::sleep(timeout) => return None,
             }
         }
     }
 }
 
-/// Connects to servers by [`Line`]s.
+/// A connector that produces [`OriginStream`]s.
 #[derive(Clone, Debug)]
-pub(crate) struct Lines(pub(crate) HttpConnector);
+pub(crate) struct OriginConnector(pub(crate) HttpConnector);
 
-impl Service<Uri> for Lines {
-    type Response = Line;
+impl Service<Uri> for OriginConnector {
+    type Response = OriginStream;
     type Error = <HttpConnector as Service<Uri>>::Error;
-    type Future = BoxFuture<'static, Result<Line, Self::Error>>;
+    type Future = BoxFuture<'static, Result<OriginStream, Self::Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.0.poll_ready(cx)
@@ -306,13 +311,13 @@ impl Service<Uri> for Lines {
 
     fn call(&mut self, server: Uri) -> Self::Future {
         let connecting = self.0.call(server);
-        Box::pin(async move { Ok(Line(connecting.await?)) })
+        Box::pin(async move { Ok(OriginStream(connecting.await?)) })
     }
 }
 
-/// A connection to a server. One that refuses an upload may hang up while that is written: what is
-/// written then goes nowhere, so that what the server said before is read.
-pub(crate) struct Line(TokioIo<TcpStream>);
+/// A connection to a server. A server that rejects an upload may hang up in the middle of it; later
+/// writes are silently discarded, so that its response can still be read.
+pub(crate) struct OriginStream(TokioIo<TcpStream>);
 
 fn unless_hung_up(written: Poll<io::Result<usize>>, len: usize) -> Poll<io::Result<usize>> {
     written.map(|written| match written.as_ref().map_err(io::Error::kind) {
@@ -321,7 +326,7 @@ fn unless_hung_up(written: Poll<io::Result<usize>>, len: usize) -> Poll<io::Resu
     })
 }
 
-impl Write for Line {
+impl Write for OriginStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -352,17 +357,17 @@ impl Write for Line {
     }
 }
 
-impl Read for Line {
+impl Read for OriginStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: ReadBufCursor<'_>,
+        buf: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, room)
+        Pin::new(&mut self.0).poll_read(cx, buf)
     }
 }
 
-impl Connection for Line {
+impl Connection for OriginStream {
     fn connected(&self) -> Connected {
         self.0.connected()
     }

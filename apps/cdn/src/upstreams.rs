@@ -1,7 +1,7 @@
-//! Several servers that give the same site.
+//! Load balancing across several servers of the same site.
 //!
-//! Which of them is asked, and when one is left alone for a while, is decided by what balances the
-//! calls of the mesh's services, too ([`Balancer`]). This tells it how HTTP went.
+//! Server selection and circuit breaking are left to the [`Balancer`] that also routes the mesh's
+//! service calls. This module feeds it the outcomes of HTTP requests.
 
 use std::{
     collections::BTreeMap,
@@ -22,35 +22,34 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
     body::{Body, Failure},
-    origin::{Late, Origin, Upstream, UpstreamError, may_repeat},
+    origin::{Origin, TimedOut, Upstream, UpstreamError, is_retryable},
 };
 
-/// How often servers are asked whether they are well.
-const CHECK: Duration = Duration::from_secs(5);
-/// How soon they are asked again when one has said no.
-const RECHECK: Duration = Duration::from_secs(1);
-/// How often in a row one has to say no, or nothing, before it isn't asked for anything else.
-const CHANCES: u32 = 2;
-/// Requests under way at a time. More are refused.
-const REQUESTS: usize = 16 << 10;
-/// How long a request with a body may take until it is answered.
-const SENDING: Duration = Duration::from_secs(24 * 3600);
-/// What a request can be told: some attempts, and how it ended.
-const TOLD: usize = 16;
+/// Interval between health checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay before the next health check after a failed one.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Consecutive failed or unanswered health checks after which a server gets no requests.
+const MAX_FAILURES: u32 = 2;
+/// Maximum requests in flight. Further ones are rejected.
+const MAX_REQUESTS: usize = 16 << 10;
+/// Overall timeout for a request with a body.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Maximum balancer outputs queued for a request: a few attempts and the outcome.
+const MAX_OUTPUTS: usize = 16;
 
-/// Servers that give the same, such as two that run one application.
+/// A set of interchangeable servers, such as two instances of one application.
 ///
-/// **Promise.** A request goes to the one of two, drawn at random, that costs less: by how long it
-/// takes and by what it has to do. One that can't be reached, breaks off or takes longer than the
-/// patience, five times in a row or at half of the requests, is left alone for a second, then for
-/// longer, until it answers again.
-/// What can safely be asked twice (RFC 9110, section 9.2.2) and has no body is asked of another
-/// server if one fails, says 502, 503 or 504, or hasn't begun to answer within a quarter of the
-/// patience. A server that answers is healthy, whatever it says: or one broken page could take the
-/// site away.
+/// **Promise.** A request goes to the cheaper of two randomly chosen servers, judged by latency and
+/// load. A server that is unreachable, disconnects or times out, five times in a row or on half of
+/// its requests, is skipped for a second, then for longer, until it responds again. An idempotent
+/// request (RFC 9110, section 9.2.2) without a body is sent to another server if the first fails,
+/// returns 502, 503 or 504, or hasn't started to respond within a quarter of the timeout. Any
+/// response counts as healthy, whatever its status: otherwise one broken page could take the site
+/// down.
 ///
-/// A single server is always asked, as there is nobody else, and once, unless the connection ends
-/// before it answers.
+/// A single server gets every request, as there is no alternative. It is retried only if the
+/// connection closes before it responds.
 ///
 /// Cloning is cheap.
 #[derive(Clone)]
@@ -60,8 +59,8 @@ pub struct Upstreams {
 
 struct Inner {
     servers: Vec<Upstream>,
-    patience: Duration,
-    began: Instant,
+    timeout: Duration,
+    started: Instant,
     state: Mutex<State>,
     _checks: JoinSet<()>,
 }
@@ -72,51 +71,52 @@ struct State {
     next: u64,
 }
 
-/// How one of several servers does.
+/// The status of one upstream server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
-    /// Its address.
+pub struct UpstreamStatus {
+    /// The server's address.
     pub url: String,
-    /// Whether it gets requests.
+    /// Whether the server currently gets requests.
     pub is_asked: bool,
-    /// Until it begins to answer, as a mean that remembers slow answers; `None` until it has
-    /// answered one.
+    /// Time to the start of a response, as a peak-sensitive average. `None` until the first
+    /// response.
     pub latency: Option<Duration>,
 }
 
-/// No server may be asked now.
+/// The error returned while no server is available.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("no server of the origin can be asked for the next {:.1} s", after.as_secs_f32())]
-pub(crate) struct Spared {
+pub(crate) struct Unavailable {
     pub(crate) after: Duration,
 }
 
-/// How the balancer calls a server: by its place in the list.
-fn instance(place: usize) -> InstanceId {
-    let number = u64::try_from(place).expect("it is in a list");
+/// Returns the balancer's id for the server at `index` in the list.
+fn instance(index: usize) -> InstanceId {
+    let number = u64::try_from(index).expect("it is in a list");
     InstanceId { peer: PublicKey::from_bytes([0; PublicKey::LEN]), number }
 }
 
-fn place(instance: &InstanceId) -> usize {
+fn index_of(instance: &InstanceId) -> usize {
     usize::try_from(instance.number).expect("it was a place")
 }
 
 impl Upstreams {
-    /// Servers at addresses such as `https://example.org`, each of which is asked by its own name.
-    /// A response has to begin within `patience`.
+    /// Creates a set of servers from addresses such as `https://example.org`. Each is addressed by
+    /// its own host name. A response must start within `timeout`.
     ///
-    /// With a path for `health` each is asked for that every five seconds; one that twice in a row
-    /// doesn't answer with a status below 400 gets no requests until it does. If none does, all get
-    /// them. Then this has to be called within a runtime of tokio.
+    /// If `health` is set, that path is requested from each server every five seconds, and this
+    /// function must be called within a Tokio runtime. A server that twice in a row fails to return
+    /// a status below 400 gets no requests until it recovers. If all are unhealthy, all get
+    /// requests.
     ///
     /// # Errors
-    /// There is no address, or one can't be used; or `health` is no path.
+    /// Fails if there is no address, an address is invalid, or `health` isn't a path.
     pub fn new(
         addresses: &[String],
-        patience: Duration,
+        timeout: Duration,
         health: Option<&str>,
     ) -> Result<Self, UpstreamError> {
-        let servers = addresses.iter().map(|address| Upstream::new(address, patience));
+        let servers = addresses.iter().map(|address| Upstream::new(address, timeout));
         let servers = servers.collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() {
             return Err(UpstreamError::Nobody);
@@ -127,129 +127,126 @@ impl Upstreams {
         });
         let health = health.transpose()?;
         let config = Config {
-            max_calls: REQUESTS,
+            max_calls: MAX_REQUESTS,
             max_instances: servers.len(),
             max_retries: u32::try_from(servers.len() - 1).unwrap_or(u32::MAX).min(3),
             ..Config::default()
         };
-        // Two programs shouldn't choose alike.
-        let seed = RandomState::new().hash_one(patience);
+        // Seed randomly, so that two processes don't make the same choices.
+        let seed = RandomState::new().hash_one(timeout);
         let state =
             State { balancer: Balancer::new(config, seed), requests: BTreeMap::new(), next: 0 };
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let mut checks = JoinSet::new();
             if let Some(path) = health {
-                checks.spawn(check(inner.clone(), path.into()));
+                checks.spawn(run_health_checks(inner.clone(), path.into()));
             }
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "the balancer is told the time from here"
-            )]
-            let began = Instant::now();
-            Inner { servers, patience, began, state: Mutex::new(state), _checks: checks }
+            #[expect(clippy::disallowed_methods, reason = "the clock for the pure balancer")]
+            let started = Instant::now();
+            Inner { servers, timeout, started, state: Mutex::new(state), _checks: checks }
         });
-        inner.list(|_| true);
+        inner.set_health(|_| true);
         Ok(Self { inner })
     }
 
-    /// The name of the first, and its port if it isn't the usual.
+    /// Returns the first server's host, with the port if its address has one.
     pub fn host(&self) -> HeaderValue {
         self.inner.servers[0].host()
     }
 
-    /// How each server does, in their order.
-    pub fn standings(&self) -> Vec<Standing> {
+    /// Returns the status of each server, in list order.
+    pub fn standings(&self) -> Vec<UpstreamStatus> {
         let state = self.inner.state();
         let known = state.balancer.instances().map(|one| {
-            let url = self.inner.servers[place(&one.instance)].address();
-            Standing { url, is_asked: is_asked(&one), latency: one.latency }
+            let url = self.inner.servers[index_of(&one.instance)].address();
+            UpstreamStatus { url, is_asked: is_available(&one), latency: one.latency }
         });
         known.collect()
     }
 
-    /// Has a request answered by whom the balancer chooses: the place of that server, too.
-    async fn ask(
+    /// Sends a request through the balancer. Returns the response and the server's index.
+    async fn send(
         &self,
         request: &Request<()>,
         body: Body,
-        may_repeat: bool,
-    ) -> Result<(Answer, usize), Failure> {
-        // How long it takes to send a body is the client's affair: the server is waited for then.
+        retryable: bool,
+    ) -> Result<(HttpResponse, usize), Failure> {
+        // Upload time depends on the client, so the server's timeout applies only afterwards.
         let is_bare = http_body::Body::is_end_stream(&body);
-        let patience = if is_bare { self.inner.patience } else { SENDING };
+        let timeout = if is_bare { self.inner.timeout } else { UPLOAD_TIMEOUT };
         let mut body = Some(body);
-        let mut asking = Asking::begin(&self.inner, may_repeat, patience);
-        let (mut asked, mut answers) = (FuturesUnordered::new(), BTreeMap::new());
+        let mut pending = PendingCall::start(&self.inner, retryable, timeout);
+        let (mut attempts, mut answers) = (FuturesUnordered::new(), BTreeMap::new());
         loop {
             tokio::select! {
-                Some(output) = asking.told.recv() => match output {
+                Some(output) = pending.outputs.recv() => match output {
                     Output::Attempt { attempt, instance, .. } => {
-                        let place = place(&instance);
+                        let index = index_of(&instance);
                         let mut again = Request::new(body.take().unwrap_or_else(Body::empty));
                         *again.method_mut() = request.method().clone();
                         *again.uri_mut() = request.uri().clone();
                         *again.headers_mut() = request.headers().clone();
-                        let server = &self.inner.servers[place];
-                        asked.push(async move { (attempt, place, server.fetch(again).await) });
+                        let server = &self.inner.servers[index];
+                        attempts.push(async move { (attempt, index, server.fetch(again).await) });
                     }
                     Output::Done { outcome, .. } => {
-                        return ended(&outcome, answers, self.inner.patience);
+                        return finish(&outcome, answers, self.inner.timeout);
                     }
                     _ => {}
                 },
-                Some((attempt, place, answer)) = asked.next() => {
-                    // Whether it was begun isn't known.
+                Some((attempt, index, answer)) = attempts.next() => {
+                    // On failure, it is unknown whether the server started processing.
                     let ended = if answer.is_ok() { Ended::Ok } else { Ended::Failed };
-                    answers.insert(attempt, (answer, place));
+                    answers.insert(attempt, (answer, index));
                     self.inner.handle(Input::Ended { attempt, ended });
                 }
-                () = self.inner.alarm() => self.inner.handle(Input::Timeout),
+                () = self.inner.next_timeout() => self.inner.handle(Input::Timeout),
             }
         }
     }
 }
 
-type Answer = Response<Body>;
+type HttpResponse = Response<Body>;
 
-/// What the client gets.
-fn ended(
+/// Converts the balancer's outcome into the result for the client.
+fn finish(
     outcome: &Outcome,
-    mut answers: BTreeMap<AttemptId, (Result<Answer, Failure>, usize)>,
-    patience: Duration,
-) -> Result<(Answer, usize), Failure> {
+    mut answers: BTreeMap<AttemptId, (Result<HttpResponse, Failure>, usize)>,
+    timeout: Duration,
+) -> Result<(HttpResponse, usize), Failure> {
     match outcome {
         Outcome::Attempted { attempt, .. } => {
-            let (answer, place) = answers.remove(attempt).expect("it has ended");
-            Ok((answer?, place))
+            let (answer, index) = answers.remove(attempt).expect("it has ended");
+            Ok((answer?, index))
         }
         Outcome::Unavailable { retry_after } | Outcome::Overloaded { retry_after } => {
-            Err(Spared { after: *retry_after }.into())
+            Err(Unavailable { after: *retry_after }.into())
         }
-        Outcome::Busy => Err(Spared { after: Duration::from_secs(1) }.into()),
-        _ => Err(Late { patience }.into()),
+        Outcome::Busy => Err(Unavailable { after: Duration::from_secs(1) }.into()),
+        _ => Err(TimedOut { patience: timeout }.into()),
     }
 }
 
 /// Whether another server might do better (RFC 9110, sections 15.6.3 to 15.6.5).
-fn is_alone(answer: &Answer) -> bool {
+fn is_gateway_error(answer: &HttpResponse) -> bool {
     matches!(answer.status().as_u16(), 502..=504)
 }
 
 impl Origin for Upstreams {
-    async fn fetch(&self, request: Request<Body>) -> Result<Answer, Failure> {
+    async fn fetch(&self, request: Request<Body>) -> Result<HttpResponse, Failure> {
         if let [only] = &self.inner.servers[..] {
             return only.fetch(request).await;
         }
-        let may_repeat = may_repeat(&request);
+        let retryable = is_retryable(&request);
         let (parts, body) = request.into_parts();
         let request = Request::from_parts(parts, ());
-        let (answer, place) = self.ask(&request, body, may_repeat).await?;
-        if !(may_repeat && is_alone(&answer)) {
+        let (answer, index) = self.send(&request, body, retryable).await?;
+        if !(retryable && is_gateway_error(&answer)) {
             return Ok(answer);
         }
-        let Some(other) = self.inner.other(place) else { return Ok(answer) };
+        let Some(other) = self.inner.next_available(index) else { return Ok(answer) };
         let other = other.fetch(request.map(|()| Body::empty())).await;
-        Ok(other.ok().filter(|other| !is_alone(other)).unwrap_or(answer))
+        Ok(other.ok().filter(|other| !is_gateway_error(other)).unwrap_or(answer))
     }
 }
 
@@ -258,9 +255,9 @@ impl Inner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the balancer something, and whom it concerns what it says.
+    /// Feeds an input to the balancer, and dispatches its outputs to their requests.
     fn handle(&self, input: Input) {
-        let now = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let now = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mut state = self.state();
         let State { balancer, requests, .. } = &mut *state;
         balancer.handle(Time::from_micros(now), input);
@@ -272,11 +269,11 @@ impl Inner {
                     }
                 }
                 Output::Decision(Decision::BreakerOpened { instance, length }) => {
-                    let server = self.servers[place(&instance)].address();
+                    let server = self.servers[index_of(&instance)].address();
                     tracing::warn!(%server, ?length, "a server fails too often, and gets nothing");
                 }
                 Output::Decision(Decision::BreakerClosed { instance }) => {
-                    let server = self.servers[place(&instance)].address();
+                    let server = self.servers[index_of(&instance)].address();
                     tracing::info!(%server, "a server is back");
                 }
                 _ => {}
@@ -284,104 +281,104 @@ impl Inner {
         }
     }
 
-    /// Waits until the balancer wants to be told the time.
-    async fn alarm(&self) {
+    /// Sleeps until the balancer's next deadline.
+    async fn next_timeout(&self) {
         let at = self.state().balancer.poll_timeout();
         match at {
             None => std::future::pending().await,
             Some(at) => {
-                let at = self.began + Duration::from_micros(at.as_micros());
+                let at = self.started + Duration::from_micros(at.as_micros());
                 tokio::time::sleep_until(at.into()).await;
             }
         }
     }
 
-    /// Says which servers take requests.
-    fn list(&self, is_well: impl Fn(usize) -> bool) {
-        let listed = (0..self.servers.len()).map(|place| Listed {
-            instance: instance(place),
+    /// Updates the balancer's list of servers that accept requests.
+    fn set_health(&self, healthy: impl Fn(usize) -> bool) {
+        let listed = (0..self.servers.len()).map(|index| Listed {
+            instance: instance(index),
             load: 0,
-            draining: !is_well(place),
+            draining: !healthy(index),
         });
         self.handle(Input::Instances(listed.collect()));
     }
 
-    /// Another server that takes requests, the next in the list.
-    fn other(&self, than: usize) -> Option<&Upstream> {
+    /// Returns the next available server in the list, other than the given one.
+    fn next_available(&self, than: usize) -> Option<&Upstream> {
         let state = self.state();
-        let well = state.balancer.instances().filter(is_asked);
-        let well: Vec<usize> = well.map(|one| place(&one.instance)).collect();
+        let available = state.balancer.instances().filter(is_available);
+        let available: Vec<usize> = available.map(|one| index_of(&one.instance)).collect();
         let (before, after): (Vec<_>, Vec<_>) =
-            well.into_iter().filter(|place| *place != than).partition(|place| *place < than);
-        after.first().or(before.first()).map(|place| &self.servers[*place])
+            available.into_iter().filter(|index| *index != than).partition(|index| *index < than);
+        after.first().or(before.first()).map(|index| &self.servers[*index])
     }
 }
 
-fn is_asked(server: &View) -> bool {
+fn is_available(server: &View) -> bool {
     !server.draining && matches!(server.breaker, BreakerState::Closed)
 }
 
-/// A request under way. If nobody waits for it any longer, the balancer hears of that.
-struct Asking<'a> {
+/// A request in flight. Dropping it cancels the call in the balancer.
+struct PendingCall<'a> {
     inner: &'a Inner,
     id: CallId,
-    told: mpsc::Receiver<Output>,
+    outputs: mpsc::Receiver<Output>,
 }
 
-impl<'a> Asking<'a> {
-    fn begin(inner: &'a Inner, idempotent: bool, patience: Duration) -> Self {
-        let (tell, told) = mpsc::channel(TOLD);
+impl<'a> PendingCall<'a> {
+    fn start(inner: &'a Inner, idempotent: bool, timeout: Duration) -> Self {
+        let (sender, outputs) = mpsc::channel(MAX_OUTPUTS);
         let id = {
             let mut state = inner.state();
             state.next += 1;
             let id = CallId(state.next);
-            state.requests.insert(id, tell);
+            state.requests.insert(id, sender);
             id
         };
-        let deadline = inner.began.elapsed() + patience;
+        let deadline = inner.started.elapsed() + timeout;
         let deadline = Time::ZERO + deadline;
-        let hedge = Hedge::After(inner.patience / 4);
+        let hedge = Hedge::After(inner.timeout / 4);
         inner.handle(Input::Call(Call { id, deadline, idempotent, target: Target::Any, hedge }));
-        Self { inner, id, told }
+        Self { inner, id, outputs }
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         self.inner.state().requests.remove(&self.id);
         self.inner.handle(Input::Cancel(self.id));
     }
 }
 
-/// Asks servers whether they are well, as long as they are there.
-async fn check(inner: Weak<Inner>, path: Uri) {
+/// Runs health checks until the set of servers is dropped.
+async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
     let mut failed = Vec::new();
     loop {
         let pause = {
             let Some(inner) = inner.upgrade() else { return };
             failed.resize(inner.servers.len(), 0);
-            let asked = inner.servers.iter().map(|server| is_well(server, &path));
-            for (place, is_well) in join_all(asked).await.into_iter().enumerate() {
-                let failed: &mut u32 = &mut failed[place];
-                *failed = if is_well { 0 } else { *failed + 1 };
-                if *failed == CHANCES {
-                    let server = inner.servers[place].address();
+            let attempts = inner.servers.iter().map(|server| is_healthy(server, &path));
+            for (index, healthy) in join_all(attempts).await.into_iter().enumerate() {
+                let failed: &mut u32 = &mut failed[index];
+                *failed = if healthy { 0 } else { *failed + 1 };
+                if *failed == MAX_FAILURES {
+                    let server = inner.servers[index].address();
                     tracing::warn!(%server, %path, "a server isn't well, and gets nothing");
                 }
             }
-            let nobody = failed.iter().all(|failed| *failed >= CHANCES);
-            inner.list(|place| nobody || failed[place] < CHANCES);
-            let is_unsure = failed.iter().any(|failed| (1..CHANCES).contains(failed));
-            if is_unsure { RECHECK } else { CHECK }
+            let nobody = failed.iter().all(|failed| *failed >= MAX_FAILURES);
+            inner.set_health(|index| nobody || failed[index] < MAX_FAILURES);
+            let is_unsure = failed.iter().any(|failed| (1..MAX_FAILURES).contains(failed));
+            if is_unsure { RECHECK_INTERVAL } else { CHECK_INTERVAL }
         };
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn is_well(server: &Upstream, path: &Uri) -> bool {
+async fn is_healthy(server: &Upstream, path: &Uri) -> bool {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = path.clone();
-    let answer = tokio::time::timeout(CHECK, server.fetch(request)).await;
+    let answer = tokio::time::timeout(CHECK_INTERVAL, server.fetch(request)).await;
     matches!(answer, Ok(Ok(answer)) if answer.status().as_u16() < 400)
 }
 

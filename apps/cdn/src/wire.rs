@@ -1,18 +1,18 @@
-//! Fields of messages in CBOR, as they go to other edges and to disk.
+//! The CBOR form of headers, used between edges and on disk.
 
 use ciborium::Value;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::body::Failure;
 
-pub(crate) fn plain(fields: &HeaderMap) -> Vec<(String, Value)> {
+pub(crate) fn encode_fields(fields: &HeaderMap) -> Vec<(String, Value)> {
     let plain = |(name, value): (&HeaderName, &HeaderValue)| {
         (name.to_string(), Value::Bytes(value.as_bytes().to_vec()))
     };
     fields.iter().map(plain).collect()
 }
 
-pub(crate) fn fields(plain: Vec<(String, Value)>) -> Result<HeaderMap, Failure> {
+pub(crate) fn decode_fields(plain: Vec<(String, Value)>) -> Result<HeaderMap, Failure> {
     let mut fields = HeaderMap::new();
     for (name, value) in plain {
         let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };

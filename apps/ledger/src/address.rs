@@ -1,4 +1,4 @@
-//! Accounts, named by who may sign for them.
+//! Account addresses and the signer sets they are derived from.
 
 use std::{fmt, str::FromStr};
 
@@ -13,37 +13,37 @@ use crate::octets;
 
 const ADDRESS: Domain = Domain::new("aether 2026-12 ledger address v1");
 const APPLICATION: Domain = Domain::new("aether 2026-12 ledger application address v1");
-/// What addresses begin with, as text.
+/// The human-readable prefix of an address.
 const PREFIX: Hrp = Hrp::parse_unchecked("aeth");
 
-/// The name of an account: the hash of [who may sign](Signers) for it. So an account needs no
-/// opening, and money can go to one that nobody has used yet.
+/// An account address: the hash of the account's [signers](Signers). Accounts therefore need no
+/// registration, and an unused address can receive funds.
 ///
-/// As text it is Bech32m (BIP 350) with the prefix `aeth`, whose checksum finds a mistyped address
-/// before money goes there.
+/// The text form is Bech32m (BIP 350) with the prefix `aeth`. Its checksum catches a mistyped
+/// address before funds are sent to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address([u8; 32]);
 
 impl Address {
-    /// An account for which nobody can sign: what it holds is moved by the application alone.
+    /// Returns the address of a keyless account, whose funds only the application can move.
     pub fn of_application(name: &str) -> Self {
         Self(*APPLICATION.hash(name.as_bytes()).as_bytes())
     }
 
-    /// Whether money that is paid there is lost: nobody can have a key to it, such as to the
-    /// account of all escrows, or to one that somebody made up of 32 zeros.
+    /// Whether funds sent here are lost because no key can exist for the address, as with the
+    /// escrow account or a made-up address of 32 zeros.
     pub fn is_lost(&self) -> bool {
         let own = ["escrow", "stakes", "lost stakes"];
         let is_made_up = self.0.iter().all(|byte| *byte == self.0[0]);
         is_made_up || own.iter().any(|name| *self == Self::of_application(name))
     }
 
-    /// The address with these bytes.
+    /// Creates an address from its raw bytes.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Its bytes.
+    /// Returns the raw bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -71,7 +71,7 @@ impl FromStr for Address {
         }
         let bytes: Vec<u8> = read.byte_iter().collect();
         let address = bytes.try_into().map(Self).map_err(|_| AddressError::Other)?;
-        // The bits that fill up the last character are zero, so that an address has one spelling.
+        // The padding bits of the last character must be zero, so that the text is canonical.
         match address.to_string().eq_ignore_ascii_case(text) {
             true => Ok(address),
             false => Err(AddressError::Mistyped),
@@ -95,24 +95,24 @@ impl<'de> Deserialize<'de> for Address {
     }
 }
 
-/// Why text is no address.
+/// An error parsing an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// The checksum doesn't fit.
+    /// The checksum does not match.
     #[error("that is no address, or a character of it is wrong: copy it again")]
     Mistyped,
-    /// It is something else in the same form.
+    /// The text is valid Bech32m, but not an account address.
     #[error("that is the address of something else: an account's begins with aeth1")]
     Other,
 }
 
-/// Who may sign for an account, and how many of them have to.
+/// The keys that may sign for an account, and the number of signatures required.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 1 | how many have to | 1 to how many may |
-/// | 1 | how many may | at most 16 |
-/// | 32 each | their keys | ascending |
+/// | 1 | threshold | 1 to the number of keys |
+/// | 1 | number of keys | at most 16 |
+/// | 32 each | keys | ascending |
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Signers {
     needed: u8,
@@ -120,18 +120,18 @@ pub struct Signers {
 }
 
 impl Signers {
-    /// Most keys of an account.
+    /// The maximum number of keys per account.
     pub const MAX: usize = 16;
 
-    /// One key alone.
+    /// Creates a signer set with a single key.
     pub fn one(key: PublicKey) -> Self {
         Self { needed: 1, keys: vec![key] }
     }
 
-    /// So many of these keys, in any order.
+    /// Creates a signer set that requires `needed` of `keys`, given in any order.
     ///
     /// # Errors
-    /// Nobody has to sign, or more than there are; a key stands there twice, or is none.
+    /// `needed` is zero or exceeds the number of keys, or keys are repeated or too many.
     pub fn new(
         needed: u8,
         keys: impl IntoIterator<Item = PublicKey>,
@@ -154,19 +154,19 @@ impl Signers {
         Ok(())
     }
 
-    /// The account's name.
+    /// Returns the account's address.
     pub fn address(&self) -> Address {
         let mut writer = Writer::with_capacity(2 + 32 * self.keys.len());
         self.write(&mut writer);
         Address(*ADDRESS.hash(&writer.finish()).as_bytes())
     }
 
-    /// How many have to sign.
+    /// Returns the number of signatures required.
     pub const fn needed(&self) -> u8 {
         self.needed
     }
 
-    /// The keys, ascending.
+    /// Returns the keys in ascending order.
     pub fn keys(&self) -> &[PublicKey] {
         &self.keys
     }
@@ -187,16 +187,16 @@ impl Signers {
     }
 }
 
-/// Why an account can't have such signers.
+/// An error creating or decoding a signer set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignersError {
-    /// Too few, or too many.
+    /// The threshold or the number of keys is out of range.
     #[error("of an account's 1 to 16 keys at least one has to sign, and at most all")]
     Count,
-    /// A key stands there twice, or the keys aren't in order.
+    /// A key is repeated, or the keys are not sorted.
     #[error("an account's keys have to differ")]
     Order,
-    /// Too short.
+    /// The input is truncated.
     #[error("the keys are torn")]
     Torn(#[from] WireError),
 }
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(other.parse::<Address>(), Err(AddressError::Other));
     }
 
-    /// 32 bytes leave four bits of the last character to be filled.
+    /// 32 bytes leave four padding bits in the last character.
     #[test]
     fn an_address_has_one_spelling() {
         let address = Signers::one(key(1)).address();

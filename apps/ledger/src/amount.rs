@@ -1,4 +1,4 @@
-//! Amounts, as people and programs write them.
+//! Deserialization of amounts from numbers or strings.
 
 use std::fmt;
 
@@ -9,25 +9,25 @@ use serde::{
 
 use crate::address::Address;
 
-/// How much of something. Where people read it, such as in JSON, it may be given as a number or as
-/// text: JavaScript's numbers are exact up to 2^53 only.
+/// An amount of coins or tokens. Human-readable formats such as JSON accept a number or a string,
+/// because JavaScript's numbers are exact only up to 2^53.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]
 pub struct Amount(pub u64);
 
 impl<'de> Deserialize<'de> for Amount {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        // What travels between members has one form.
+        // The wire format has a single representation.
         match from.is_human_readable() {
-            true => from.deserialize_any(Written).map(Self),
+            true => from.deserialize_any(AmountVisitor).map(Self),
             false => u64::deserialize(from).map(Self),
         }
     }
 }
 
-struct Written;
+struct AmountVisitor;
 
-impl Visitor<'_> for Written {
+impl Visitor<'_> for AmountVisitor {
     type Value = u64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,12 +45,12 @@ impl Visitor<'_> for Written {
     }
 }
 
-/// For fields that are plain numbers.
+/// Deserializes a `u64` field as an amount.
 pub(crate) fn one<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     Amount::deserialize(from).map(|Amount(amount)| amount)
 }
 
-/// For fields that say who gets how much.
+/// Deserializes a list of payees and their amounts.
 pub(crate) fn each<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(Address, u64)>, D::Error> {
     let to = Vec::<(Address, Amount)>::deserialize(from)?;
     Ok(to.into_iter().map(|(address, Amount(amount))| (address, amount)).collect())

@@ -1,4 +1,4 @@
-//! What calls tell to those who look for it.
+//! Events emitted by calls, indexed by tag.
 
 use aether_consensus::View;
 use aether_core::Hash;
@@ -6,28 +6,28 @@ use serde::de::DeserializeOwned;
 
 use crate::transaction::TransactionId;
 
-/// Longest tag, in bytes.
+/// The maximum tag length, in bytes.
 pub const MAX_TAG: usize = 64;
 
-/// What all keys of events begin with.
+/// The key prefix of event rows.
 const EVENTS: u8 = b'e';
 
-/// Where an event stands among all: its block, and how many came before it there.
-pub type Place = (u64, u32);
+/// The position of an event: its block height and its index within the block.
+pub type EventPosition = (u64, u32);
 
-/// Something that a call told under a tag, with [`Host::tell`](crate::Host::tell).
+/// An event that a call emitted under a tag with [`Host::tell`](crate::Host::tell).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Where it stands among all.
-    pub place: Place,
-    /// The transaction whose call told it.
+    /// The event's position in the chain.
+    pub place: EventPosition,
+    /// The transaction that emitted the event.
     pub id: TransactionId,
-    /// What it told, in CBOR.
+    /// The payload, in CBOR.
     pub data: Vec<u8>,
 }
 
 impl Event {
-    /// What it told; `None` if that is something else.
+    /// Decodes the payload, or returns `None` if it is not a `T`.
     pub fn read<T: DeserializeOwned>(&self) -> Option<T> {
         ciborium::from_reader(&self.data[..]).ok()
     }
@@ -38,18 +38,18 @@ impl Event {
 /// | 1 | `e` |
 /// | 1 | length of the tag |
 /// | | the tag |
-/// | 8, 4 | block, and number in it |
-pub(crate) fn key(tag: &[u8], (height, number): Place) -> Vec<u8> {
+/// | 8, 4 | block height, index within the block |
+pub(crate) fn key(tag: &[u8], (height, number): EventPosition) -> Vec<u8> {
     let len = u8::try_from(tag.len()).expect("a tag is short");
     let place = (height.to_be_bytes(), number.to_be_bytes());
     [&[EVENTS, len], tag, &place.0[..], &place.1[..]].concat()
 }
 
-/// The newest events of a tag before some place, newest first; of all, if no place is said.
+/// Returns the latest events with a tag, newest first, optionally before a position.
 pub(crate) fn newest(
     view: &View<'_>,
     tag: &[u8],
-    before: Option<Place>,
+    before: Option<EventPosition>,
     most: usize,
 ) -> Vec<Event> {
     let end = key(tag, before.unwrap_or((u64::MAX, u32::MAX)));
@@ -57,8 +57,8 @@ pub(crate) fn newest(
     rows.into_iter().filter_map(|(key, value)| read(&key, &value)).collect()
 }
 
-/// The first events of a tag after some place, in order.
-pub(crate) fn since(view: &View<'_>, tag: &[u8], after: Place, most: usize) -> Vec<Event> {
+/// Returns the first events with a tag after a position, oldest first.
+pub(crate) fn since(view: &View<'_>, tag: &[u8], after: EventPosition, most: usize) -> Vec<Event> {
     let (height, number) = after;
     let begin = key(tag, (height, number.saturating_add(1)));
     let rows = view.first(&begin[..]..&key(tag, (u64::MAX, u32::MAX))[..], most);

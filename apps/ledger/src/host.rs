@@ -1,4 +1,4 @@
-//! What an application finds when it executes a call.
+//! The environment in which an application executes a call.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,18 @@ use crate::{
     transaction::TransactionId,
 };
 
-/// What all keys of accounts begin with, and all of the application's.
+/// The key prefixes of account rows and of application rows.
 pub(crate) const ACCOUNTS: u8 = b'a';
-const OWN: u8 = b'x';
+const APP_ROWS: u8 = b'x';
 
-/// Rows that changed: a value, or nothing where there is none any more.
+/// Changed rows: the new value, or `None` for a removed row.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Rows to be read: those of a group, or any in memory.
+/// Read access to rows, either a group's or in memory.
 pub(crate) trait Rows {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
 
-    /// All rows that begin so, ascending.
+    /// Returns all rows with this key prefix, in ascending order.
     fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>>;
 }
 
@@ -60,22 +60,22 @@ impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
     }
 }
 
-/// What the ledger knows of an account.
+/// The state of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Account {
-    /// How many of its transactions are final: the nonce of the next.
+    /// The next nonce, which is the number of the account's finalized transactions.
     pub nonce: u64,
-    /// What it has, in coins.
+    /// The balance, in coins.
     pub coins: u64,
 }
 
 impl Account {
-    /// The row of an account, which can be [proved](aether_consensus::Group::prove_row).
+    /// Returns an account's row key, for use in a [proof](aether_consensus::Group::prove_row).
     pub fn row(address: &Address) -> Vec<u8> {
         [&[ACCOUNTS], &address.as_bytes()[..]].concat()
     }
 
-    /// Reads such a row's value: 8 bytes each, big endian. Without a row an account has nothing.
+    /// Decodes an account row: 8 bytes per field, big endian. No row means an empty account.
     pub fn read(value: Option<&[u8]>) -> Option<Self> {
         let Some(value) = value else { return Some(Self::default()) };
         let mut reader = Reader::new(value);
@@ -90,81 +90,85 @@ impl Account {
     }
 }
 
-/// Whether rows of this key are proved: those of accounts, of receipts, of stakes and of the
-/// application.
+/// Whether a row is provable. Account, receipt, stake and application rows are.
 pub(crate) fn is_proved(key: &[u8]) -> bool {
-    matches!(key.first(), Some(&(ACCOUNTS | RECEIPTS | STAKES | OWN)))
+    matches!(key.first(), Some(&(ACCOUNTS | RECEIPTS | STAKES | APP_ROWS)))
 }
 
-/// The height and time of the block in which something is executed.
+/// The height and time of the block being executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
-    /// The block's number, from 1.
+pub struct BlockInfo {
+    /// The block height, starting at 1.
     pub height: u64,
-    /// Its agreed time, in milliseconds since 1970: never before the last block's.
+    /// The agreed block time, in milliseconds since 1970. It never decreases.
     pub time: u64,
 }
 
-/// What an application finds when it executes a call: who asks, when, the coins of all accounts,
-/// and rows of its own. All that it changes takes effect, or nothing of it if it refuses the call.
+/// The execution environment of a call: the sender, the block, all coin balances and the
+/// application's rows. Changes are atomic: none takes effect if the call is refused.
 ///
-/// There is no clock, no randomness and no map without an order here. A call that panics is
-/// refused, so an overflow harms nobody where it panics; it doesn't in every build, so use
-/// `checked_add` and its kind for what users can make large.
+/// The host offers no clock, no randomness and no unordered maps. A call that panics is refused, so
+/// an overflow is harmless in builds that check for it. Not all builds do, so use `checked_add` and
+/// similar methods on user-controlled values.
 pub struct Host<'a> {
     rows: &'a dyn Rows,
     changes: Changes,
-    by: By,
-    moment: Moment,
-    pub(crate) terms: Terms,
-    /// Tags, and what is told under them.
-    told: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Whether what is at stake has changed.
-    pub(crate) elects: bool,
+    caller: Caller,
+    moment: BlockInfo,
+    pub(crate) params: Params,
+    /// The emitted events, as tag and payload.
+    events: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Whether any stake has changed.
+    pub(crate) stakes_changed: bool,
 }
 
-/// What a ledger was founded with that calls depend on.
+/// The genesis parameters that call execution depends on.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Terms {
+pub(crate) struct Params {
     pub(crate) staking: Option<Staking>,
     pub(crate) governor: Option<Address>,
-    /// Whether a call is only tried, before it is proposed.
-    pub(crate) is_tried: bool,
+    /// Whether this is a dry run of a call that has not been proposed yet.
+    pub(crate) is_dry_run: bool,
 }
 
-/// Who asks, and by which transaction.
+/// The sender and transaction id of a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct By {
+pub(crate) struct Caller {
     pub(crate) sender: Address,
     pub(crate) id: TransactionId,
 }
 
-/// What a call has changed and told.
+/// The row changes and events produced by a call.
 #[derive(Debug, Default)]
-pub(crate) struct Done {
+pub(crate) struct Effects {
     pub(crate) changes: Changes,
-    pub(crate) told: Vec<(Vec<u8>, Vec<u8>)>,
-    pub(crate) elects: bool,
+    pub(crate) events: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) stakes_changed: bool,
 }
 
 impl<'a> Host<'a> {
-    pub(crate) const fn new(rows: &'a dyn Rows, terms: Terms, by: By, moment: Moment) -> Self {
+    pub(crate) const fn new(
+        rows: &'a dyn Rows,
+        params: Params,
+        caller: Caller,
+        moment: BlockInfo,
+    ) -> Self {
         let changes = Changes::new();
-        Self { rows, changes, by, moment, terms, told: Vec::new(), elects: false }
+        Self { rows, changes, caller, moment, params, events: Vec::new(), stakes_changed: false }
     }
 
-    /// Whose call it is.
+    /// Returns the account that made the call.
     pub const fn sender(&self) -> &Address {
-        &self.by.sender
+        &self.caller.sender
     }
 
-    /// The transaction with the call: no other has the same name.
+    /// Returns the unique id of the transaction that carries the call.
     pub const fn id(&self) -> &TransactionId {
-        &self.by.id
+        &self.caller.id
     }
 
-    /// In which block.
-    pub const fn moment(&self) -> Moment {
+    /// Returns the height and time of the current block.
+    pub const fn moment(&self) -> BlockInfo {
         self.moment
     }
 
@@ -188,16 +192,16 @@ impl<'a> Host<'a> {
         self.changes.insert(Account::row(address), Some(account.value()));
     }
 
-    /// How many coins an account has.
+    /// Returns an account's coin balance.
     pub fn coins(&self, address: &Address) -> u64 {
         self.account(address).coins
     }
 
-    /// Moves coins. The application decides whose: those of the [sender](Self::sender), and of
-    /// accounts [of its own](Address::of_application).
+    /// Transfers coins. The application decides which accounts may be debited: the
+    /// [sender](Self::sender), and [its own accounts](Address::of_application).
     ///
     /// # Errors
-    /// There aren't so many.
+    /// The balance is insufficient.
     pub fn pay(&mut self, from: &Address, to: &Address, coins: u64) -> Result<(), Overdraft> {
         let mut payer = self.account(from);
         let has = payer.coins;
@@ -209,18 +213,17 @@ impl<'a> Host<'a> {
         Ok(())
     }
 
-    /// A row of the application's.
+    /// Returns the value of an application row.
     pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.row(&own(key))
     }
 
-    /// A row's value that [`write`](Self::write) wrote; `None` if it isn't there, or is no such
-    /// value.
+    /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
         ciborium::from_reader(&self.get(key)?[..]).ok()
     }
 
-    /// All rows of the application's that begin so, ascending. Holds them in memory.
+    /// Collects all application rows with this key prefix into memory, in ascending order.
     pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let found = Rows::scan(self, &own(prefix));
         found.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect()
@@ -231,10 +234,10 @@ impl<'a> Host<'a> {
         self.changes.insert(own(key), Some(value));
     }
 
-    /// Sets a row to a value in CBOR.
+    /// Sets a row to the CBOR encoding of `value`.
     ///
     /// # Panics
-    /// If the value can't be encoded, which is the application's fault, and the same everywhere.
+    /// If the value can't be encoded. This is an application bug, and affects all members alike.
     pub fn write<T: Serialize>(&mut self, key: &[u8], value: &T) {
         let mut bytes = Vec::new();
         ciborium::into_writer(value, &mut bytes).expect("the application writes what has a form");
@@ -246,21 +249,21 @@ impl<'a> Host<'a> {
         self.changes.insert(own(key), None);
     }
 
-    /// Tells something to [those who look](crate::Ledger::newest) for a tag, such as the bytes of
-    /// an address: it is found by it from then on, and isn't part of the state that is proved.
+    /// Emits an event that can be [queried](crate::Ledger::newest) by its tag, such as the bytes of
+    /// an address. Events are not part of the provable state.
     ///
     /// # Panics
-    /// If the tag is longer than 64 bytes, or the data can't be encoded, which is the application's
-    /// fault: the call is refused.
+    /// If the tag is longer than 64 bytes, or the data can't be encoded. This is an application
+    /// bug, and the call is refused.
     pub fn tell<T: Serialize>(&mut self, tag: &[u8], data: &T) {
         assert!(tag.len() <= MAX_TAG, "a tag has at most 64 bytes, not {}", tag.len());
         let mut bytes = Vec::new();
         ciborium::into_writer(data, &mut bytes).expect("the application tells what has a form");
-        self.told.push((tag.to_vec(), bytes));
+        self.events.push((tag.to_vec(), bytes));
     }
 
-    pub(crate) fn finish(self) -> Done {
-        Done { changes: self.changes, told: self.told, elects: self.elects }
+    pub(crate) fn finish(self) -> Effects {
+        Effects { changes: self.changes, events: self.events, stakes_changed: self.stakes_changed }
     }
 }
 
@@ -284,27 +287,27 @@ impl Rows for Host<'_> {
 
 impl std::fmt::Debug for Host<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { by, moment, changes, .. } = self;
+        let Self { caller, moment, changes, .. } = self;
         f.debug_struct("Host")
-            .field("by", by)
+            .field("by", caller)
             .field("moment", moment)
             .field("changes", &changes.len())
             .finish_non_exhaustive()
     }
 }
 
-/// The key of a row of the application's, as it can be
-/// [proved](aether_consensus::Group::prove_row).
+/// Returns the full key of an application row, for use in a
+/// [proof](aether_consensus::Group::prove_row).
 pub fn own(key: &[u8]) -> Vec<u8> {
-    [&[OWN], key].concat()
+    [&[APP_ROWS], key].concat()
 }
 
-/// An account hasn't so many coins.
+/// The error returned when an account's coin balance is insufficient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the account has {has} coins, and {needs} are needed")]
 pub struct Overdraft {
-    /// What it has.
+    /// The account's balance.
     pub has: u64,
-    /// What is needed.
+    /// The amount required.
     pub needs: u64,
 }

@@ -1,4 +1,4 @@
-//! Keys at rest, under a password.
+//! Password-encrypted key files.
 
 use aether_core::{
     PublicKey, SecretKey,
@@ -10,48 +10,48 @@ use chacha20poly1305::{
     aead::{Aead as _, Payload},
 };
 
-const TITLE: &[u8; 18] = b"aether ledger key\n";
+const MAGIC: &[u8; 18] = b"aether ledger key\n";
 const VERSION: u8 = 1;
 
-/// What it costs to try a password: memory in KiB, and passes over it.
+/// The key derivation parameters, which set the cost of trying a password.
 ///
-/// A file says what it was made with, and no more than [`MOST`](Self::MOST) is spent on it.
+/// A key file records its parameters. Values above [`MOST`](Self::MOST) are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Effort {
+pub struct KdfParams {
     /// Memory, in KiB.
     pub memory: u32,
-    /// Passes over it.
+    /// The number of passes over the memory.
     pub passes: u32,
 }
 
-impl Default for Effort {
+impl Default for KdfParams {
     /// The second recommended option of RFC 9106, section 4, with one lane: 64 MiB and 3 passes.
     fn default() -> Self {
         Self { memory: 64 << 10, passes: 3 }
     }
 }
 
-impl Effort {
-    /// The most that a file may ask for: 1 GiB and 16 passes.
+impl KdfParams {
+    /// The largest parameters that a file may specify: 1 GiB and 16 passes.
     pub const MOST: Self = Self { memory: 1 << 20, passes: 16 };
 }
 
-/// A key that only a password opens: by Argon2id (RFC 9106) and XChaCha20-Poly1305.
+/// A secret key encrypted with a password, using Argon2id (RFC 9106) and XChaCha20-Poly1305.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 18 | `aether ledger key` and a line feed |
 /// | 1 | version, 1 |
-/// | 4, 4 | memory in KiB, and passes: with one lane |
+/// | 4, 4 | memory in KiB, passes (always one lane) |
 /// | 16 | salt |
 /// | 24 | nonce |
 /// | 32 | the public key |
-/// | 48 | the secret key, sealed together with all before |
+/// | 48 | the encrypted secret key, with all preceding bytes as associated data |
 ///
 /// Integers are big endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyFile {
-    effort: Effort,
+    effort: KdfParams,
     salt: [u8; 16],
     nonce: [u8; 24],
     public: PublicKey,
@@ -59,42 +59,42 @@ pub struct KeyFile {
 }
 
 impl KeyFile {
-    /// Seals a key under a password.
+    /// Encrypts a key with a password.
     ///
     /// # Errors
-    /// The system gives no random numbers, or no memory.
-    pub fn seal(key: &SecretKey, password: &str, effort: Effort) -> Result<Self, KeyFileError> {
+    /// The system cannot provide randomness or enough memory.
+    pub fn seal(key: &SecretKey, password: &str, effort: KdfParams) -> Result<Self, KeyFileError> {
         let (mut salt, mut nonce) = ([0; 16], [0; 24]);
         getrandom::fill(&mut salt).map_err(|_| KeyFileError::Entropy)?;
         getrandom::fill(&mut nonce).map_err(|_| KeyFileError::Entropy)?;
         let mut file = Self { effort, salt, nonce, public: key.public(), sealed: [0; 48] };
-        let (front, secret) = (file.front(), key.to_bytes());
-        let payload = Payload { msg: &secret, aad: &front };
+        let (header, secret) = (file.header(), key.to_bytes());
+        let payload = Payload { msg: &secret, aad: &header };
         let sealed = file.cipher(password)?.encrypt(XNonce::from_slice(&nonce), payload);
         let sealed = sealed.map_err(|_| KeyFileError::Effort)?;
         file.sealed = sealed.try_into().expect("32 bytes and a tag of 16");
         Ok(file)
     }
 
-    /// The key, for whoever has the password.
+    /// Decrypts the secret key.
     ///
     /// # Errors
-    /// It is another password, or the file was changed.
+    /// The password is wrong, or the file was modified.
     pub fn open(&self, password: &str) -> Result<SecretKey, KeyFileError> {
-        let payload = Payload { msg: &self.sealed, aad: &self.front() };
+        let payload = Payload { msg: &self.sealed, aad: &self.header() };
         let opened = self.cipher(password)?.decrypt(XNonce::from_slice(&self.nonce), payload);
         let key = opened.map_err(|_| KeyFileError::Password)?;
         Ok(SecretKey::from_bytes(key.try_into().expect("32 bytes were sealed")))
     }
 
-    /// The public key, for which it takes no password.
+    /// Returns the public key, which needs no password.
     pub const fn public(&self) -> &PublicKey {
         &self.public
     }
 
     fn cipher(&self, password: &str) -> Result<XChaCha20Poly1305, KeyFileError> {
-        let Effort { memory, passes } = self.effort;
-        if memory > Effort::MOST.memory || passes > Effort::MOST.passes {
+        let KdfParams { memory, passes } = self.effort;
+        if memory > KdfParams::MOST.memory || passes > KdfParams::MOST.passes {
             return Err(KeyFileError::Effort);
         }
         let params = Params::new(memory, passes, 1, Some(32)).map_err(|_| KeyFileError::Effort)?;
@@ -106,32 +106,32 @@ impl KeyFile {
         Ok(XChaCha20Poly1305::new(&key.into()))
     }
 
-    fn front(&self) -> Vec<u8> {
+    fn header(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(147);
-        writer.array(TITLE).u8(VERSION).u32(self.effort.memory).u32(self.effort.passes);
+        writer.array(MAGIC).u8(VERSION).u32(self.effort.memory).u32(self.effort.passes);
         writer.array(&self.salt).array(&self.nonce).array(self.public.as_bytes());
         writer.finish()
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
-        [&self.front()[..], &self.sealed].concat()
+        [&self.header()[..], &self.sealed].concat()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// It is something else, torn, or of a later release.
+    /// The input is not a key file, is truncated, or comes from a later release.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyFileError> {
         let mut reader = Reader::new(bytes);
-        if reader.array().ok() != Some(*TITLE) {
+        if reader.array().ok() != Some(*MAGIC) {
             return Err(KeyFileError::Other);
         }
         match reader.u8()? {
             VERSION => {}
             version => return Err(KeyFileError::Version { version }),
         }
-        let effort = Effort { memory: reader.u32()?, passes: reader.u32()? };
+        let effort = KdfParams { memory: reader.u32()?, passes: reader.u32()? };
         let (salt, nonce) = (reader.array()?, reader.array()?);
         let (public, sealed) = (PublicKey::from_bytes(reader.array()?), reader.array()?);
         reader.end()?;
@@ -139,29 +139,29 @@ impl KeyFile {
     }
 }
 
-/// Why a key isn't sealed, or opened.
+/// An error encrypting, decoding or decrypting a key file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyFileError {
-    /// Something else.
+    /// The input is not a key file.
     #[error("that is no key of a ledger's account")]
     Other,
-    /// Of a later release.
+    /// The file was written by a later release.
     #[error("the key has format {version}, and this release reads 1: upgrade")]
     Version {
-        /// Its format.
+        /// The file's format version.
         version: u8,
     },
-    /// Cut.
+    /// The file is truncated.
     #[error("the key's file breaks off: restore a copy of it")]
     Torn(#[from] WireError),
-    /// It doesn't open.
+    /// Decryption failed.
     #[error("wrong password, or the file was damaged")]
     Password,
-    /// It takes more than is spent on it, or than there is.
+    /// Key derivation needs more resources than are allowed or available.
     #[error("to try a password takes more memory than there is, or than is reasonable")]
     Effort,
-    /// No random numbers.
+    /// The system's random number generator failed.
     #[error("this system gives no random numbers")]
     Entropy,
 }
@@ -170,7 +170,7 @@ pub enum KeyFileError {
 mod tests {
     use super::*;
 
-    const LITTLE: Effort = Effort { memory: 8, passes: 1 };
+    const LITTLE: KdfParams = KdfParams { memory: 8, passes: 1 };
 
     #[test]
     fn only_the_password_opens_it_and_nothing_can_be_changed() {

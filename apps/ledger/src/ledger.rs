@@ -1,4 +1,4 @@
-//! The state machine: who may do what, in which order, and for how much.
+//! The ledger state machine: authorization, nonce ordering and fees.
 
 use std::{
     cell::Cell,
@@ -18,27 +18,27 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     address::{Address, Signers},
-    beginning::{Beginning, BeginningError},
-    electing::Noted,
-    events::{self, Event, Place},
-    host::{self, Account, By, Changes, Done, Host, Moment, Rows, Terms},
+    elections::Tally,
+    events::{self, Event, EventPosition},
+    genesis::{GenesisConfig, GenesisConfigError},
+    host::{self, Account, BlockInfo, Caller, Changes, Effects, Host, Params, Rows},
     receipt::Receipt,
     refused::Refused,
-    remembered::Remembered,
-    signatures::Signatures,
+    request_index::RequestIndex,
+    signatures::SignatureCache,
     staking::{self, NodeKey, Stake},
     transaction::{Transaction, TransactionId},
     upgrades::{self, Upgrade},
 };
 
-/// How far a nonce may be ahead of its account's when a transaction is taken: those between are on
-/// their way.
+/// The maximum distance by which an accepted transaction's nonce may be ahead of its account's. The
+/// transactions in between are assumed to be in flight.
 pub const MAX_AHEAD: u64 = 1024;
 
-/// The key of the newest block's work.
+/// The row key of the latest block's work counters.
 const WORK: &[u8] = b"w";
 
-/// What a ledger does beside moving coins: what you write.
+/// The user-defined logic of a ledger, beyond moving coins.
 ///
 /// ```
 /// use aether_ledger::{Application, Host, Sandbox};
@@ -69,110 +69,111 @@ const WORK: &[u8] = b"w";
 /// assert_eq!(chain.read::<String>(b"wall").as_deref(), Some("hello"));
 /// ```
 pub trait Application: Send + 'static {
-    /// What accounts ask for. It travels as CBOR, at most 32 KiB.
+    /// An operation that accounts can request. Encoded as CBOR, at most 32 KiB.
     type Call: Serialize + DeserializeOwned;
-    /// Why a call is refused.
+    /// The error returned when a call is refused.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// The newest rules that this program knows: see [`Upgrade`].
+    /// The latest rules version that this program supports: see [`Upgrade`].
     const RULES: u32 = 1;
 
-    /// Units of work that a call takes, by which it is [priced](crate::Prices).
+    /// Returns a call's units of work, which determine its [price](crate::Prices).
     fn cost(&self, call: &Self::Call) -> u64 {
         let _ = call;
         1
     }
 
-    /// What a transaction has called for, by all that it [told](Host::tell) under its sender's
-    /// address, newest first; `None` if that can't be said. An id that was used for one call is
-    /// [refused](crate::Mempool::submit_once) for another if the first is recalled.
-    fn recall(sender: &Address, told: &[Event]) -> Option<Self::Call> {
-        let _ = (sender, told);
+    /// Reconstructs a call from the events that its transaction [emitted](Host::tell) under the
+    /// sender's address, given newest first, or returns `None` if that is impossible. Reusing a
+    /// request id for a different call is [refused](crate::Mempool::submit_once) if the first call
+    /// can be reconstructed.
+    fn recall(sender: &Address, emitted: &[Event]) -> Option<Self::Call> {
+        let _ = (sender, emitted);
         None
     }
 
-    /// Executes a call. It may depend on its arguments and on what the host tells, and on nothing
-    /// else: all members have to come to the same.
+    /// Executes a call. The result must depend only on the arguments and the host, so that all
+    /// members reach the same state.
     ///
     /// # Errors
-    /// The call is refused, and nothing of it takes effect.
+    /// The call is refused and has no effect.
     fn execute(&self, call: Self::Call, host: &mut Host<'_>) -> Result<(), Self::Error>;
 }
 
-/// A ledger: the [`StateMachine`] of a group whose accounts ask an [`Application`] for something.
+/// A ledger: the [`StateMachine`] of a group whose accounts make calls to an [`Application`].
 ///
-/// | row | proved | holds |
+/// | row | provable | contents |
 /// |---|---|---|
 /// | `a` and an address | yes | an [`Account`] |
 /// | `s` and a node's key | yes | a [`Stake`](crate::Stake) |
-/// | `x` and a key | yes | a row of the application's |
-/// | `r` and a transaction's name | yes | its [`Receipt`] |
-/// | `e`, a tag and a place | no | an [`Event`] |
-/// | `u` | no | what was decided last about the [rules](Upgrade) |
-/// | `v` | no | who was elected since when, by the [validators](crate::tell_ballots) |
-/// | `w` | no | the newest block with transactions, the work that was done in it, and its events |
+/// | `x` and a key | yes | an application row |
+/// | `r` and a transaction id | yes | its [`Receipt`] |
+/// | `e`, a tag and a position | no | an [`Event`] |
+/// | `u` | no | the most recently scheduled [upgrade](Upgrade) |
+/// | `v` | no | the validators [elected](crate::tell_ballots), and since when |
+/// | `w` | no | the latest block with transactions, its units of work and its event count |
 pub struct Ledger<A> {
     application: A,
     pub(crate) chain: GroupId,
-    beginning: Beginning,
-    signatures: Signatures,
-    /// What the validators say of who is to vote.
-    pub(crate) noted: Noted,
-    /// What accounts have asked for under an id.
-    pub(crate) remembered: Remembered,
-    /// The newest block's time, by which transactions are taken or not. What is applied goes by its
-    /// own block's.
+    config: GenesisConfig,
+    signatures: SignatureCache,
+    /// The ballots received on the next validator set.
+    pub(crate) tally: Tally,
+    /// The index of the request ids that accounts have used.
+    pub(crate) requests: RequestIndex,
+    /// The latest block's time, used for admission. Execution uses its own block's time.
     time: Cell<u64>,
 }
 
-/// What was done in a block so far: units of work, and events.
+/// The units of work and the number of events in a block so far.
 #[derive(Clone, Copy, Debug, Default)]
-struct Work {
+struct BlockUsage {
     units: u64,
     events: u32,
 }
 
-/// A transaction that was executed: what changes, and whether others may have to vote.
+/// The result of a transaction: its changes, and whether the validator set may change.
 #[derive(Debug)]
 pub(crate) struct Executed {
     pub(crate) receipt: Receipt,
     pub(crate) changes: Changes,
-    pub(crate) elects: bool,
+    pub(crate) stakes_changed: bool,
 }
 
 impl<A: Application> Ledger<A> {
-    /// The ledger of a group with this genesis, in which a [`Beginning`] stands.
+    /// Creates the ledger for a genesis that contains a [`GenesisConfig`].
     ///
     /// # Errors
     /// The group isn't a ledger.
-    pub fn new(application: A, genesis: &Genesis) -> Result<Self, BeginningError> {
-        let (chain, beginning) = (genesis.id()?, Beginning::of(genesis)?);
-        let (signatures, time) = (Signatures::default(), Cell::new(genesis.time));
-        let (noted, remembered) = (Noted::default(), Remembered::default());
-        let ledger = Self { application, chain, beginning, signatures, noted, remembered, time };
-        let is_staked = ledger.beginning.staking.is_some();
-        if is_staked && staking::elect(&ledger.begin()).as_ref() != Some(&genesis.validators) {
-            return Err(BeginningError::Validators);
+    pub fn new(application: A, genesis: &Genesis) -> Result<Self, GenesisConfigError> {
+        let (chain, config) = (genesis.id()?, GenesisConfig::of(genesis)?);
+        let (signatures, time) = (SignatureCache::default(), Cell::new(genesis.time));
+        let (tally, requests) = (Tally::default(), RequestIndex::default());
+        let ledger = Self { application, chain, config, signatures, tally, requests, time };
+        let is_staked = ledger.config.staking.is_some();
+        if is_staked && staking::elect(&ledger.genesis_rows()).as_ref() != Some(&genesis.validators)
+        {
+            return Err(GenesisConfigError::Validators);
         }
         Ok(ledger)
     }
 
-    /// What transactions are signed for.
+    /// Returns the chain id that transactions are signed for.
     pub const fn chain(&self) -> &GroupId {
         &self.chain
     }
 
-    /// What it has begun with.
-    pub const fn beginning(&self) -> &Beginning {
-        &self.beginning
+    /// Returns the genesis configuration.
+    pub const fn beginning(&self) -> &GenesisConfig {
+        &self.config
     }
 
-    /// What an account has, and the nonce of its next transaction.
+    /// Returns an account's balance and next nonce.
     pub fn account(&self, view: &View<'_>, address: &Address) -> Account {
         self.read(view, |rows| account(rows, address))
     }
 
-    /// The first accounts after one, by their addresses, and no more than so many.
+    /// Returns up to `most` accounts that follow `after`, in address order.
     pub fn accounts(
         &self,
         view: &View<'_>,
@@ -182,15 +183,16 @@ impl<A: Application> Ledger<A> {
         let begin = after.map_or_else(
             || vec![host::ACCOUNTS],
             |it| {
-                // The next key that there can be.
+                // The smallest key after this one.
                 [&Account::row(it)[..], &[0]].concat()
             },
         );
         let range = &begin[..]..&[host::ACCOUNTS + 1][..];
         let rows = match view.height() {
-            0 => {
-                Self::begin(self).into_iter().filter(|(key, _)| range.contains(&&key[..])).collect()
-            }
+            0 => Self::genesis_rows(self)
+                .into_iter()
+                .filter(|(key, _)| range.contains(&&key[..]))
+                .collect(),
             _ => view.first(range, most),
         };
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
@@ -199,71 +201,76 @@ impl<A: Application> Ledger<A> {
         rows.into_iter().filter_map(read).take(most).collect()
     }
 
-    /// What became of a transaction; `None` if it isn't final, or was refused.
+    /// Returns a transaction's receipt, or `None` if it is not final or was refused.
     pub fn receipt(&self, view: &View<'_>, id: &TransactionId) -> Option<Receipt> {
         Receipt::read(id, &view.get(&Receipt::row(id))?)
     }
 
-    /// By which rules the next block goes, and what was decided last about others.
+    /// Returns the rules version of the next block, and the most recently scheduled upgrade.
     pub fn rules(&self, view: &View<'_>) -> (u32, Option<Upgrade>) {
         (upgrades::rules(view, view.height() + 1), upgrades::newest(view))
     }
 
-    /// Whether a transaction may be proposed now, or after others of its account: the nonce of the
-    /// account's next, if so.
-    pub(crate) fn admits(
+    /// Checks that a transaction may be proposed, now or after earlier ones from its account, and
+    /// returns the account's next nonce.
+    pub(crate) fn check_admission(
         &self,
         view: &View<'_>,
         transaction: &Transaction,
     ) -> Result<u64, Refused<A::Error>> {
-        let moment = Moment { height: view.height() + 1, time: self.time.get() };
+        let moment = BlockInfo { height: view.height() + 1, time: self.time.get() };
         self.read(view, |rows| {
             self.admit(transaction, rows, moment)?;
             Ok(account(rows, &transaction.sender()).nonce)
         })
     }
 
-    /// The newest events that were [told](Host::tell) under a tag, newest first: of all, or of
-    /// those before some place.
+    /// Returns the latest events [emitted](Host::tell) under a tag, newest first, optionally only
+    /// those before a position.
     pub fn newest(
         &self,
         view: &View<'_>,
         tag: &[u8],
-        before: Option<Place>,
+        before: Option<EventPosition>,
         most: usize,
     ) -> Vec<Event> {
         events::newest(view, tag, before, most)
     }
 
-    /// The first events that were told under a tag after some place, in order.
-    pub fn since(&self, view: &View<'_>, tag: &[u8], after: Place, most: usize) -> Vec<Event> {
+    /// Returns the first events emitted under a tag after a position, oldest first.
+    pub fn since(
+        &self,
+        view: &View<'_>,
+        tag: &[u8],
+        after: EventPosition,
+        most: usize,
+    ) -> Vec<Event> {
         events::since(view, tag, after, most)
     }
 
-    /// Reads rows. Before the first block they are those that it begins with.
+    /// Runs `read` on the current rows, or on the genesis rows before the first block.
     fn read<T>(&self, view: &View<'_>, read: impl FnOnce(&dyn Rows) -> T) -> T {
-        if view.height() > 0 { read(view) } else { read(&self.begin()) }
+        if view.height() > 0 { read(view) } else { read(&self.genesis_rows()) }
     }
 
-    /// The least fee for a transaction, signed or not yet; `None` if the application knows no such
-    /// call.
+    /// Returns the minimum fee for a signed or unsigned transaction, or `None` if the application
+    /// does not recognize the call.
     pub fn least_fee(&self, transaction: &Transaction) -> Option<u64> {
         let call = ciborium::from_reader(&transaction.call[..]).ok()?;
         Some(self.price(transaction, self.application.cost(&call)))
     }
 
     fn price(&self, transaction: &Transaction, work: u64) -> u64 {
-        self.beginning.prices.least(transaction.signed_len(), work)
+        self.config.prices.least(transaction.signed_len(), work)
     }
 
-    /// What is known of signatures, which others may add to.
-    pub(crate) const fn signatures(&self) -> &Signatures {
+    /// Returns the shared cache of verified signatures.
+    pub(crate) const fn signatures(&self) -> &SignatureCache {
         &self.signatures
     }
 
-    /// What can be said of a transaction without the state: its name, its call, and the units of
-    /// work that it takes.
-    fn read_call(
+    /// Runs the stateless checks, and returns the transaction's id, call and units of work.
+    fn check_stateless(
         &self,
         transaction: &Transaction,
         time: u64,
@@ -286,64 +293,67 @@ impl<A: Application> Ledger<A> {
         &self,
         transaction: &Transaction,
         rows: &dyn Rows,
-        at: (Moment, &Address),
+        at: (BlockInfo, &Address),
     ) -> Result<Executed, Refused<A::Error>> {
-        self.execute_by(transaction, rows, at, self.beginning.terms())
+        self.execute_with(transaction, rows, at, self.config.params())
     }
 
-    fn execute_by(
+    fn execute_with(
         &self,
         transaction: &Transaction,
         rows: &dyn Rows,
-        (moment, proposer): (Moment, &Address),
-        terms: Terms,
+        (moment, proposer): (BlockInfo, &Address),
+        params: Params,
     ) -> Result<Executed, Refused<A::Error>> {
-        let Moment { height, time } = moment;
-        if terms.is_tried && is_far(transaction.expires, time) && !transaction.is_request() {
+        let BlockInfo { height, time } = moment;
+        if params.is_dry_run
+            && is_far_future(transaction.expires, time)
+            && !transaction.is_request()
+        {
             return Err(Refused::Far);
         }
-        let (id, call, units) = self.read_call(transaction, time)?;
-        let by = By { sender: transaction.sender(), id };
-        let mut host = Host::new(rows, terms, by, moment);
-        let (mut account, fee) = (host.account(&by.sender), transaction.fee);
-        follows(transaction.nonce, account.nonce)?;
-        let mut work = Work::of(rows, height);
-        let most = self.beginning.prices.most_work;
+        let (id, call, units) = self.check_stateless(transaction, time)?;
+        let caller = Caller { sender: transaction.sender(), id };
+        let mut host = Host::new(rows, params, caller, moment);
+        let (mut account, fee) = (host.account(&caller.sender), transaction.fee);
+        check_nonce(transaction.nonce, account.nonce)?;
+        let mut work = BlockUsage::of(rows, height);
+        let most = self.config.prices.most_work;
         let done = work.units.checked_add(units).filter(|done| *done <= most);
         work.units = done.ok_or(Refused::Full)?;
         account.nonce += 1;
-        host.set_account(&by.sender, account);
-        let paid = host.pay(&by.sender, proposer, fee);
+        host.set_account(&caller.sender, account);
+        let paid = host.pay(&caller.sender, proposer, fee);
         paid.map_err(|poor| Refused::Poor { has: poor.has, fee })?;
         let execute = AssertUnwindSafe(|| self.application.execute(call, &mut host));
         match catch_unwind(execute) {
             Ok(result) => result.map_err(Refused::Application)?,
-            // What it left behind is dropped with the host.
+            // The call's partial changes are dropped with the host.
             Err(_) => return Err(Refused::Failed),
         }
         let receipt = Receipt { id, height, time };
-        Ok(executed(receipt, host.finish(), work))
+        Ok(finish_transaction(receipt, host.finish(), work))
     }
 
-    /// Whether a transaction may be proposed, by what is final.
+    /// Checks against the finalized state that a transaction may be proposed.
     pub(crate) fn admit(
         &self,
         transaction: &Transaction,
         rows: &dyn Rows,
-        moment: Moment,
+        moment: BlockInfo,
     ) -> Result<(), Refused<A::Error>> {
-        // Who will propose it isn't known. It isn't the sender, who can't count on the fee.
-        let terms = Terms { is_tried: true, ..self.beginning.terms() };
-        let at = (moment, &nobody().sender);
-        let executed = self.execute_by(transaction, rows, at, terms);
-        executed.map(drop).or_else(may_come)
+        // The proposer is unknown. Assume it isn't the sender, who can't rely on the fee.
+        let params = Params { is_dry_run: true, ..self.config.params() };
+        let at = (moment, &null_caller().sender);
+        let executed = self.execute_with(transaction, rows, at, params);
+        executed.map(drop).or_else(allow_nonce_gap)
     }
 
-    /// What a chain begins with.
-    pub(crate) fn begin(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    /// Returns the rows of the genesis state.
+    pub(crate) fn genesis_rows(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut rows = BTreeMap::new();
-        let Beginning { accounts, stakes, .. } = &self.beginning;
-        let staked = stakes.iter().map(|(_, _, coins)| (staking::pot(), *coins));
+        let GenesisConfig { accounts, stakes, .. } = &self.config;
+        let staked = stakes.iter().map(|(_, _, coins)| (staking::stake_account(), *coins));
         for (address, coins) in accounts.iter().copied().chain(staked) {
             let before = account(&rows, &address);
             let has = Account { coins: before.coins + coins, ..before };
@@ -356,15 +366,20 @@ impl<A: Application> Ledger<A> {
         rows
     }
 
-    /// A validator was proved to have lied.
-    pub(crate) fn punished(&self, liar: &PublicKey, rows: &dyn Rows, moment: Moment) -> Done {
-        let mut host = Host::new(rows, self.beginning.terms(), nobody(), moment);
-        host.punish(liar);
+    /// Returns the effects of slashing a validator that equivocated.
+    pub(crate) fn slash(
+        &self,
+        offender: &PublicKey,
+        rows: &dyn Rows,
+        moment: BlockInfo,
+    ) -> Effects {
+        let mut host = Host::new(rows, self.config.params(), null_caller(), moment);
+        host.slash(offender);
         host.finish()
     }
 }
 
-impl Work {
+impl BlockUsage {
     fn of(rows: &dyn Rows, height: u64) -> Self {
         let row = rows.get(WORK).unwrap_or_default();
         let mut reader = Reader::new(&row);
@@ -381,17 +396,17 @@ impl Work {
     }
 }
 
-/// What a transaction changes beside what its call did.
-fn executed(receipt: Receipt, done: Done, mut work: Work) -> Executed {
-    let Done { mut changes, told, elects } = done;
-    for (tag, data) in told {
+/// Adds the event, receipt and block usage rows to a call's changes.
+fn finish_transaction(receipt: Receipt, done: Effects, mut work: BlockUsage) -> Executed {
+    let Effects { mut changes, events, stakes_changed } = done;
+    for (tag, data) in events {
         let key = events::key(&tag, (receipt.height, work.events));
         changes.insert(key, Some([receipt.id.0.as_ref(), &data[..]].concat()));
         work.events += 1;
     }
     changes.insert(Receipt::row(&receipt.id), Some(receipt.value()));
     changes.insert(WORK.to_vec(), Some(work.value(receipt.height)));
-    Executed { receipt, changes, elects }
+    Executed { receipt, changes, stakes_changed }
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -400,8 +415,8 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// Whether a transaction is its account's next.
-fn follows<E>(nonce: u64, next: u64) -> Result<(), Refused<E>> {
+/// Checks that `nonce` is the account's next nonce.
+fn check_nonce<E>(nonce: u64, next: u64) -> Result<(), Refused<E>> {
     match nonce.cmp(&next) {
         Ordering::Less => Err(Refused::Used { nonce, next }),
         Ordering::Equal => Ok(()),
@@ -409,32 +424,33 @@ fn follows<E>(nonce: u64, next: u64) -> Result<(), Refused<E>> {
     }
 }
 
-/// Whether it may be taken nevertheless, as those before it are on their way.
-fn may_come<E>(refused: Refused<E>) -> Result<(), Refused<E>> {
+/// Accepts a nonce that is slightly ahead, since earlier transactions may be in flight.
+fn allow_nonce_gap<E>(refused: Refused<E>) -> Result<(), Refused<E>> {
     match refused {
         Refused::Early { nonce, next } if nonce - next <= MAX_AHEAD => Ok(()),
         refused => Err(refused),
     }
 }
 
-fn nobody() -> By {
+fn null_caller() -> Caller {
     let none = [0; 32];
-    By { sender: Address::from_bytes(none), id: TransactionId(Hash::from_bytes(none)) }
+    Caller { sender: Address::from_bytes(none), id: TransactionId(Hash::from_bytes(none)) }
 }
 
 pub(crate) fn account(rows: &dyn Rows, address: &Address) -> Account {
-    Host::new(rows, Terms::default(), nobody(), Moment { height: 0, time: 0 }).account(address)
+    Host::new(rows, Params::default(), null_caller(), BlockInfo { height: 0, time: 0 })
+        .account(address)
 }
 
-/// Takes in what changed, and has others vote if that follows from it.
-fn write(changes: Changes, elects: bool, state: &mut State<'_>) {
+/// Applies row changes, and updates the validator set if the stakes require it.
+fn write(changes: Changes, stakes_changed: bool, state: &mut State<'_>) {
     for (key, value) in changes {
         match value {
             Some(value) => state.put(&key, value),
             None => state.remove(&key),
         }
     }
-    if elects
+    if stakes_changed
         && let Some(elected) = staking::elect(&*state)
         && elected != *state.validators()
     {
@@ -446,22 +462,22 @@ impl<A: Application> StateMachine for Ledger<A> {
     type Command = Transaction;
     type Reply = Result<Receipt, Refused<A::Error>>;
 
-    /// The call isn't executed before it is final: the [`Mempool`](crate::Mempool) tries it, and
-    /// whoever submits without one hears what the application said.
+    /// Does not execute the call. The [`Mempool`](crate::Mempool) does a dry run; callers that
+    /// submit without one get the application's result once the transaction is final.
     fn check(&self, transaction: &Transaction, state: &View<'_>) -> Result<(), String> {
         if let Some(ballots) = self.ballots(transaction) {
             return self.check_ballots(&ballots).map_err(|refused| refused.to_string());
         }
         let (has, fee) = (self.account(state, &transaction.sender()), transaction.fee);
         let judge = || {
-            self.read_call(transaction, self.time.get())?;
-            follows(transaction.nonce, has.nonce)?;
+            self.check_stateless(transaction, self.time.get())?;
+            check_nonce(transaction.nonce, has.nonce)?;
             if has.coins < fee { Err(Refused::Poor { has: has.coins, fee }) } else { Ok(()) }
         };
-        judge().or_else(may_come).map_err(|refused: Refused<A::Error>| refused.to_string())
+        judge().or_else(allow_nonce_gap).map_err(|refused: Refused<A::Error>| refused.to_string())
     }
 
-    /// Checks the signatures, which is remembered for when the transaction is executed.
+    /// Verifies signatures ahead of execution and caches the result.
     fn prepare(&self) -> Option<Prepare<Transaction>> {
         let (signatures, chain) = (self.signatures.clone(), self.chain);
         Some(Arc::new(move |transactions| drop(signatures.verify_all(&chain, transactions))))
@@ -486,7 +502,7 @@ impl<A: Application> StateMachine for Ledger<A> {
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
         self.time.set(context.time);
         if context.height == 1 {
-            let begin = Self::begin(self).into_iter();
+            let begin = Self::genesis_rows(self).into_iter();
             write(begin.map(|(key, value)| (key, Some(value))).collect(), false, state);
         }
     }
@@ -501,9 +517,9 @@ impl<A: Application> StateMachine for Ledger<A> {
             return self.elect(context, (&transaction, &ballots), state);
         }
         let proposer = Signers::one(*context.proposer).address();
-        let executed = self.execute(&transaction, state, (moment(context), &proposer))?;
-        write(executed.changes, executed.elects, state);
-        self.remember(&transaction, executed.receipt.id);
+        let executed = self.execute(&transaction, state, (block_info(context), &proposer))?;
+        write(executed.changes, executed.stakes_changed, state);
+        self.index_request(&transaction, executed.receipt.id);
         Ok(executed.receipt)
     }
 
@@ -514,18 +530,19 @@ impl<A: Application> StateMachine for Ledger<A> {
         _: &Evidence,
         state: &mut State<'_>,
     ) {
-        let Done { changes, elects, .. } = self.punished(offender, state, moment(context));
-        write(changes, elects, state);
+        let Effects { changes, stakes_changed, .. } =
+            self.slash(offender, state, block_info(context));
+        write(changes, stakes_changed, state);
     }
 }
 
-/// Whether a time is so far ahead that it is meant otherwise, such as in microseconds.
-pub(crate) const fn is_far(time: u64, now: u64) -> bool {
+/// Whether a time is so far ahead that its unit must be wrong, such as microseconds.
+pub(crate) const fn is_far_future(time: u64, now: u64) -> bool {
     time.saturating_sub(now) > 100 * 366 * 86_400_000
 }
 
-const fn moment(context: &Context<'_>) -> Moment {
-    Moment { height: context.height, time: context.time }
+const fn block_info(context: &Context<'_>) -> BlockInfo {
+    BlockInfo { height: context.height, time: context.time }
 }
 
 impl<A> std::fmt::Debug for Ledger<A> {

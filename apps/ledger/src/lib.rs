@@ -1,37 +1,37 @@
-//! A library to build a ledger with.
+//! A library for building ledgers.
 //!
-//! A [`Ledger`] is the state machine of a [`Group`](aether_consensus::Group): its accounts sign
-//! [`Transaction`]s, its validators agree on their order, and each member executes them by an
-//! [`Application`], which is what you write. The library brings accounts of one key or several,
-//! nonces, fees, expiry, a limit of work for each block, receipts, and a state of which each row
-//! that matters is proved to whoever has the group's genesis and no node.
+//! A [`Ledger`] is the state machine of a [`Group`](aether_consensus::Group). Accounts sign
+//! [`Transaction`]s, the validators agree on their order, and each member executes them with an
+//! [`Application`] that you write. The library provides single-key and multisig accounts, nonces,
+//! fees, expiry, a work limit per block, receipts, and proofs of all essential rows for clients
+//! that have the group's genesis but no node.
 //!
-//! It promises that coins are neither made nor lost, that a transaction takes effect once or not at
-//! all, and that one that is refused changes nothing.
+//! It guarantees that coins are neither created nor destroyed, that a transaction takes effect at
+//! most once, and that a refused transaction changes nothing.
 //!
 //! In reading order:
 //!
-//! - [`Application`] and [`Host`]: what you write, and what it finds. [`Sandbox`] tests it without
-//!   a node.
-//! - [`tokens`]: an application that is finished: payments, and tokens that anybody issues.
-//! - [`Wallet`]: an account's key, which asks for something.
-//! - [`KeyFile`]: such a key on disk, under a password. [`Signer`]: one that is elsewhere.
-//! - [`RequestId`]: what is asked for once, though it may be submitted again.
-//! - [`Mempool`]: where transactions wait for their turn, by their fees.
-//! - [`Address`], [`Signers`], [`Transaction`]: the same by hand, for several keys.
-//! - [`Ledger`], [`Receipt`], [`Event`], [`Refused`]: what becomes of it.
-//! - [`Staking`]: who votes, if coins say that. [`tell_ballots`]: if the validators do.
-//! - [`Upgrade`]: how all members change to other rules at a block.
-//! - [`Beginning`], [`Prices`]: what stands in the genesis.
-//! - [`transactions`]: those of a block, for who follows it.
-//! - [`Account::row`], [`Receipt::row`] and [`own`]: what can be
-//!   [proved](aether_consensus::Group::prove_row).
+//! - [`Application`] and [`Host`]: your logic and its execution environment. [`Sandbox`] tests it
+//!   without a node.
+//! - [`tokens`]: a ready-made application with payments and user-issued tokens.
+//! - [`Wallet`]: signs and submits calls with an account's key.
+//! - [`KeyFile`]: a password-encrypted key on disk. [`Signer`]: an external key.
+//! - [`RequestId`]: an idempotency key, which makes resubmission safe.
+//! - [`Mempool`]: pending transactions, ordered by fee.
+//! - [`Address`], [`Signers`], [`Transaction`]: building transactions by hand, for multisig.
+//! - [`Ledger`], [`Receipt`], [`Event`], [`Refused`]: the results of transactions.
+//! - [`Staking`]: validators chosen by stake. [`tell_ballots`]: validators chosen by election.
+//! - [`Upgrade`]: switching all members to new rules at a given block.
+//! - [`GenesisConfig`], [`Prices`]: the contents of the genesis.
+//! - [`transactions`]: the transactions of a block, for code that follows the chain.
+//! - [`Account::row`], [`Receipt::row`] and [`own`]: the keys of
+//!   [provable](aether_consensus::Group::prove_row) rows.
 
 mod address;
 mod amount;
-mod beginning;
-mod electing;
+mod elections;
 mod events;
+mod genesis;
 mod host;
 mod keyfile;
 mod ledger;
@@ -40,7 +40,7 @@ mod octets;
 mod once;
 mod receipt;
 mod refused;
-mod remembered;
+mod request_index;
 mod sandbox;
 mod signatures;
 mod signer;
@@ -53,13 +53,13 @@ mod wallet;
 pub use self::{
     address::{Address, AddressError, Signers, SignersError},
     amount::Amount,
-    beginning::{Beginning, BeginningError, Prices},
-    electing::{tell_ballots, told_ballots},
-    events::{Event, MAX_TAG, Place},
-    host::{Account, Host, Moment, Overdraft, own},
-    keyfile::{Effort, KeyFile, KeyFileError},
+    elections::{tell_ballots, told_ballots},
+    events::{Event, EventPosition, MAX_TAG},
+    genesis::{GenesisConfig, GenesisConfigError, Prices},
+    host::{Account, BlockInfo, Host, Overdraft, own},
+    keyfile::{KdfParams, KeyFile, KeyFileError},
     ledger::{Application, Ledger, MAX_AHEAD},
-    mempool::{Bounds, Mempool, Pending, Turned},
+    mempool::{Bounds, Mempool, MempoolError, Pending},
     once::{NoRequestId, RequestId},
     receipt::{Receipt, transactions},
     refused::Refused,
@@ -67,8 +67,36 @@ pub use self::{
     signer::{SignError, Signer},
     staking::{MAX_VALIDATORS, NodeKey, Stake, StakeError, Staking, lost_coins},
     transaction::{
-        Long, MAX_CALL, NoSigner, Transaction, TransactionError, TransactionId, Unsigned,
+        CallTooLong, MAX_CALL, NoSigner, Transaction, TransactionError, TransactionId, Unsigned,
     },
     upgrades::{Upgrade, UpgradeError},
     wallet::{CallError, Wallet},
 };
+
+#[deprecated = "renamed to `GenesisConfig`"]
+#[doc(hidden)]
+pub type Beginning = GenesisConfig;
+
+#[deprecated = "renamed to `GenesisConfigError`"]
+#[doc(hidden)]
+pub type BeginningError = GenesisConfigError;
+
+#[deprecated = "renamed to `EventPosition`"]
+#[doc(hidden)]
+pub type Place = EventPosition;
+
+#[deprecated = "renamed to `BlockInfo`"]
+#[doc(hidden)]
+pub type Moment = BlockInfo;
+
+#[deprecated = "renamed to `KdfParams`"]
+#[doc(hidden)]
+pub type Effort = KdfParams;
+
+#[deprecated = "renamed to `MempoolError`"]
+#[doc(hidden)]
+pub type Turned = MempoolError;
+
+#[deprecated = "renamed to `CallTooLong`"]
+#[doc(hidden)]
+pub type Long = CallTooLong;

@@ -1,4 +1,4 @@
-//! Transactions on their way to be agreed on.
+//! The mempool: transactions waiting to be finalized.
 
 mod queue;
 
@@ -22,84 +22,84 @@ use crate::{
     ledger::{Application, Ledger},
     receipt::Receipt,
     refused::Refused,
-    signatures::Asked,
+    signatures::VerifyRequest,
     transaction::{Transaction, TransactionId},
     wallet::CallError,
 };
 
-/// Requests that wait for the task.
-const REQUESTS: usize = 1024;
-/// Most bytes of transactions that the group is asked to agree on at a time. It takes them in the
-/// order in which they come, so fewer would wait where fees count.
-const GOING: usize = 1 << 20;
-/// Transactions of which it is remembered what became of them.
-const ENDED: usize = 1 << 14;
+/// The capacity of the request channels.
+const MAX_REQUESTS: usize = 1024;
+/// The maximum bytes of transactions in flight to the group. The group takes them in arrival order,
+/// so a higher limit would leave fewer in the fee-ordered queue.
+const MAX_IN_FLIGHT: usize = 1 << 20;
+/// The maximum number of transaction outcomes retained.
+const MAX_OUTCOMES: usize = 1 << 14;
 
-/// How much may wait at a member.
+/// The limits of a member's mempool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Most transactions.
+    /// The maximum number of queued transactions.
     pub count: usize,
-    /// Most bytes of them.
+    /// The maximum total size of queued transactions, in bytes.
     pub bytes: usize,
-    /// Most transactions of an account.
+    /// The maximum number of queued transactions per account.
     pub each: usize,
-    /// How long one may wait, such as for others of its account that never come. It is looked at
-    /// when a block is final.
+    /// The maximum time a transaction stays queued, for example behind a nonce gap. Checked
+    /// whenever a block is finalized.
     pub patience: Duration,
 }
 
 impl Default for Bounds {
-    /// 65,536 transactions of 32 MiB, 1,024 of each account, for an hour.
+    /// 65,536 transactions totalling 32 MiB, 1,024 per account, for up to an hour.
     fn default() -> Self {
         Self { count: 1 << 16, bytes: 32 << 20, each: 1 << 10, patience: Duration::from_secs(3600) }
     }
 }
 
-/// Why a transaction doesn't wait, or waits no longer.
+/// The reason the mempool rejected or evicted a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Turned {
-    /// Another with its nonce is being agreed on.
+pub enum MempoolError {
+    /// Another transaction with the same nonce is in flight.
     #[error("another transaction with the nonce {nonce} is on its way")]
     Going {
         /// The nonce.
         nonce: u64,
     },
-    /// Another with its nonce waits. To take its place takes a fee that is more than a tenth
-    /// higher, for each byte.
+    /// Another transaction with the same nonce is queued. Replacing it requires a fee per byte that
+    /// is more than 10% higher.
     #[error("another with the nonce {nonce} and a fee of {fee} waits: pay a tenth more than that")]
     Taken {
         /// The nonce.
         nonce: u64,
-        /// What the other pays.
+        /// The fee of the queued transaction.
         fee: u64,
     },
-    /// Another has taken its place.
+    /// The transaction was replaced by another.
     #[error("another with its nonce pays more and has taken its place")]
     Replaced,
-    /// Its account has enough that wait.
+    /// The account has too many queued transactions.
     #[error("{most} transactions of the account wait: that is enough for now")]
     Many {
-        /// How many may.
+        /// The limit per account.
         most: usize,
     },
-    /// There is no room, and others pay more.
+    /// The mempool is full of transactions that pay more.
     #[error("there is no room, and others pay more: offer a higher fee, or come back later")]
     Full,
-    /// Those before it didn't come in time, or it has expired.
+    /// The transaction expired, or its predecessors did not arrive in time.
     #[error("it has waited in vain: others of its account have to come first, or it has expired")]
     Late,
-    /// Its account has asked for something else under that id.
+    /// The account has used this request id for a different call.
     #[error("the id was used for something else, by the transaction {id}: choose another")]
     Other {
-        /// The transaction.
+        /// The transaction that used the id.
         id: TransactionId,
     },
-    /// A request that is made once pays the least fee, by which it is found again.
+    /// An idempotent request must pay exactly the minimum fee, or it could not be found again.
     #[error("what is to be done once pays the least fee, and no more")]
     Dear,
-    /// It can't be said whether the id was used for something else.
+    /// It cannot be determined whether the id was used for a different call.
     #[error(
         "the account has made too many different calls to tell whether that id is new: use an \
          account that does little else than pay"
@@ -107,127 +107,127 @@ pub enum Turned {
     Unclear,
 }
 
-/// What became of a transaction: it is final, or had no effect.
+/// The outcome of a transaction: a receipt, or the reason it had no effect.
 type Outcome<A> = Result<Receipt, Arc<CallError<<A as Application>::Error>>>;
 
-/// A transaction that was taken. Dropping it changes nothing.
+/// A handle to an accepted transaction. Dropping it does not cancel the transaction.
 pub struct Pending<A: Application> {
     id: TransactionId,
-    news: watch::Receiver<Option<Outcome<A>>>,
+    outcome: watch::Receiver<Option<Outcome<A>>>,
 }
 
 impl<A: Application> Pending<A> {
-    pub(crate) fn ended(id: TransactionId, outcome: Outcome<A>) -> Self {
-        Self { id, news: watch::channel(Some(outcome)).1 }
+    pub(crate) fn resolved(id: TransactionId, outcome: Outcome<A>) -> Self {
+        Self { id, outcome: watch::channel(Some(outcome)).1 }
     }
 
-    /// The transaction's name, by which it is [found](Mempool::find).
+    /// Returns the transaction id, which can be [looked up](Mempool::find) later.
     pub const fn id(&self) -> &TransactionId {
         &self.id
     }
 
-    /// What became of it; `None` while it waits.
+    /// Returns the outcome, or `None` while the transaction is pending.
     pub fn outcome(&self) -> Option<Outcome<A>> {
-        self.news.borrow().clone()
+        self.outcome.borrow().clone()
     }
 
-    /// Waits until it is final.
+    /// Waits until the transaction is final.
     ///
     /// # Errors
-    /// It had no effect, or it isn't known what became of it.
+    /// The transaction had no effect, or its outcome is unknown.
     pub async fn wait(mut self) -> Outcome<A> {
-        match self.news.wait_for(Option::is_some).await {
+        match self.outcome.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().expect("it was waited for"),
             Err(_) => Err(Arc::new(SubmitError::Closed.into())),
         }
     }
 }
 
-/// Takes transactions at a member of a ledger's group, and has the group agree on them: those that
-/// pay most for each byte first, and those of an account in the order of their nonces.
+/// A member's queue of transactions for the ledger's group. Transactions are submitted by highest
+/// fee per byte, and in nonce order within an account.
 ///
-/// They wait in memory, at this member alone: what isn't final when it stops is lost, and has to be
-/// submitted again, here or elsewhere. That does no harm, as a transaction takes effect once.
-/// Cloning is cheap; when the last is dropped, what waits is.
+/// The queue is in memory and local to this member. Transactions that are not final when it stops
+/// are lost and must be resubmitted, here or elsewhere. That is safe, because a transaction takes
+/// effect at most once. Cloning is cheap; dropping the last clone drops the queue.
 pub struct Mempool<A: Application> {
     group: Group<Ledger<A>>,
-    unchecked: mpsc::Sender<Asked>,
+    verifier: mpsc::Sender<VerifyRequest>,
     requests: mpsc::Sender<Request<A>>,
 }
 
 impl<A: Application> Clone for Mempool<A> {
     fn clone(&self) -> Self {
-        let (group, unchecked) = (self.group.clone(), self.unchecked.clone());
-        Self { group, unchecked, requests: self.requests.clone() }
+        let (group, verifier) = (self.group.clone(), self.verifier.clone());
+        Self { group, verifier, requests: self.requests.clone() }
     }
 }
 
 enum Request<A: Application> {
-    Add { entry: Box<Entry>, next: u64, told: Told<A> },
-    Find { id: TransactionId, told: Told<A> },
+    Add { entry: Box<Entry>, next: u64, reply: Reply<A> },
+    Find { id: TransactionId, reply: Reply<A> },
 }
 
-/// Who hears whether a transaction waits, and then what became of it.
-type Told<A> = tokio::sync::oneshot::Sender<Result<Option<Pending<A>>, Turned>>;
+/// The reply channel of a request: a handle to the transaction, or the rejection.
+type Reply<A> = tokio::sync::oneshot::Sender<Result<Option<Pending<A>>, MempoolError>>;
 
 impl<A: Application> Mempool<A> {
-    /// Takes transactions for a group.
+    /// Starts a mempool for a group.
     ///
     /// # Errors
     /// The member has stopped.
     pub async fn open(group: Group<Ledger<A>>, bounds: Bounds) -> Result<Self, SubmitError> {
         let known = group.query_local(|ledger, view| (ledger.signatures().clone(), view.height()));
         let (signatures, height) = known.await?;
-        let (requests, receiver) = mpsc::channel(REQUESTS);
-        let driver = Driver {
+        let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
+        let driver = MempoolTask {
             group: group.clone(),
             bounds,
             queue: Queue::new(bounds),
-            news: BTreeMap::new(),
-            ended: VecDeque::new(),
-            going: FuturesUnordered::new(),
+            outcomes: BTreeMap::new(),
+            resolved: VecDeque::new(),
+            in_flight: FuturesUnordered::new(),
             bytes: 0,
-            is_held: false,
+            is_paused: false,
             started: now(),
         };
-        let (unchecked, asked) = mpsc::channel(REQUESTS);
+        let (verifier, asked) = mpsc::channel(MAX_REQUESTS);
         #[expect(
             clippy::disallowed_methods,
             reason = "they end with the last handle, or the group"
         )]
         drop((
             tokio::spawn(driver.run(receiver, height)),
-            tokio::spawn(signatures.answer(group.id(), asked)),
+            tokio::spawn(signatures.run(group.id(), asked)),
         ));
-        Ok(Self { group, unchecked, requests })
+        Ok(Self { group, verifier, requests })
     }
 
-    /// The member by which the group is asked.
+    /// Returns the group handle that transactions are submitted through.
     pub const fn group(&self) -> &Group<Ledger<A>> {
         &self.group
     }
 
-    /// Has a transaction wait for its turn. One that was submitted before is found.
+    /// Queues a transaction. If it was submitted before, returns a handle to that submission.
     ///
-    /// Its signatures are checked here, together with those of others that are submitted meanwhile,
-    /// and that is remembered for when the group agrees on it.
+    /// Signatures are verified here, in a batch with concurrent submissions, and the result is
+    /// cached for execution.
     ///
     /// # Errors
-    /// It would have no effect, by all that was final when it was submitted; or there is no room
-    /// for it.
+    /// The transaction would have no effect on the state finalized at submission, or the mempool
+    /// has no capacity for it.
     pub async fn submit(
         &self,
         transaction: Transaction,
     ) -> Result<Pending<A>, CallError<A::Error>> {
-        let (told, checked) = tokio::sync::oneshot::channel();
-        let asked = self.unchecked.send((transaction, told)).await;
+        let (reply, checked) = tokio::sync::oneshot::channel();
+        let asked = self.verifier.send((transaction, reply)).await;
         asked.map_err(|_| SubmitError::Closed)?;
-        let (transaction, named) = checked.await.map_err(|_| SubmitError::Closed)?;
-        let id = named.map_err(Refused::Unsigned)?;
+        let (transaction, verified) = checked.await.map_err(|_| SubmitError::Closed)?;
+        let id = verified.map_err(Refused::Unsigned)?;
         let asked = transaction.clone();
         let ask = move |ledger: &Ledger<A>, view: &View<'_>| {
-            let next = ledger.admits(view, &asked);
-            // What took effect has used its nonce.
+            let next = ledger.check_admission(view, &asked);
+            // A transaction that already took effect fails the nonce check.
             let receipt = if next.is_err() { ledger.receipt(view, &id) } else { None };
             (next, receipt)
         };
@@ -235,76 +235,77 @@ impl<A: Application> Mempool<A> {
         if let (Err(Refused::Early { .. } | Refused::Poor { .. } | Refused::Application(_)), None) =
             &known
         {
-            // What this member hasn't heard of yet may make it possible.
+            // Blocks that this member has not received yet may make the transaction valid.
             known = self.group.query(ask).await?;
         }
         let next = match known {
-            (_, Some(receipt)) => return Ok(Pending::ended(id, Ok(receipt))),
+            (_, Some(receipt)) => return Ok(Pending::resolved(id, Ok(receipt))),
             (next, None) => next?,
         };
-        let (told, answer) = tokio::sync::oneshot::channel();
+        let (reply, answer) = tokio::sync::oneshot::channel();
         let entry = Box::new(Entry::new(id, transaction));
-        let request = Request::Add { entry, next, told };
+        let request = Request::Add { entry, next, reply };
         self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
         let pending = answer.await.map_err(|_| SubmitError::Closed)??;
         Ok(pending.ok_or(SubmitError::Closed)?)
     }
 
-    /// What was submitted here not long ago, or is final; `None` if nothing is known of it.
+    /// Looks up a transaction that is final or was recently submitted here; `None` if unknown.
     ///
     /// # Errors
     /// The member has stopped.
     pub async fn find(&self, id: &TransactionId) -> Result<Option<Pending<A>>, SubmitError> {
-        let (told, answer) = tokio::sync::oneshot::channel();
+        let (reply, answer) = tokio::sync::oneshot::channel();
         let id = *id;
-        let request = Request::Find { id, told };
+        let request = Request::Find { id, reply };
         self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
         if let Ok(Ok(Some(pending))) = answer.await {
             return Ok(Some(pending));
         }
         let receipt = self.group.query_local(move |ledger, view| ledger.receipt(view, &id));
-        Ok(receipt.await?.map(|receipt| Pending::ended(id, Ok(receipt))))
+        Ok(receipt.await?.map(|receipt| Pending::resolved(id, Ok(receipt))))
     }
 }
 
-/// What the group said of a transaction.
-type Answer<A> = Result<Applied<Result<Receipt, Refused<<A as Application>::Error>>>, SubmitError>;
+/// The group's result for a submitted transaction.
+type GroupResult<A> =
+    Result<Applied<Result<Receipt, Refused<<A as Application>::Error>>>, SubmitError>;
 
-struct Driver<A: Application> {
+struct MempoolTask<A: Application> {
     group: Group<Ledger<A>>,
     bounds: Bounds,
     queue: Queue,
-    /// Who hears what becomes of those that wait or are on their way, and of those that did.
-    news: BTreeMap<TransactionId, watch::Sender<Option<Outcome<A>>>>,
-    /// Those of which it is known, in that order.
-    ended: VecDeque<TransactionId>,
-    going: FuturesUnordered<BoxFuture<'static, (Entry, Answer<A>)>>,
-    /// Of those that are on their way.
+    /// The outcome channels of queued, in-flight and recently resolved transactions.
+    outcomes: BTreeMap<TransactionId, watch::Sender<Option<Outcome<A>>>>,
+    /// The resolved transactions, oldest first.
+    resolved: VecDeque<TransactionId>,
+    in_flight: FuturesUnordered<BoxFuture<'static, (Entry, GroupResult<A>)>>,
+    /// The total size of the transactions in flight.
     bytes: usize,
-    /// Whether nothing more is to go before the next block.
-    is_held: bool,
-    /// From when on the time is counted that transactions wait.
+    /// Whether submission is paused until the next block.
+    is_paused: bool,
+    /// The reference point for queueing times.
     started: Instant,
 }
 
-/// The time that transactions wait is this member's own matter.
+/// Reads the local clock. Queueing times do not affect consensus.
 #[expect(clippy::disallowed_methods, reason = "nothing that others have to agree on depends on it")]
 fn now() -> Instant {
     Instant::now()
 }
 
-impl<A: Application> Driver<A> {
+impl<A: Application> MempoolTask<A> {
     async fn run(mut self, mut requests: mpsc::Receiver<Request<A>>, height: u64) {
         let mut blocks = self.group.subscribe(height);
         loop {
-            while !self.is_held
-                && let Some(entry) = self.queue.take(GOING.saturating_sub(self.bytes))
+            while !self.is_paused
+                && let Some(entry) = self.queue.take(MAX_IN_FLIGHT.saturating_sub(self.bytes))
             {
                 self.bytes += entry.len;
-                // Not beside each other: those of an account would come out of order, and all that
-                // wait for room would hold it while nobody asks them.
+                // Send one at a time. Concurrent sends could reorder an account's transactions, and
+                // would hold channel capacity while they are not polled.
                 let sent = self.group.send(&entry.transaction).await;
-                self.going.push(Box::pin(async move {
+                self.in_flight.push(Box::pin(async move {
                     let answer = match sent {
                         Ok(sent) => sent.wait().await,
                         Err(error) => Err(error),
@@ -314,45 +315,45 @@ impl<A: Application> Driver<A> {
             }
             tokio::select! {
                 request = requests.recv() => match request {
-                    Some(request) => self.hear(request).await,
+                    Some(request) => self.on_request(request).await,
                     None => return,
                 },
-                Some((entry, answer)) = self.going.next() => self.land(entry, answer).await,
+                Some((entry, reply)) = self.in_flight.next() => self.on_result(entry, reply).await,
                 block = blocks.next() => match block {
-                    Some(block) => self.settle(block.header().time).await,
+                    Some(block) => self.on_block(block.header().time).await,
                     None => return,
                 },
             }
         }
     }
 
-    async fn hear(&mut self, request: Request<A>) {
-        let (answer, told, sender) = match request {
-            Request::Find { id, told } => (Ok(self.find(&id)), told, None),
-            Request::Add { entry, next, told } => {
+    async fn on_request(&mut self, request: Request<A>) {
+        let (answer, reply, sender) = match request {
+            Request::Find { id, reply } => (Ok(self.find(&id)), reply, None),
+            Request::Add { entry, next, reply } => {
                 let sender = entry.sender;
-                (self.add(*entry, next).map(Some), told, Some(sender))
+                (self.add(*entry, next).map(Some), reply, Some(sender))
             }
         };
-        // The one that asked may have left.
-        let _ = told.send(answer);
+        // The caller may have dropped the receiver.
+        let _ = reply.send(answer);
         if let Some(sender) = sender {
-            self.unstick(sender).await;
+            self.refresh_if_stuck(sender).await;
         }
     }
 
-    /// A block may have come since the account's nonce was looked up, and no other may come.
-    async fn unstick(&mut self, account: Address) {
+    /// Refreshes a stuck account's nonce: a block may have changed it, and no other may follow.
+    async fn refresh_if_stuck(&mut self, account: Address) {
         if self.queue.is_stuck(&account) {
-            self.look_up(vec![account]).await;
+            self.refresh_nonces(vec![account]).await;
         }
     }
 
     fn find(&self, id: &TransactionId) -> Option<Pending<A>> {
-        Some(Pending { id: *id, news: self.news.get(id)?.subscribe() })
+        Some(Pending { id: *id, outcome: self.outcomes.get(id)?.subscribe() })
     }
 
-    fn add(&mut self, entry: Entry, next: u64) -> Result<Pending<A>, Turned> {
+    fn add(&mut self, entry: Entry, next: u64) -> Result<Pending<A>, MempoolError> {
         let (id, nonce) = (entry.id, entry.transaction.nonce);
         if let Some(pending) = self.find(&id)
             && !matches!(pending.outcome(), Some(Err(_)))
@@ -360,60 +361,60 @@ impl<A: Application> Driver<A> {
             return Ok(pending);
         }
         let sender = entry.sender;
-        for left in self.queue.add(entry, next, self.started.elapsed())? {
-            let is_rival = left.sender == sender && left.transaction.nonce == nonce;
-            let why = if is_rival { Turned::Replaced } else { Turned::Full };
-            self.end(left.id, Err(why.into()));
+        for evicted in self.queue.add(entry, next, self.started.elapsed())? {
+            let is_rival = evicted.sender == sender && evicted.transaction.nonce == nonce;
+            let why = if is_rival { MempoolError::Replaced } else { MempoolError::Full };
+            self.resolve(evicted.id, Err(why.into()));
         }
-        let (sender, news) = watch::channel(None);
-        if self.news.insert(id, sender).is_some() {
-            // It had failed, and is tried again.
-            self.ended.retain(|ended| *ended != id);
+        let (sender, outcome) = watch::channel(None);
+        if self.outcomes.insert(id, sender).is_some() {
+            // This is a retry of a failed transaction.
+            self.resolved.retain(|ended| *ended != id);
         }
-        Ok(Pending { id, news })
+        Ok(Pending { id, outcome })
     }
 
-    /// It is known what became of a transaction.
-    fn end(&mut self, id: TransactionId, outcome: Result<Receipt, CallError<A::Error>>) {
-        if let Some(news) = self.news.get(&id) {
+    /// Publishes the outcome of a transaction.
+    fn resolve(&mut self, id: TransactionId, outcome: Result<Receipt, CallError<A::Error>>) {
+        if let Some(news) = self.outcomes.get(&id) {
             news.send_replace(Some(outcome.map_err(Arc::new)));
-            self.ended.push_back(id);
+            self.resolved.push_back(id);
         }
-        if self.ended.len() > ENDED
-            && let Some(oldest) = self.ended.pop_front()
+        if self.resolved.len() > MAX_OUTCOMES
+            && let Some(oldest) = self.resolved.pop_front()
         {
-            self.news.remove(&oldest);
+            self.outcomes.remove(&oldest);
         }
     }
 
-    /// The group has answered.
-    async fn land(&mut self, entry: Entry, answer: Answer<A>) {
+    /// Handles the group's result for an in-flight transaction.
+    async fn on_result(&mut self, entry: Entry, answer: GroupResult<A>) {
         self.bytes -= entry.len;
         let id = entry.id;
         let error = match answer {
             Ok(Applied { reply: Ok(receipt), .. }) => {
-                self.queue.done(&entry.sender);
-                return self.end(id, Ok(receipt));
+                self.queue.on_finalized(&entry.sender);
+                return self.resolve(id, Ok(receipt));
             }
             Ok(Applied { reply: Err(Refused::Early { .. } | Refused::Full), .. }) => {
-                return self.again(entry);
+                return self.retry(entry);
             }
             Err(SubmitError::Busy) => {
-                self.is_held = true;
-                return self.again(entry);
+                self.is_paused = true;
+                return self.retry(entry);
             }
             Ok(Applied { reply: Err(refused), .. }) => CallError::Refused(refused),
             Err(error) => CallError::Group(error),
         };
         let (sender, nonce) = (entry.sender, entry.transaction.nonce);
-        let _ = self.queue.back(entry, false);
-        self.refuse((id, sender, nonce), error).await;
-        self.unstick(sender).await;
+        let _ = self.queue.on_failed(entry, false);
+        self.resolve_failed((id, sender, nonce), error).await;
+        self.refresh_if_stuck(sender).await;
     }
 
-    /// A transaction has had no effect by this member; it may have gone by another, too. If neither
-    /// has, and its nonce is used, it never will.
-    async fn refuse(
+    /// Resolves a transaction that failed here. It may still have succeeded through another member;
+    /// if not, and its nonce is used, it never will.
+    async fn resolve_failed(
         &mut self,
         (id, sender, nonce): (TransactionId, Address, u64),
         error: CallError<A::Error>,
@@ -428,40 +429,40 @@ impl<A: Application> Driver<A> {
             }
             (_, error) => Err(error),
         };
-        self.end(id, outcome);
+        self.resolve(id, outcome);
     }
 
-    /// A transaction has to go once more.
-    fn again(&mut self, entry: Entry) {
-        if let Some(replaced) = self.queue.back(entry, true) {
-            self.end(replaced.id, Err(Turned::Replaced.into()));
+    /// Requeues a transaction for another attempt.
+    fn retry(&mut self, entry: Entry) {
+        if let Some(replaced) = self.queue.on_failed(entry, true) {
+            self.resolve(replaced.id, Err(MempoolError::Replaced.into()));
         }
     }
 
-    /// A block is final: what waits may have its turn, or be late.
-    async fn settle(&mut self, time: u64) {
-        self.is_held = false;
+    /// Handles a finalized block, which may unblock or expire queued transactions.
+    async fn on_block(&mut self, time: u64) {
+        self.is_paused = false;
         let oldest = self.started.elapsed().saturating_sub(self.bounds.patience);
         for late in self.queue.expire(time, oldest) {
-            self.end(late.id, Err(Turned::Late.into()));
+            self.resolve(late.id, Err(MempoolError::Late.into()));
         }
         let stuck = self.queue.stuck();
         if !stuck.is_empty() {
-            self.look_up(stuck).await;
+            self.refresh_nonces(stuck).await;
         }
     }
 
-    /// Goes by the newest nonces of these accounts.
-    async fn look_up(&mut self, accounts: Vec<Address>) {
+    /// Updates the queue with the current nonces of these accounts.
+    async fn refresh_nonces(&mut self, accounts: Vec<Address>) {
         let nonces = self.group.query_local(move |ledger, view| {
             let next = |address: Address| (address, ledger.account(view, &address).nonce);
             accounts.into_iter().map(next).collect::<Vec<_>>()
         });
         for (address, next) in nonces.await.unwrap_or_default() {
-            for late in self.queue.settle(&address, next) {
+            for late in self.queue.update_nonce(&address, next) {
                 let nonce = late.transaction.nonce;
                 let error = Refused::Used { nonce, next }.into();
-                self.refuse((late.id, address, nonce), error).await;
+                self.resolve_failed((late.id, address, nonce), error).await;
             }
         }
     }

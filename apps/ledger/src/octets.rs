@@ -1,4 +1,4 @@
-//! Bytes as serde's bytes, of any length.
+//! Deserialization of byte strings of any length.
 
 use std::fmt;
 
@@ -8,12 +8,12 @@ use serde::{
 };
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-    from.deserialize_byte_buf(Octets)
+    from.deserialize_byte_buf(BytesVisitor)
 }
 
-struct Octets;
+struct BytesVisitor;
 
-impl Visitor<'_> for Octets {
+impl Visitor<'_> for BytesVisitor {
     type Value = Vec<u8>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

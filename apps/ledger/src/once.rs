@@ -1,14 +1,14 @@
-//! What is asked for once, though it may be submitted again.
+//! Idempotent requests.
 //!
-//! A transaction takes effect once, by its nonce. But two that ask for the same at the same moment
-//! would be one transaction, and who has lost an answer and signs again with the next nonce would
-//! pay twice. So what is asked for can have a [`RequestId`] of its own, which stands in the place
-//! of an expiry that never comes: members of any release take it for that.
+//! A nonce ensures that a transaction takes effect once. But two identical concurrent calls would
+//! be a single transaction, and a client that loses a reply and signs again with the next nonce
+//! would pay twice. A call can therefore carry a [`RequestId`], encoded as an expiry that is never
+//! reached, which is how members of any release interpret it.
 //!
-//! Nothing else is written down. A member that has all blocks [remembers](crate::remembered) what
-//! stands in them. For others the name of a transaction is enough, which is the hash of all that it
-//! says: the ledger keeps the names of all that took effect. So whoever knows a request can say by
-//! which name it would be known for each nonce that its account has used, and looks for those.
+//! Nothing else is stored. A member that has all blocks [indexes](crate::request_index) the ids in
+//! them. Other members rely on transaction ids, which hash a transaction's contents and which the
+//! ledger stores for every transaction that took effect: they compute the id that the request would
+//! have under each nonce the account has used, and look those up.
 
 use std::{collections::VecDeque, fmt, ops::Range, str::FromStr};
 
@@ -17,30 +17,31 @@ use aether_core::{Domain, Hash};
 use aether_light::GroupId;
 
 use crate::{
-    events::{Event, Place},
+    events::{Event, EventPosition},
     ledger::{Application, Ledger},
-    mempool::{Mempool, Pending, Turned},
+    mempool::{Mempool, MempoolError, Pending},
     receipt::Receipt,
     refused::Refused,
-    remembered::{Known, look_up},
+    request_index::{RequestStatus, look_up},
     transaction::{Transaction, TransactionId},
     wallet::CallError,
 };
 
 const ID: Domain = Domain::new("aether 2026-12 ledger request id v1");
-/// Expiries from here on are no moments, but ids. The first is in 292 million years.
-const IDS: u64 = 1 << 63;
-/// Names that are looked for, and events that are read, while nobody else asks the ledger.
-const PAGE: usize = 512;
-/// Most names that are tried to find out what else an id was used for.
-const TRIES: u64 = 1 << 22;
+/// The first expiry value that encodes a request id. As a time, it is 292 million years away.
+const FIRST_ID: u64 = 1 << 63;
+/// The number of ids looked up, or events read, per query. A query blocks all others.
+const PAGE_SIZE: usize = 512;
+/// The maximum number of transaction ids tried in search of a conflicting use of a request id.
+const MAX_CANDIDATES: u64 = 1 << 22;
 
-/// What tells a request from others that look alike, and is the same when it is made again: 1 to
-/// 64 letters, digits and signs of ASCII, such as an invoice's number. Each account has its own.
+/// An idempotency key, which distinguishes identical requests and stays the same across retries: 1
+/// to 64 ASCII letters, digits and punctuation marks, such as an invoice number. Ids are scoped to
+/// an account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(String);
 
-/// Text that is no request's id.
+/// The error returned when text is not a valid request id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} can't be an id: use 1 to 64 letters, digits and signs of ASCII, without blanks")]
 pub struct NoRequestId {
@@ -51,7 +52,7 @@ pub struct NoRequestId {
 impl FromStr for RequestId {
     type Err = NoRequestId;
 
-    /// What people can't tell apart, such as blanks at the end, would be paid twice: it is refused.
+    /// Rejects invisible differences, such as trailing spaces, which would cause double payments.
     fn from_str(text: &str) -> Result<Self, NoRequestId> {
         let is_one = (1..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic());
         if is_one { Ok(Self(text.to_owned())) } else { Err(NoRequestId { text: text.to_owned() }) }
@@ -65,7 +66,7 @@ impl fmt::Display for RequestId {
 }
 
 impl RequestId {
-    /// One that no other request has.
+    /// Generates a unique random id.
     #[expect(clippy::disallowed_methods, reason = "what is asked for anew is like nothing before")]
     pub fn random() -> Self {
         let drawn = Hash::from_bytes(rand::random()).to_string();
@@ -74,47 +75,48 @@ impl RequestId {
 }
 
 impl Transaction {
-    /// Has it be the request with this id, which it is instead of having an expiry.
+    /// Sets the request id, which replaces the expiry.
     pub fn request(&mut self, id: &RequestId) {
         let hash = ID.hash(id.0.as_bytes());
         let first = hash.as_bytes().first_chunk().expect("a hash is longer");
-        self.expires = IDS | u64::from_be_bytes(*first);
+        self.expires = FIRST_ID | u64::from_be_bytes(*first);
     }
 
-    /// Whether it has a request's id.
+    /// Whether the transaction has a request id.
     pub const fn is_request(&self) -> bool {
-        self.expires >= IDS
+        self.expires >= FIRST_ID
     }
 }
 
 impl<A: Application> Mempool<A> {
-    /// Has a [request](Transaction::request) wait for its turn, unless its account has made it
-    /// before: then that is found, whatever the nonce, the member and the time.
+    /// Queues a [request](Transaction::request), unless its account has made it before. In that
+    /// case the earlier result is returned, regardless of nonce, member and time.
     ///
-    /// **Promise.** Of all transactions of an account with one id, signers, call and fee that are
-    /// submitted so, one takes effect. If the application [recalls](Application::recall) its calls,
-    /// another call with that id is refused, too.
+    /// **Guarantee.** Of all transactions submitted this way with the same account, id, signers,
+    /// call and fee, only one takes effect. If the application can
+    /// [reconstruct](Application::recall) its calls, a different call with the same id is also
+    /// refused.
     ///
-    /// **Cost.** The first time it looks through all blocks, and then through none; where early
-    /// ones are missing, each time through all that the account has done so far.
+    /// **Cost.** The first call scans all blocks, and later calls scan none. If early blocks are
+    /// missing, every call scans the account's whole history.
     ///
     /// # Errors
-    /// As for [`submit`](Self::submit); or the id was used for something else; or the fee isn't the
-    /// least, by which it would be found again.
+    /// As for [`submit`](Self::submit). Also fails if the id was used for a different call, or if
+    /// the fee is not the minimum, which later lookups rely on.
     pub async fn submit_once(
         &self,
         transaction: Transaction,
     ) -> Result<Pending<A>, CallError<A::Error>> {
-        match made(self.group(), &transaction).await? {
-            Some(receipt) => Ok(Pending::ended(receipt.id, Ok(receipt))),
+        match find_receipt(self.group(), &transaction).await? {
+            Some(receipt) => Ok(Pending::resolved(receipt.id, Ok(receipt))),
             None => self.submit(transaction).await,
         }
     }
 }
 
-/// Whether an account has made a request before. If not, a transaction for it can be submitted: it
-/// takes effect only if no other of the account has come in between, by its nonce.
-pub(crate) async fn made<A: Application>(
+/// Returns the receipt if the account has made this request before. Otherwise it is safe to submit:
+/// the nonce ensures that it fails if another of the account's transactions comes first.
+pub(crate) async fn find_receipt<A: Application>(
     group: &Group<Ledger<A>>,
     transaction: &Transaction,
 ) -> Result<Option<Receipt>, CallError<A::Error>> {
@@ -125,95 +127,95 @@ pub(crate) async fn made<A: Application>(
     });
     let (next, least, height) = known.await?;
     if nonce > next {
-        // What comes before it may be the same.
+        // One of the transactions before this nonce may be the same request.
         return Err(Refused::Early { nonce, next }.into());
     }
     if least.is_some_and(|least| transaction.fee > least) {
-        return Err(Turned::Dear.into());
+        return Err(MempoolError::Dear.into());
     }
     match look_up(group, transaction).await? {
-        Some(Known::New) => return Ok(None),
-        Some(Known::Made(receipt)) => return Ok(Some(receipt)),
-        Some(Known::Other(id)) => return Err(Turned::Other { id }.into()),
+        Some(RequestStatus::New) => return Ok(None),
+        Some(RequestStatus::Applied(receipt)) => return Ok(Some(receipt)),
+        Some(RequestStatus::Conflict(id)) => return Err(MempoolError::Other { id }.into()),
         None => {}
     }
     for nonces in pages(next) {
-        let names: Vec<_> = names(group.id(), transaction, nonces).collect();
+        let ids: Vec<_> = candidate_ids(group.id(), transaction, nonces).collect();
         let found = group.query_local(move |ledger, view| {
-            names.iter().find_map(|name| ledger.receipt(view, name))
+            ids.iter().find_map(|name| ledger.receipt(view, name))
         });
         if let Some(receipt) = found.await? {
             return Ok(Some(receipt));
         }
     }
-    match other(group, transaction, (next, height)).await? {
-        Some(id) => Err(Turned::Other { id }.into()),
+    match find_conflict(group, transaction, (next, height)).await? {
+        Some(id) => Err(MempoolError::Other { id }.into()),
         None => Ok(None),
     }
 }
 
-/// All numbers below one, the highest first, some at a time.
+/// Splits `0..end` into pages, highest first.
 fn pages(end: u64) -> impl Iterator<Item = Range<u64>> {
-    let count = u64::try_from(PAGE).expect("it is small");
+    let count = u64::try_from(PAGE_SIZE).expect("it is small");
     (0..end.div_ceil(count)).map(move |page| {
         let end = end - page * count;
         end.saturating_sub(count)..end
     })
 }
 
-/// What a transaction would be called if it had other nonces, beginning with the highest.
-fn names(
+/// Returns the ids that a transaction would have with each of `nonces`, highest first.
+fn candidate_ids(
     chain: GroupId,
     transaction: &Transaction,
     nonces: Range<u64>,
 ) -> impl Iterator<Item = TransactionId> {
-    let mut like = transaction.clone();
+    let mut candidate = transaction.clone();
     nonces.rev().map(move |nonce| {
-        like.nonce = nonce;
-        like.id(&chain)
+        candidate.nonce = nonce;
+        candidate.id(&chain)
     })
 }
 
-/// Another call that an account has made under the id of a request, as far as calls are recalled.
+/// Searches the account's reconstructible calls for a different one with this request id.
 ///
-/// All that such a transaction said is known but its nonce. That is below those of the recalled
-/// calls after it, by no more than the account has made others.
-async fn other<A: Application>(
+/// Such a transaction is fully known except for its nonce. The nonce is below those of the later
+/// reconstructed calls, by at most the number of calls that could not be reconstructed.
+async fn find_conflict<A: Application>(
     group: &Group<Ledger<A>>,
     request: &Transaction,
     (next, height): (u64, u64),
 ) -> Result<Option<TransactionId>, CallError<A::Error>> {
-    let (mut calls, mut known) = (Recalled::new(group, request, height), 0);
+    let (mut calls, mut known) = (CallHistory::new(group, request, height), 0);
     while calls.next().await?.is_some() {
         known += 1;
     }
     let others = next.saturating_sub(known);
-    if known.saturating_mul(others + 1) > TRIES {
-        return Err(Turned::Unclear.into());
+    if known.saturating_mul(others + 1) > MAX_CANDIDATES {
+        return Err(MempoolError::Unclear.into());
     }
-    let mut calls = Recalled::new(group, request, height);
+    let mut calls = CallHistory::new(group, request, height);
     for end in (1..=next).rev() {
-        let Some((id, like)) = calls.next().await? else { break };
+        let Some((id, candidate)) = calls.next().await? else { break };
         let nonces = end.saturating_sub(others + 1)..end;
-        if names(group.id(), &like, nonces).any(|name| name == id) {
+        if candidate_ids(group.id(), &candidate, nonces).any(|name| name == id) {
             return Ok(Some(id));
         }
     }
     Ok(None)
 }
 
-/// The calls of an account that are recalled, newest first: what their transactions are called, and
-/// what they would be if each was made under the id of a request.
-struct Recalled<'a, A: Application> {
+/// A cursor over an account's reconstructed calls, newest first. Yields each transaction's id, and
+/// the transaction as it would be with the request's id.
+struct CallHistory<'a, A: Application> {
     group: &'a Group<Ledger<A>>,
     request: &'a Transaction,
     ready: VecDeque<(TransactionId, Transaction)>,
-    /// Where to read on; nowhere if all is read.
-    before: Option<Place>,
+    /// The position to continue from, or `None` at the end.
+    before: Option<EventPosition>,
 }
 
-impl<'a, A: Application> Recalled<'a, A> {
-    /// Those through a block.
+impl<'a, A: Application> CallHistory<'a, A> {
+    /// Creates a cursor over the calls up to and including block `height`.
     fn new(group: &'a Group<Ledger<A>>, request: &'a Transaction, height: u64) -> Self {
         Self { group, request, ready: VecDeque::new(), before: Some((height + 1, 0)) }
     }
@@ -223,17 +225,17 @@ impl<'a, A: Application> Recalled<'a, A> {
             let request = self.request.clone();
             let read = self.group.query_local(move |ledger, view| {
                 let sender = request.sender();
-                let events = ledger.newest(view, sender.as_bytes(), Some(before), PAGE);
-                let (told, next) = by_transaction(&events);
-                let like = |told: &[Event]| {
-                    let call = A::recall(&sender, told)?;
+                let events = ledger.newest(view, sender.as_bytes(), Some(before), PAGE_SIZE);
+                let (emitted, next) = by_transaction(&events);
+                let candidate = |emitted: &[Event]| {
+                    let call = A::recall(&sender, emitted)?;
                     let signers = request.signers.clone();
-                    let mut like = Transaction::new(ledger.chain(), signers, 0, &call).ok()?;
-                    like.expires = request.expires;
-                    like.fee = ledger.least_fee(&like)?;
-                    Some((told[0].id, like))
+                    let mut candidate = Transaction::new(ledger.chain(), signers, 0, &call).ok()?;
+                    candidate.expires = request.expires;
+                    candidate.fee = ledger.least_fee(&candidate)?;
+                    Some((emitted[0].id, candidate))
                 };
-                (told.into_iter().filter_map(like).collect(), next)
+                (emitted.into_iter().filter_map(candidate).collect(), next)
             });
             (self.ready, self.before) = read.await?;
         }
@@ -241,19 +243,19 @@ impl<'a, A: Application> Recalled<'a, A> {
     }
 }
 
-/// Takes events apart that are newest first: those of each transaction, and before which there may
-/// be more.
-fn by_transaction(events: &[Event]) -> (Vec<&[Event]>, Option<Place>) {
-    let mut told: Vec<&[Event]> = events.chunk_by(|one, other| one.id == other.id).collect();
-    if events.len() < PAGE {
-        return (told, None);
+/// Groups a newest-first page of events by transaction. Also returns the position before which
+/// there may be more.
+fn by_transaction(events: &[Event]) -> (Vec<&[Event]>, Option<EventPosition>) {
+    let mut emitted: Vec<&[Event]> = events.chunk_by(|one, other| one.id == other.id).collect();
+    if events.len() < PAGE_SIZE {
+        return (emitted, None);
     }
-    // The last may have told more.
-    if told.len() > 1 {
-        told.pop();
+    // The last transaction's events may continue on the next page.
+    if emitted.len() > 1 {
+        emitted.pop();
     }
-    let next = told.last().and_then(|told| told.last()).map(|event| event.place);
-    (told, next)
+    let next = emitted.last().and_then(|emitted| emitted.last()).map(|event| event.place);
+    (emitted, next)
 }
 
 #[cfg(test)]
@@ -280,19 +282,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_transaction_told_stays_together() {
+    fn events_of_a_transaction_stay_together() {
         let event = |id: u8, number| Event {
             place: (1, number),
             id: TransactionId(Hash::from_bytes([id; 32])),
             data: Vec::new(),
         };
         let full: Vec<Event> = (0..512).rev().map(|at| event(u8::from(at < 200), at)).collect();
-        let (told, next) = by_transaction(&full);
-        assert_eq!((told.len(), told[0].len(), next), (1, 312, Some((1, 200))));
-        let (told, next) = by_transaction(&full[1..]);
-        assert_eq!((told.len(), next), (2, None));
+        let (emitted, next) = by_transaction(&full);
+        assert_eq!((emitted.len(), emitted[0].len(), next), (1, 312, Some((1, 200))));
+        let (emitted, next) = by_transaction(&full[1..]);
+        assert_eq!((emitted.len(), next), (2, None));
         let long = vec![event(1, 7); 512];
-        let (told, next) = by_transaction(&long);
-        assert_eq!((told.len(), next), (1, Some((1, 7))), "one that tells more than a page");
+        let (emitted, next) = by_transaction(&long);
+        assert_eq!((emitted.len(), next), (1, Some((1, 7))), "one that tells more than a page");
     }
 }

@@ -1,4 +1,4 @@
-//! What shows that a transaction took effect.
+//! Transaction receipts.
 
 use aether_consensus::proto::{block::Block, item::Item};
 use aether_core::wire::{Reader, Writer};
@@ -6,28 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::transaction::{Transaction, TransactionId};
 
-/// What all keys of receipts begin with.
+/// The key prefix of receipt rows.
 pub(crate) const RECEIPTS: u8 = b'r';
 
-/// A transaction that took effect.
+/// The record that a transaction took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// Which.
+    /// The transaction id.
     pub id: TransactionId,
-    /// In which block.
+    /// The block height.
     pub height: u64,
     /// The block's time, in milliseconds since 1970.
     pub time: u64,
 }
 
 impl Receipt {
-    /// The row of a receipt, which can be [proved](aether_consensus::Group::prove_row). There is
-    /// none if the transaction has had no effect.
+    /// Returns a receipt's row key, for use in a [proof](aether_consensus::Group::prove_row). The
+    /// row does not exist if the transaction has had no effect.
     pub fn row(id: &TransactionId) -> Vec<u8> {
         [&[RECEIPTS], id.0.as_ref()].concat()
     }
 
-    /// Reads such a row's value: height and time, 8 bytes each, big endian.
+    /// Decodes a receipt row: height and time, 8 bytes each, big endian.
     pub fn read(id: &TransactionId, value: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(value);
         let receipt = Self { id: *id, height: reader.u64().ok()?, time: reader.u64().ok()? };
@@ -41,8 +41,8 @@ impl Receipt {
     }
 }
 
-/// The transactions that a block of a ledger's group holds, in order. Those that were refused are
-/// among them: which took effect is said by their [`Receipt`]s.
+/// Returns the transactions in a ledger block, in order, including refused ones. Only those that
+/// took effect have a [`Receipt`].
 pub fn transactions(block: &Block) -> impl Iterator<Item = Transaction> {
     let commands = block.items().flat_map(|item| match Item::decode(item) {
         Ok(Item::Lot { commands, .. }) => commands.iter().collect(),

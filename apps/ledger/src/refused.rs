@@ -1,75 +1,73 @@
-//! Why a transaction takes no effect.
+//! Reasons for refusing a transaction.
 
 use aether_consensus::proto::ballots::BallotError;
 
 use crate::transaction::Unsigned;
 
-/// Why a transaction takes no effect. It changes nothing then: no nonce is used up, and no fee
-/// paid.
+/// The reason a transaction was refused. It changes nothing: no nonce is used and no fee is paid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused<E> {
-    /// It isn't the account's will.
+    /// The transaction is not validly signed by its account.
     #[error(transparent)]
     Unsigned(#[from] Unsigned),
-    /// The block is later than it allows.
+    /// The block time is past the transaction's expiry.
     #[error("it expired before it was final")]
     Expired,
-    /// It allows any block of the next hundred years.
+    /// The expiry is more than a hundred years ahead.
     #[error("it would expire in more than 100 years: that time is in milliseconds since 1970")]
     Far,
-    /// The account's transactions are further: this one was final before, or another took its
-    /// place.
+    /// The nonce was already used, by this transaction or by another.
     #[error("its nonce is {nonce}, and the account's next is {next}: it was used before")]
     Used {
-        /// The transaction's.
+        /// The transaction's nonce.
         nonce: u64,
-        /// The account's.
+        /// The account's next nonce.
         next: u64,
     },
-    /// Those before it are missing.
+    /// Transactions with earlier nonces are missing.
     #[error("its nonce is {nonce}, and the account's next is {next}: others have to come first")]
     Early {
-        /// The transaction's.
+        /// The transaction's nonce.
         nonce: u64,
-        /// The account's.
+        /// The account's next nonce.
         next: u64,
     },
-    /// It offers too little.
+    /// The fee is too low.
     #[error("its fee is {fee}, and has to be {least} at least")]
     Fee {
-        /// The transaction's.
+        /// The fee offered.
         fee: u64,
-        /// What it has to be.
+        /// The minimum fee.
         least: u64,
     },
     /// The account can't pay the fee.
     #[error("the account has {has} coins, and the fee is {fee}")]
     Poor {
-        /// What the account has.
+        /// The account's balance.
         has: u64,
         /// The fee.
         fee: u64,
     },
-    /// The call isn't one of the application's.
+    /// The application does not recognize the call.
     #[error("the application knows no such call")]
     Unknown,
-    /// The block has done as much as it may.
+    /// The block has reached its work limit.
     #[error("the block is full: submit it again")]
     Full,
-    /// It tells [ballots](crate::tell_ballots), and more are needed. They are noted.
+    /// The transaction's [ballots](crate::tell_ballots) were tallied, but more are needed.
     #[error("it is noted, and takes effect once a quorum of the validators says the same")]
     Undecided,
-    /// It tells ballots that don't count.
+    /// The transaction's ballots are invalid.
     #[error(transparent)]
     Ballot(#[from] BallotError),
-    /// It tells ballots, and nobody is elected here.
+    /// The transaction carries ballots, but this ledger chooses validators by stake.
     #[error("coins say who votes in this ledger: `aether ledger stake` and `unstake` change it")]
     Staked,
     /// The application panicked.
     #[error("the application failed at it")]
     Failed,
-    /// The application refuses it.
+    /// The application refused the call.
     #[error(transparent)]
     Application(E),
 }

@@ -1,4 +1,4 @@
-//! A chain in memory, for the tests of applications.
+//! An in-memory chain for testing applications.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     address::{Address, Signers},
-    beginning::Beginning,
-    host::{Account, Changes, Moment, own},
+    genesis::GenesisConfig,
+    host::{Account, BlockInfo, Changes, own},
     ledger::{Application, Ledger, account},
     receipt::Receipt,
     refused::Refused,
@@ -20,35 +20,35 @@ use crate::{
 
 const KEY: Domain = Domain::new("aether 2026-12 ledger sandbox key v1");
 
-/// A chain without nodes: each transaction is admitted and executed by the very code that members
-/// run, in a block of its own, one second after the last.
+/// A chain without nodes. Each transaction is admitted and executed by the same code that members
+/// run, in its own block, one second after the previous block.
 pub struct Sandbox<A> {
     ledger: Ledger<A>,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
-    moment: Moment,
+    moment: BlockInfo,
 }
 
 impl<A: Application> Sandbox<A> {
-    /// A chain on which transactions cost nothing, and accounts have so many coins: the first for
-    /// the first [key](Self::key), and so on.
+    /// Creates a chain without fees. The `n`th item of `coins` is the balance of [key](Self::key)
+    /// `n`.
     pub fn new(application: A, coins: impl IntoIterator<Item = u64>) -> Self {
         Self::with(application, coins, |_| {})
     }
 
-    /// A chain with other rules: `change` is given what it would begin with. With
-    /// [staking](crate::Staking) the proposer has as many coins at stake as a validator needs.
+    /// Creates a chain after `change` has adjusted its genesis configuration. With
+    /// [staking](crate::Staking), the proposer has the minimum stake.
     ///
     /// # Panics
-    /// If there are more coins than can be counted, or more than some 300 accounts.
+    /// If the coin supply overflows, or there are more than about 300 accounts.
     pub fn with(
         application: A,
         coins: impl IntoIterator<Item = u64>,
-        change: impl FnOnce(&mut Beginning),
+        change: impl FnOnce(&mut GenesisConfig),
     ) -> Self {
         let proposer = key(u64::MAX).public();
         let addresses = (0..).map(|number| Signers::one(key(number).public()).address());
         let accounts = addresses.zip(coins).collect();
-        let mut beginning = Beginning { accounts, ..Beginning::default() };
+        let mut beginning = GenesisConfig { accounts, ..GenesisConfig::default() };
         change(&mut beginning);
         let stake = beginning.staking.map_or(1, |staking| staking.least.max(1));
         if beginning.staking.is_some() {
@@ -64,41 +64,41 @@ impl<A: Application> Sandbox<A> {
             application: beginning.encode(),
         };
         let ledger = Ledger::new(application, &genesis).expect("a beginning in bounds");
-        let rows = ledger.begin();
-        Self { ledger, rows, moment: Moment { height: 0, time: 0 } }
+        let rows = ledger.genesis_rows();
+        Self { ledger, rows, moment: BlockInfo { height: 0, time: 0 } }
     }
 
-    /// The key of an account, which is the same in every run.
+    /// Returns an account's key, which is the same in every run.
     pub fn key(&self, number: u64) -> SecretKey {
         key(number)
     }
 
-    /// The address of an account of one [key](Self::key).
+    /// Returns the address of a [key](Self::key)'s single-key account.
     pub fn address(&self, number: u64) -> Address {
         Signers::one(key(number).public()).address()
     }
 
-    /// Who gets the fees.
+    /// Returns the account that receives the fees.
     pub fn proposer(&self) -> Address {
         self.address(u64::MAX)
     }
 
-    /// The ledger, which knows for what transactions are signed.
+    /// Returns the ledger, which provides the chain id for signing.
     pub const fn ledger(&self) -> &Ledger<A> {
         &self.ledger
     }
 
-    /// Lets time pass.
+    /// Advances the chain's clock.
     pub fn pass(&mut self, time: Duration) {
         self.moment.time += u64::try_from(time.as_millis()).expect("a sandbox isn't so old");
     }
 
-    /// The newest block's time, in milliseconds since 1970.
+    /// Returns the latest block's time, in milliseconds since 1970.
     pub const fn passed(&self) -> u64 {
         self.moment.time
     }
 
-    /// A call by the account of one key, with the fee that it takes, signed.
+    /// Returns a signed transaction for a call from a single-key account, with the minimum fee.
     ///
     /// # Panics
     /// If the call is too long.
@@ -112,10 +112,10 @@ impl<A: Application> Sandbox<A> {
         transaction
     }
 
-    /// Has the account of one key ask for something.
+    /// Signs and submits a call from a single-key account.
     ///
     /// # Errors
-    /// It is refused.
+    /// The call is refused.
     ///
     /// # Panics
     /// If the call is too long.
@@ -123,22 +123,22 @@ impl<A: Application> Sandbox<A> {
         self.submit(&self.signed(key, call))
     }
 
-    /// Has a transaction admitted and executed.
+    /// Admits and executes a transaction.
     ///
     /// # Errors
-    /// It is refused, and has changed nothing.
+    /// The transaction is refused, and has changed nothing.
     pub fn submit(&mut self, transaction: &Transaction) -> Result<Receipt, Refused<A::Error>> {
-        let Moment { height, time } = self.moment;
-        let next = Moment { height: height + 1, time: time + 1000 };
+        let BlockInfo { height, time } = self.moment;
+        let next = BlockInfo { height: height + 1, time: time + 1000 };
         self.ledger.admit(transaction, &self.rows, next)?;
         let done = self.ledger.execute(transaction, &self.rows, (next, &self.proposer()));
         self.moment = next;
         let done = done?;
-        self.change(done.changes);
+        self.apply_changes(done.changes);
         Ok(done.receipt)
     }
 
-    fn change(&mut self, changes: Changes) {
+    fn apply_changes(&mut self, changes: Changes) {
         for (key, value) in changes {
             match value {
                 Some(value) => self.rows.insert(key, value),
@@ -147,28 +147,28 @@ impl<A: Application> Sandbox<A> {
         }
     }
 
-    /// Who would vote by what is at stake; `None` if the chain has no staking.
+    /// Returns the validator set chosen by stake, or `None` if the chain has no staking.
     pub fn validators(&self) -> Option<Validators> {
         staking::elect(&self.rows)
     }
 
-    /// Proves to the chain that a validator has lied.
-    pub fn punish(&mut self, liar: &PublicKey) {
-        let done = self.ledger.punished(liar, &self.rows, self.moment);
-        self.change(done.changes);
+    /// Slashes a validator as if it had been proved to equivocate.
+    pub fn punish(&mut self, offender: &PublicKey) {
+        let done = self.ledger.slash(offender, &self.rows, self.moment);
+        self.apply_changes(done.changes);
     }
 
-    /// What an account has.
+    /// Returns the state of an account.
     pub fn account(&self, address: &Address) -> Account {
         account(&self.rows, address)
     }
 
-    /// A row of the application's that [`Host::write`](crate::Host::write) wrote.
+    /// Decodes an application row stored by [`Host::write`](crate::Host::write).
     pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
         ciborium::from_reader(&self.rows.get(&own(key))?[..]).ok()
     }
 
-    /// All rows, of the ledger and of the application.
+    /// Returns all ledger and application rows.
     pub const fn rows(&self) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.rows
     }

@@ -1,4 +1,4 @@
-//! How signatures are checked, and those that were found good.
+//! Batched and cached signature verification.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,38 +14,37 @@ use tokio::{
 
 use crate::transaction::{Transaction, TransactionId, Unsigned};
 
-/// Transactions that are remembered: a few seconds of the most that a group agrees on.
-const REMEMBERED: usize = 1 << 16;
+/// The cache capacity in transactions: a few seconds at a group's peak throughput.
+const CACHE_CAPACITY: usize = 1 << 16;
 
-/// Transactions that are checked together. More are hardly faster.
-const TOGETHER: usize = 128;
+/// The maximum number of transactions per batch. Larger batches are hardly faster.
+const MAX_BATCH: usize = 128;
 
-/// How often those that come one by one are checked: so they share the cost of that, and of being
-/// told to the other members.
-const PACE: Duration = Duration::from_millis(10);
+/// The interval at which individually submitted transactions are verified, so that they share the
+/// cost of verification and of being sent to the other members.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Transactions whose signatures are checked together, which takes half as long for each of eight
-/// and more as alone.
+/// A batch of transactions to verify. With eight or more, each takes half as long as alone.
 ///
-/// A signature is good by the rules of [ZIP 215](https://zips.z.cash/zip-0215). By those of RFC
-/// 8032 one may be bad alone and good among others, if whoever has the key meant it to, and members
-/// would disagree about its transaction. What the rules allow beyond that concerns nobody else: to
-/// have an account with a key that signs anything is to give it away.
+/// Validity follows [ZIP 215](https://zips.z.cash/zip-0215). Under RFC 8032, a key's owner can
+/// craft a signature that fails alone but passes in a batch, and members would disagree on its
+/// transaction. The extra signatures that ZIP 215 accepts harm nobody else: using a key for which
+/// anything verifies only gives that account away.
 #[derive(Default)]
 pub(crate) struct Batch(batch::Verifier);
 
 impl Batch {
-    /// Adds a transaction of this name on the chain.
+    /// Adds a transaction whose id on `chain` is `id`.
     ///
     /// # Errors
-    /// It is for another chain, or not signed by as many as have to.
+    /// The transaction is for another chain, or has the wrong number of signatures.
     pub(crate) fn add(
         &mut self,
         transaction: &Transaction,
         chain: &GroupId,
         id: &TransactionId,
     ) -> Result<(), Unsigned> {
-        for (key, signature) in transaction.signed(chain)? {
+        for (key, signature) in transaction.keyed_signatures(chain)? {
             let key = VerificationKeyBytes::from(*key.as_bytes());
             let signature = ed25519_zebra::Signature::from_bytes(signature.as_bytes());
             self.0.queue((key, signature, id.0.as_bytes()));
@@ -53,10 +52,10 @@ impl Batch {
         Ok(())
     }
 
-    /// Whether all signatures are good.
+    /// Verifies all signatures in the batch.
     ///
     /// # Errors
-    /// One of them isn't, or more.
+    /// At least one signature is invalid.
     #[expect(
         clippy::disallowed_methods,
         reason = "the answer is the same whatever is drawn, if those who sign can't guess it"
@@ -66,49 +65,53 @@ impl Batch {
     }
 }
 
-/// Signatures that were found good, so that each is checked once, by whoever comes first. Which are
-/// remembered makes no difference to what is answered. Cloning shares them.
+/// A cache of valid signatures, so that each is verified only once. Its contents never affect a
+/// result. Clones share the cache.
 #[derive(Clone, Debug)]
-pub(crate) struct Signatures(Arc<Cache<TransactionId, Signed>>);
+pub(crate) struct SignatureCache(Arc<Cache<TransactionId, SignatureList>>);
 
-/// The name of a transaction, if it is its account's will.
-pub(crate) type Named = Result<TransactionId, Unsigned>;
+/// The id of a validly signed transaction, or the verification error.
+pub(crate) type Verified = Result<TransactionId, Unsigned>;
 
-/// A transaction to be checked, and who gets it back with what was found.
-pub(crate) type Asked = (Transaction, oneshot::Sender<(Transaction, Named)>);
+/// A transaction to verify, and the channel that returns it with the result.
+pub(crate) type VerifyRequest = (Transaction, oneshot::Sender<(Transaction, Verified)>);
 
 /// All signatures of a transaction.
-type Signed = Arc<[(u8, Signature)]>;
+type SignatureList = Arc<[(u8, Signature)]>;
 
-impl Default for Signatures {
+impl Default for SignatureCache {
     fn default() -> Self {
-        Self(Arc::new(Cache::new(REMEMBERED)))
+        Self(Arc::new(Cache::new(CACHE_CAPACITY)))
     }
 }
 
-impl Signatures {
-    /// Looks for the signatures of those who have to sign.
-    pub(crate) fn verify(&self, chain: &GroupId, transaction: &Transaction) -> Named {
+impl SignatureCache {
+    /// Verifies that a transaction has the required signatures.
+    pub(crate) fn verify(&self, chain: &GroupId, transaction: &Transaction) -> Verified {
         let id = transaction.id(chain);
-        if !self.knows(&id, transaction) {
-            transaction.verify_as(chain, &id)?;
-            self.remember(id, transaction);
+        if !self.contains(&id, transaction) {
+            transaction.verify_with_id(chain, &id)?;
+            self.insert(id, transaction);
         }
         Ok(id)
     }
 
-    /// The same of several, which are checked together.
-    pub(crate) fn verify_all(&self, chain: &GroupId, transactions: &[Transaction]) -> Vec<Named> {
-        let all = transactions.chunks(TOGETHER).flat_map(|some| self.verify_some(chain, some));
+    /// Verifies several transactions in batches.
+    pub(crate) fn verify_all(
+        &self,
+        chain: &GroupId,
+        transactions: &[Transaction],
+    ) -> Vec<Verified> {
+        let all = transactions.chunks(MAX_BATCH).flat_map(|chunk| self.verify_chunk(chain, chunk));
         all.collect()
     }
 
-    fn verify_some(&self, chain: &GroupId, some: &[Transaction]) -> Vec<Named> {
+    fn verify_chunk(&self, chain: &GroupId, chunk: &[Transaction]) -> Vec<Verified> {
         let (mut batch, mut new) = (Batch::default(), Vec::new());
-        let mut all: Vec<Named> = Vec::with_capacity(some.len());
-        for (place, transaction) in some.iter().enumerate() {
+        let mut all: Vec<Verified> = Vec::with_capacity(chunk.len());
+        for (place, transaction) in chunk.iter().enumerate() {
             let id = transaction.id(chain);
-            all.push(if self.knows(&id, transaction) {
+            all.push(if self.contains(&id, transaction) {
                 Ok(id)
             } else {
                 new.push((place, id));
@@ -118,48 +121,48 @@ impl Signatures {
         let are_good = new.is_empty() || batch.verify().is_ok();
         for (place, id) in new {
             if !are_good && all[place].is_ok() {
-                all[place] = some[place].verify_as(chain, &id).map(|()| id);
+                all[place] = chunk[place].verify_with_id(chain, &id).map(|()| id);
             }
             if all[place].is_ok() {
-                self.remember(id, &some[place]);
+                self.insert(id, &chunk[place]);
             }
         }
         all
     }
 
-    /// Checks what is asked, each time all that has come meanwhile. Ends with those who ask.
-    pub(crate) async fn answer(self, chain: GroupId, mut asked: mpsc::Receiver<Asked>) {
-        let (mut waiting, mut pace) = (Vec::new(), interval(PACE));
+    /// Serves requests, batching those that have queued up, until all senders are dropped.
+    pub(crate) async fn run(self, chain: GroupId, mut requests: mpsc::Receiver<VerifyRequest>) {
+        let (mut waiting, mut pace) = (Vec::new(), interval(BATCH_INTERVAL));
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while asked.recv_many(&mut waiting, TOGETHER).await > 0 {
-            if waiting.len() < TOGETHER {
-                // One that comes alone waits for nothing.
+        while requests.recv_many(&mut waiting, MAX_BATCH).await > 0 {
+            if waiting.len() < MAX_BATCH {
+                // The tick is immediate after an idle period, so a lone request doesn't wait.
                 pace.tick().await;
             }
-            while waiting.len() < TOGETHER
-                && let Ok(next) = asked.try_recv()
+            while waiting.len() < MAX_BATCH
+                && let Ok(next) = requests.try_recv()
             {
                 waiting.push(next);
             }
-            let (some, told): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
+            let (chunk, reply): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
             let signatures = self.clone();
             let checked = spawn_blocking(move || {
-                let named = signatures.verify_all(&chain, &some);
-                some.into_iter().zip(named)
+                let verified = signatures.verify_all(&chain, &chunk);
+                chunk.into_iter().zip(verified)
             });
             let Ok(checked) = checked.await else { return };
-            for (checked, told) in checked.zip(told) {
-                // The one that asked may have left.
-                let _ = told.send(checked);
+            for (checked, reply) in checked.zip(reply) {
+                // The caller may have dropped the receiver.
+                let _ = reply.send(checked);
             }
         }
     }
 
-    fn knows(&self, id: &TransactionId, transaction: &Transaction) -> bool {
+    fn contains(&self, id: &TransactionId, transaction: &Transaction) -> bool {
         self.0.get(id).is_some_and(|known| *known == transaction.signatures[..])
     }
 
-    fn remember(&self, id: TransactionId, transaction: &Transaction) {
+    fn insert(&self, id: TransactionId, transaction: &Transaction) {
         self.0.insert(id, transaction.signatures.clone().into());
     }
 }
@@ -184,9 +187,9 @@ mod tests {
     }
 
     #[test]
-    fn of_some_that_are_checked_together_the_bad_ones_are_told_apart() {
-        let signatures = Signatures::default();
-        let mut all: Vec<Transaction> = (0..2 * TOGETHER as u64 + 9).map(signed).collect();
+    fn batch_verification_identifies_the_bad_signatures() {
+        let signatures = SignatureCache::default();
+        let mut all: Vec<Transaction> = (0..2 * MAX_BATCH as u64 + 9).map(signed).collect();
         let forged = all[3].signatures[0];
         all[5].signatures = vec![forged];
         all[8].signatures.clear();
@@ -201,13 +204,13 @@ mod tests {
                     _ => Ok(id),
                 };
                 assert_eq!(found, expected, "{at}");
-                assert_eq!(signatures.knows(&id, transaction), found.is_ok(), "{at}");
+                assert_eq!(signatures.contains(&id, transaction), found.is_ok(), "{at}");
             }
         }
     }
 
-    /// Its key has order 8: by RFC 8032 it signs every eighth message, and which ones among others
-    /// would be chance.
+    /// The key has order 8. Under RFC 8032 the signature is valid for one message in eight, and the
+    /// result in a batch would be random.
     #[test]
     fn what_a_crooked_key_signs_is_the_same_alone_and_among_others() {
         let key = [

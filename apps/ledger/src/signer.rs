@@ -1,21 +1,21 @@
-//! Keys that sign, wherever they are.
+//! Signing with local or external keys.
 
 use aether_core::{PublicKey, SecretKey, Signature};
 use aether_light::GroupId;
 
 use crate::transaction::{NoSigner, Transaction};
 
-/// Whoever has a key and signs with it: this program, which has a [`SecretKey`], or a device or a
-/// service that never gives its key away.
+/// A source of signatures: a local [`SecretKey`], or a device or service that never reveals its
+/// key.
 pub trait Signer: Send {
-    /// The key by which its signatures are checked.
+    /// Returns the public key that verifies the signatures.
     fn public(&self) -> PublicKey;
 
-    /// Signs a transaction: its [name](Transaction::id) on the chain. It may look at all that
-    /// stands in it before.
+    /// Signs a transaction's [id](Transaction::id) on `chain`. The signer may inspect the whole
+    /// transaction first.
     ///
     /// # Errors
-    /// It doesn't want to, or can't be reached.
+    /// The signer refuses, or is unreachable.
     fn sign_transaction(
         &mut self,
         chain: &GroupId,
@@ -37,17 +37,17 @@ impl Signer for SecretKey {
     }
 }
 
-/// Why a transaction isn't signed.
+/// An error signing a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SignError {
-    /// The signer didn't.
+    /// The signer did not sign.
     #[error("the signer doesn't sign: {reason}")]
     Refused {
-        /// What it said.
+        /// The signer's reason.
         reason: String,
     },
-    /// It signed something else, or with another key.
+    /// The signature is for a different message or key.
     #[error("the signer's signature is not of this transaction and its key")]
     Other,
     /// The account has no such key.
@@ -56,20 +56,21 @@ pub enum SignError {
 }
 
 impl Transaction {
-    /// Has somebody sign, unless enough have or that key did. Whether all signatures are there.
+    /// Adds a signature from `signer`, unless the threshold is met or that key has signed. Returns
+    /// whether the transaction is fully signed.
     ///
     /// # Errors
-    /// The account has no such key, or it didn't sign this.
+    /// The account has no such key, or the signer did not sign this transaction.
     pub async fn sign_by(
         &mut self,
         chain: &GroupId,
         signer: &mut impl Signer,
     ) -> Result<bool, SignError> {
         let key = signer.public();
-        let Some(place) = self.unsigned_place(&key)? else { return Ok(self.is_whole()) };
+        let Some(place) = self.unsigned_index(&key)? else { return Ok(self.is_fully_signed()) };
         let signature = signer.sign_transaction(chain, self).await?;
         key.verify(&self.id(chain).0, &signature).map_err(|_| SignError::Other)?;
-        self.add(place, signature);
-        Ok(self.is_whole())
+        self.add_signature(place, signature);
+        Ok(self.is_fully_signed())
     }
 }

@@ -1,12 +1,12 @@
-//! Who votes: those for whom coins are at stake.
+//! Proof of stake: validators chosen by the coins staked for them.
 //!
-//! Whoever puts coins at stake for a node's key has that node vote, with as much weight. Coins stay
-//! at stake for a term after the node has left, as what it signed may come to light by then: a
-//! validator that is proved to have lied loses a part of them, and its vote.
+//! Staking coins for a node's key makes that node a validator with that weight. The coins stay
+//! locked for an unbonding period after the node leaves, since evidence against it may still
+//! surface. A validator that is proved to have equivocated loses part of its stake, and its vote.
 //!
-//! A group whose validators are away stops. So nobody should put coins at stake for a node that
-//! isn't up, and who could lose the chain to a stranger with many coins founds it without staking:
-//! then its first validators vote for ever.
+//! A group halts if its validators are offline, so never stake for a node that isn't running. If a
+//! stranger with many coins could take over the chain, found it without staking: coins then have no
+//! effect on the validator set.
 
 use std::cmp::Reverse;
 
@@ -20,21 +20,21 @@ use crate::{
     octets,
 };
 
-/// Most validators: those with most coins.
+/// The maximum number of validators. The largest stakes are chosen.
 pub const MAX_VALIDATORS: usize = 100;
 
-/// What all keys of stakes begin with.
+/// The key prefix of stake rows.
 pub(crate) const STAKES: u8 = b's';
 
-/// The rules of staking.
+/// The staking parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Staking {
-    /// Fewest coins for a validator.
+    /// The minimum stake of a validator, in coins.
     pub least: u64,
-    /// How long coins stay at stake after their validator left, in milliseconds.
+    /// The unbonding period, in milliseconds: how long coins stay locked after leaving.
     pub term: u64,
-    /// How much of them a liar loses, in percent.
+    /// The percentage of the stake that is slashed for equivocation.
     pub lost: u8,
 }
 
@@ -72,76 +72,75 @@ impl<'de> Deserialize<'de> for NodeKey {
     }
 }
 
-/// Coins at stake for a validator.
+/// The coins staked for a validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stake {
-    /// Whose they are.
+    /// The account that owns the coins.
     pub owner: Address,
-    /// How many.
+    /// The number of coins.
     pub coins: u64,
-    /// From when on the owner may have them back, if the validator has left: milliseconds since
-    /// 1970.
+    /// The end of the unbonding period, in milliseconds since 1970, if the validator has left.
     pub until: Option<u64>,
 }
 
 impl Stake {
-    /// The row of a validator's stake, in CBOR, which can be
-    /// [proved](aether_consensus::Group::prove_row).
+    /// Returns the row key of a validator's stake, for use in a
+    /// [proof](aether_consensus::Group::prove_row). The value is CBOR.
     pub fn row(validator: &PublicKey) -> Vec<u8> {
         [&[STAKES], &validator.as_bytes()[..]].concat()
     }
 }
 
-/// Where coins are while they are at stake.
-pub(crate) fn pot() -> Address {
+/// Returns the account that holds staked coins.
+pub(crate) fn stake_account() -> Address {
     Address::of_application("stakes")
 }
 
-/// Where coins go that a liar loses. Nobody can spend them.
+/// Returns the account that receives slashed coins. Nobody can spend them.
 pub fn lost_coins() -> Address {
     Address::of_application("lost stakes")
 }
 
-/// Why nothing is staked, or had back.
+/// An error staking, unstaking or redeeming coins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StakeError {
     /// The chain was founded without staking.
     #[error("the validators of this chain don't change")]
     Fixed,
-    /// The sender hasn't so many.
+    /// The sender's balance is insufficient.
     #[error(transparent)]
     Coins(#[from] Overdraft),
-    /// Fewer than a validator needs.
+    /// The stake is below the minimum.
     #[error("a validator needs {least} coins at stake")]
     Few {
-        /// How many it needs.
+        /// The minimum stake.
         least: u64,
     },
-    /// No node can have this key.
+    /// The key is not a valid node key.
     #[error("that isn't the key of a node")]
     Key,
-    /// The coins for this validator are somebody else's.
+    /// The validator's stake belongs to another account.
     #[error("the coins at stake for this validator are those of {owner}")]
     Owner {
-        /// Whose.
+        /// The owner of the stake.
         owner: Address,
     },
-    /// None are at stake for it.
+    /// The validator has no stake.
     #[error("no coins are at stake for this validator")]
     None,
-    /// The validator has left, and its term isn't over.
+    /// The validator has left, and its unbonding period is not over.
     #[error("this validator has left: its coins stay at stake until {until} ms after 1970")]
     Leaving {
-        /// Until then, in milliseconds since 1970.
+        /// The end of the unbonding period, in milliseconds since 1970.
         until: u64,
     },
-    /// Without it nobody would vote.
+    /// The validator is the last one.
     #[error("the last validator has to stay")]
     Last,
 }
 
-/// What those who hold coins may do about who votes.
+/// Staking operations.
 impl Host<'_> {
     fn stake_of(&self, validator: &PublicKey) -> Option<Stake> {
         ciborium::from_reader(&self.row(&Stake::row(validator))?[..]).ok()
@@ -154,16 +153,16 @@ impl Host<'_> {
             bytes
         });
         self.set_row(Stake::row(validator), value);
-        self.elects = true;
+        self.stakes_changed = true;
     }
 
-    /// Puts more of the sender's coins at stake for a validator.
+    /// Adds coins from the sender to a validator's stake.
     ///
     /// # Errors
-    /// Validators don't change here; the sender hasn't so many coins, or they are too few; the
-    /// validator is somebody else's, or leaving.
+    /// The chain has no staking, the balance is insufficient, the stake is below the minimum, or
+    /// the validator belongs to another account or is leaving.
     pub fn stake(&mut self, validator: &PublicKey, coins: u64) -> Result<(), StakeError> {
-        let Staking { least, .. } = self.terms.staking.ok_or(StakeError::Fixed)?;
+        let Staking { least, .. } = self.params.staking.ok_or(StakeError::Fixed)?;
         validator.check().map_err(|_| StakeError::Key)?;
         let sender = *self.sender();
         let before = match self.stake_of(validator) {
@@ -178,34 +177,34 @@ impl Host<'_> {
         if all < least.max(1) {
             return Err(StakeError::Few { least: least.max(1) });
         }
-        self.pay(&sender, &pot(), coins)?;
+        self.pay(&sender, &stake_account(), coins)?;
         self.set_stake(validator, Some(&Stake { owner: sender, coins: all, until: None }));
         Ok(())
     }
 
-    /// Has a validator of the sender's vote no more.
+    /// Removes one of the sender's validators from the validator set.
     ///
     /// # Errors
-    /// It isn't the sender's, has left already, or is the last.
+    /// The validator is not the sender's, has already left, or is the last one.
     pub fn unstake(&mut self, validator: &PublicKey) -> Result<(), StakeError> {
         let stake = self.own_stake(validator)?;
         if let Some(until) = stake.until {
             return Err(StakeError::Leaving { until });
         }
-        self.dismiss(validator, stake)
+        self.start_unbonding(validator, stake)
     }
 
-    /// Gives the sender its coins back, once the validator's term is over.
+    /// Returns the staked coins to the sender after the unbonding period.
     ///
     /// # Errors
-    /// They aren't the sender's, or it is too early.
+    /// The stake is not the sender's, or is still locked.
     pub fn redeem(&mut self, validator: &PublicKey) -> Result<(), StakeError> {
         let stake = self.own_stake(validator)?;
         match stake.until {
             Some(until) if until <= self.moment().time => {}
             until => return Err(StakeError::Leaving { until: until.unwrap_or(u64::MAX) }),
         }
-        self.pay(&pot(), &stake.owner, stake.coins)?;
+        self.pay(&stake_account(), &stake.owner, stake.coins)?;
         self.set_stake(validator, None);
         Ok(())
     }
@@ -216,8 +215,8 @@ impl Host<'_> {
         if owner == *self.sender() { Ok(stake) } else { Err(StakeError::Owner { owner }) }
     }
 
-    fn dismiss(&mut self, validator: &PublicKey, stake: Stake) -> Result<(), StakeError> {
-        let term = self.terms.staking.ok_or(StakeError::Fixed)?.term;
+    fn start_unbonding(&mut self, validator: &PublicKey, stake: Stake) -> Result<(), StakeError> {
+        let term = self.params.staking.ok_or(StakeError::Fixed)?.term;
         let until = self.moment().time.saturating_add(term);
         self.set_stake(validator, Some(&Stake { until: Some(until), ..stake }));
         if elect(&*self).is_none() {
@@ -227,20 +226,20 @@ impl Host<'_> {
         Ok(())
     }
 
-    /// A validator was proved to have lied: it loses coins, and its vote unless it is the last.
-    pub(crate) fn punish(&mut self, liar: &PublicKey) {
-        let (staking, stake) = (self.terms.staking, self.stake_of(liar));
+    /// Slashes a validator that equivocated, and removes it unless it is the last one.
+    pub(crate) fn slash(&mut self, offender: &PublicKey) {
+        let (staking, stake) = (self.params.staking, self.stake_of(offender));
         let (Some(staking), Some(mut stake)) = (staking, stake) else { return };
         let lost = stake.coins / 100 * u64::from(staking.lost.min(100));
         stake.coins -= lost;
-        self.pay(&pot(), &lost_coins(), lost).expect("what is at stake is there");
-        if stake.until.is_some() || self.dismiss(liar, stake).is_err() {
-            self.set_stake(liar, Some(&stake));
+        self.pay(&stake_account(), &lost_coins(), lost).expect("what is at stake is there");
+        if stake.until.is_some() || self.start_unbonding(offender, stake).is_err() {
+            self.set_stake(offender, Some(&stake));
         }
     }
 }
 
-/// The validators by what is at stake; `None` if nobody would vote.
+/// Returns the validator set chosen by stake, or `None` if it would be empty.
 pub(crate) fn elect(rows: &dyn Rows) -> Option<Validators> {
     let stakes = rows.scan(&[STAKES]).into_iter().filter_map(|(key, value)| {
         let stake: Stake = ciborium::from_reader(&value[..]).ok()?;

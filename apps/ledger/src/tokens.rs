@@ -1,7 +1,7 @@
-//! A finished application: payments, tokens that anybody issues, escrow, names and staking.
+//! A ready-made application: payments, user-issued tokens, escrow, names and staking.
 //!
-//! What happens to an account is [told](Host::tell) under its address, as [`News`]: so its history
-//! is [found](crate::Ledger::newest).
+//! Transfers are [emitted](Host::tell) as a [`TransferEvent`] under each account's address, so an
+//! account's history can be [queried](crate::Ledger::newest).
 
 mod escrow;
 mod money;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     escrow::Escrow,
     money::{MAX_PAYEES, NoSymbol, Symbol, Token, holding, holdings},
-    names::{MAX_NAME, Named},
+    names::{MAX_NAME, NameRecord},
     refusal::Refusal,
 };
 use crate::{
@@ -21,99 +21,100 @@ use crate::{
     transaction::TransactionId, upgrades::Upgrade,
 };
 
-/// What an account asks for.
+/// An operation requested by an account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
-    /// Pays some accounts, or nobody if there isn't enough for all.
+    /// Pays one or more accounts atomically: nobody is paid unless the balance covers all.
     Pay {
-        /// In which token; in coins if none is said.
+        /// The token, or `None` for coins.
         token: Option<Symbol>,
-        /// Whom, and how much.
+        /// The payees and their amounts.
         #[serde(deserialize_with = "amount::each")]
         to: Vec<(Address, u64)>,
     },
-    /// Makes a token, which the sender governs from then on.
+    /// Creates a token, with the sender as its issuer.
     Issue {
-        /// Its name, which nobody else may have taken.
+        /// The symbol, which must be unused.
         token: Symbol,
-        /// How much of it the sender has then.
+        /// The initial supply, credited to the sender.
         #[serde(deserialize_with = "amount::one")]
         amount: u64,
     },
-    /// Makes more of the sender's token, for the sender.
+    /// Mints more of a token that the sender issued, credited to the sender.
     Mint {
-        /// Which.
+        /// The token.
         token: Symbol,
-        /// How much more.
+        /// The amount to mint.
         #[serde(deserialize_with = "amount::one")]
         amount: u64,
     },
-    /// Destroys what the sender has.
+    /// Burns tokens from the sender's balance.
     Burn {
-        /// Of which token.
+        /// The token.
         token: Symbol,
-        /// How much.
+        /// The amount.
         #[serde(deserialize_with = "amount::one")]
         amount: u64,
     },
-    /// Has an account keep what it has of the sender's token, and get no more; or ends that.
+    /// Freezes or unfreezes an account's balance of the sender's token. A frozen account can
+    /// neither send nor receive the token.
     Freeze {
-        /// Which.
+        /// The token.
         token: Symbol,
-        /// Whose.
+        /// The account.
         account: Address,
-        /// Whether it is to be so.
+        /// Whether to freeze rather than unfreeze.
         is_frozen: bool,
     },
-    /// Holds money until it is said whose it is: the [`Escrow`] has the transaction's name.
+    /// Locks funds until they are settled. The [`Escrow`] is identified by the transaction id.
     Hold(Escrow),
-    /// Ends an escrow.
+    /// Settles an escrow.
     Settle {
-        /// Which.
+        /// The escrow's id.
         escrow: TransactionId,
-        /// Whether the payee gets the money, or the payer has it back.
+        /// Whether to pay the payee rather than refund the payer.
         is_paid: bool,
     },
-    /// Gives a name to an account: one that is free, or the sender's.
+    /// Points a name at an account. The name must be free or owned by the sender.
     Name {
         /// The name.
         name: String,
-        /// To which account it leads, and who governs it from then on; nothing frees it.
-        named: Option<Named>,
+        /// The target account and the new owner, or `None` to release the name.
+        named: Option<NameRecord>,
     },
-    /// Puts coins [at stake](Host::stake) for a validator.
+    /// [Stakes](Host::stake) coins for a validator.
     Stake {
-        /// Its node's key.
+        /// The validator's node key.
         validator: NodeKey,
-        /// How many more.
+        /// The number of coins to add.
         #[serde(deserialize_with = "amount::one")]
         coins: u64,
     },
-    /// Has a validator [vote no more](Host::unstake).
+    /// [Removes](Host::unstake) a validator from the validator set.
     Unstake {
-        /// Its node's key.
+        /// The validator's node key.
         validator: NodeKey,
     },
-    /// Takes [back](Host::redeem) what was at stake.
+    /// [Redeems](Host::redeem) staked coins.
     Redeem {
-        /// The validator's node's key.
+        /// The validator's node key.
         validator: NodeKey,
     },
-    /// Has all members go by [other rules](Host::upgrade) from a later block on.
+    /// Schedules an [upgrade](Host::upgrade) of the rules for a future block.
     Upgrade(Upgrade),
 }
 
-/// What is told of a payment, under the addresses of both.
+/// The event emitted for a transfer, under the addresses of both parties.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct News {
-    /// Who paid.
+pub struct TransferEvent {
+    /// The payer.
     pub from: Address,
-    /// Who was paid.
+    /// The payee.
     pub to: Address,
-    /// In which token; in coins if none is said.
+    /// The token, or `None` for coins.
     pub token: Option<Symbol>,
-    /// How much.
+    /// The amount.
     pub amount: u64,
 }
 
@@ -125,11 +126,11 @@ impl Application for Tokens {
     type Call = Call;
     type Error = Refusal;
 
-    /// Those numbered 2 refuse payments that nobody can ever spend, and escrows until a time that
-    /// is over or further than 100 years.
+    /// Version 2 refuses payments to unspendable addresses, and escrows whose deadline has passed
+    /// or is more than 100 years away.
     const RULES: u32 = 2;
 
-    /// One for each account that is paid, 100 for a name, and one for anything else.
+    /// One unit per payee, 100 for a name, and one for anything else.
     fn cost(&self, call: &Call) -> u64 {
         match call {
             Call::Pay { to, .. } => u64::try_from(to.len()).unwrap_or(u64::MAX),
@@ -138,12 +139,13 @@ impl Application for Tokens {
         }
     }
 
-    /// Payments.
-    fn recall(sender: &Address, told: &[Event]) -> Option<Call> {
-        let news = told.iter().rev().map(Event::read::<News>).collect::<Option<Vec<_>>>()?;
-        let token = news.first()?.token.clone();
-        let has_paid = news.iter().all(|it| it.from == *sender);
-        let to = news.iter().map(|it| (it.to, it.amount)).collect();
+    /// Reconstructs payments only.
+    fn recall(sender: &Address, events: &[Event]) -> Option<Call> {
+        let transfers =
+            events.iter().rev().map(Event::read::<TransferEvent>).collect::<Option<Vec<_>>>()?;
+        let token = transfers.first()?.token.clone();
+        let has_paid = transfers.iter().all(|it| it.from == *sender);
+        let to = transfers.iter().map(|it| (it.to, it.amount)).collect();
         has_paid.then_some(Call::Pay { token, to })
     }
 
@@ -166,3 +168,11 @@ impl Application for Tokens {
         }
     }
 }
+
+#[deprecated = "renamed to `TransferEvent`"]
+#[doc(hidden)]
+pub type News = TransferEvent;
+
+#[deprecated = "renamed to `NameRecord`"]
+#[doc(hidden)]
+pub type Named = NameRecord;

@@ -1,4 +1,4 @@
-//! What accounts ask for.
+//! Transactions and their encoding.
 
 use std::fmt;
 
@@ -17,10 +17,10 @@ use crate::{
 
 const TRANSACTION: Domain = Domain::new("aether 2026-12 ledger transaction v1");
 
-/// Longest call of a transaction, in bytes.
+/// The maximum encoded length of a call, in bytes.
 pub const MAX_CALL: usize = 32 << 10;
 
-/// The name of a transaction: the hash of its chain's id and of all but its signatures.
+/// A transaction id: the hash of the chain id and the transaction without its signatures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct TransactionId(#[serde(with = "hash")] pub Hash);
@@ -58,68 +58,69 @@ mod hash {
     }
 }
 
-/// What an account asks for, signed by who may.
+/// A call from an account, signed by the account's keys.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
 /// | 34 to 514 | [`Signers`] | |
 /// | 4 | the first bytes of the chain's id | |
-/// | 8 | nonce: how many transactions of the account came before | |
+/// | 8 | nonce: the number of earlier transactions from the account | |
 /// | 8 | fee | |
-/// | 8 | the last moment at which it may be final, in milliseconds since 1970 | 0: no last one |
-/// | 2, and so many | the call, in CBOR | at most 32 KiB |
-/// | 1, 64 each | a signer's place and signature | ascending, as many as have to sign |
+/// | 8 | expiry: the latest block time, in milliseconds since 1970 | 0: no expiry |
+/// | 2 + n | the call, in CBOR | at most 32 KiB |
+/// | 1, 64 each | a signer's index and signature | ascending, exactly the threshold |
 ///
-/// Integers are big endian. What is signed is the hash of the chain's whole id and of all before
-/// the signatures. A last moment from 2⁶³ on never comes: it is a [request's id](Self::request).
+/// Integers are big endian. Signatures cover the hash of the full chain id and all bytes before the
+/// signatures. An expiry of 2⁶³ or more is never reached, and encodes a [request
+/// id](Self::request).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// For which account.
+    /// The signer set of the sending account.
     pub signers: Signers,
-    /// The first bytes of the chain's id: a transaction for another one is told from a forged one.
+    /// The first bytes of the chain id, to distinguish a wrong chain from a forged signature.
     pub chain: [u8; 4],
-    /// How many transactions of the account came before.
+    /// The number of earlier transactions from the account.
     pub nonce: u64,
-    /// What the proposer of its block gets.
+    /// The fee paid to the block's proposer.
     pub fee: u64,
-    /// No block with a later time has it; 0 if any may. From 2⁶³ on it is a [request's
-    /// id](Self::request).
+    /// The latest block time at which the transaction is valid, or 0 for no expiry. Values of 2⁶³
+    /// or more encode a [request id](Self::request).
     pub expires: u64,
-    /// What the application is to do, in CBOR.
+    /// The application call, in CBOR.
     pub call: Vec<u8>,
-    /// By places among the signers' keys.
+    /// The signatures, each with the index of its key in the signer set.
     pub signatures: Vec<(u8, Signature)>,
 }
 
 impl Transaction {
-    /// A transaction without fee, expiry and signatures.
+    /// Creates a transaction with no fee, expiry or signatures.
     ///
     /// # Errors
     /// The call is too long.
     ///
     /// # Panics
-    /// If the call has no encoding, which is the application's fault.
+    /// If the call can't be encoded, which is an application bug.
     pub fn new(
         chain: &GroupId,
         signers: Signers,
         nonce: u64,
         call: &impl Serialize,
-    ) -> Result<Self, Long> {
+    ) -> Result<Self, CallTooLong> {
         let mut bytes = Vec::new();
         ciborium::into_writer(call, &mut bytes).expect("an application's calls have an encoding");
         if bytes.len() > MAX_CALL {
-            return Err(Long { len: bytes.len() });
+            return Err(CallTooLong { len: bytes.len() });
         }
-        let (chain, signatures) = (mark(chain), Vec::new());
+        let (chain, signatures) = (chain_prefix(chain), Vec::new());
         Ok(Self { signers, chain, nonce, fee: 0, expires: 0, call: bytes, signatures })
     }
 
-    /// The account.
+    /// Returns the address of the sending account.
     pub fn sender(&self) -> Address {
         self.signers.address()
     }
 
-    /// Its name on a chain.
+    /// Returns the transaction's id on `chain`.
     pub fn id(&self, chain: &GroupId) -> TransactionId {
         let mut writer = Writer::with_capacity(128 + self.call.len());
         writer.array(chain.as_hash().as_bytes());
@@ -127,57 +128,62 @@ impl Transaction {
         TransactionId(TRANSACTION.hash(&writer.finish()))
     }
 
-    /// Signs with a key, unless enough have signed or it did. Whether all signatures are there.
+    /// Signs with `key`, unless the threshold is met or that key has signed. Returns whether the
+    /// transaction is fully signed.
     ///
     /// # Errors
     /// The account has no such key.
     pub fn sign(&mut self, chain: &GroupId, key: &SecretKey) -> Result<bool, NoSigner> {
-        if let Some(place) = self.unsigned_place(&key.public())? {
-            self.add(place, key.sign(&self.id(chain).0));
+        if let Some(index) = self.unsigned_index(&key.public())? {
+            self.add_signature(index, key.sign(&self.id(chain).0));
         }
-        Ok(self.is_whole())
+        Ok(self.is_fully_signed())
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_fully_signed(&self) -> bool {
         self.signatures.len() >= usize::from(self.signers.needed())
     }
 
-    /// The place of a key that may sign; `None` if it did, or enough others.
-    pub(crate) fn unsigned_place(&self, key: &PublicKey) -> Result<Option<u8>, NoSigner> {
-        let place = self.signers.keys().binary_search(key).map_err(|_| NoSigner)?;
-        let place = u8::try_from(place).expect("an account has at most 16 keys");
-        let has_signed = self.signatures.iter().any(|(other, _)| *other == place);
-        Ok((!has_signed && !self.is_whole()).then_some(place))
+    /// Returns a signer's index, or `None` if it has signed or the threshold is met.
+    pub(crate) fn unsigned_index(&self, key: &PublicKey) -> Result<Option<u8>, NoSigner> {
+        let index = self.signers.keys().binary_search(key).map_err(|_| NoSigner)?;
+        let index = u8::try_from(index).expect("an account has at most 16 keys");
+        let has_signed = self.signatures.iter().any(|(other, _)| *other == index);
+        Ok((!has_signed && !self.is_fully_signed()).then_some(index))
     }
 
-    pub(crate) fn add(&mut self, place: u8, signature: Signature) {
-        let at = self.signatures.partition_point(|(other, _)| *other < place);
-        self.signatures.insert(at, (place, signature));
+    pub(crate) fn add_signature(&mut self, index: u8, signature: Signature) {
+        let at = self.signatures.partition_point(|(other, _)| *other < index);
+        self.signatures.insert(at, (index, signature));
     }
 
-    /// Whether it is for this chain, and signed by those who have to: its name.
+    /// Verifies the chain and the required signatures, and returns the transaction id.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(&self, chain: &GroupId) -> Result<TransactionId, Unsigned> {
         let id = self.id(chain);
-        self.verify_as(chain, &id).map(|()| id)
+        self.verify_with_id(chain, &id).map(|()| id)
     }
 
-    /// The same, if its name on the chain is known.
-    pub(crate) fn verify_as(&self, chain: &GroupId, id: &TransactionId) -> Result<(), Unsigned> {
+    /// Like `verify`, with the transaction id already computed.
+    pub(crate) fn verify_with_id(
+        &self,
+        chain: &GroupId,
+        id: &TransactionId,
+    ) -> Result<(), Unsigned> {
         let mut batch = Batch::default();
         batch.add(self, chain, id)?;
         batch.verify()
     }
 
-    /// Who has signed, if it is for this chain and signed by as many as have to. Whether the
-    /// signatures are good isn't looked at.
-    pub(crate) fn signed(
+    /// Checks the chain and the number of signatures, and pairs each signature with its key. Does
+    /// not verify the signatures.
+    pub(crate) fn keyed_signatures(
         &self,
         chain: &GroupId,
     ) -> Result<Vec<(&PublicKey, &Signature)>, Unsigned> {
-        if self.chain != mark(chain) {
+        if self.chain != chain_prefix(chain) {
             return Err(Unsigned::Chain);
         }
         if self.signatures.len() != usize::from(self.signers.needed())
@@ -185,14 +191,14 @@ impl Transaction {
         {
             return Err(Unsigned::Count);
         }
-        let signed = self.signatures.iter().map(|(place, signature)| {
-            let key = self.signers.keys().get(usize::from(*place));
+        let signed = self.signatures.iter().map(|(index, signature)| {
+            let key = self.signers.keys().get(usize::from(*index));
             key.map(|key| (key, signature)).ok_or(Unsigned::Signature)
         });
         signed.collect()
     }
 
-    /// Length of its encoding once all have signed, in bytes.
+    /// Returns the encoded length of the fully signed transaction, in bytes.
     pub fn signed_len(&self) -> usize {
         let keys = self.signers.keys().len();
         32 + self.call.len() + 32 * keys + 65 * usize::from(self.signers.needed())
@@ -204,24 +210,24 @@ impl Transaction {
         writer.bytes16(&self.call);
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     ///
     /// # Panics
     /// If the call is longer than 64 KiB.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(256 + self.call.len());
         self.write_unsigned(&mut writer);
-        for (place, signature) in &self.signatures {
-            writer.u8(*place).array(signature.as_bytes());
+        for (index, signature) in &self.signatures {
+            writer.u8(*index).array(signature.as_bytes());
         }
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else. Whether it is signed isn't
-    /// looked at.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else. Does not verify the
+    /// signatures.
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn decode(bytes: &[u8]) -> Result<Self, TransactionError> {
         let mut reader = Reader::new(bytes);
         let mut transaction = Self::read_unsigned(&mut reader)?;
@@ -232,7 +238,7 @@ impl Transaction {
         Ok(transaction)
     }
 
-    /// The bytes before the signatures: what somebody sees who is asked to sign.
+    /// Encodes the transaction without its signatures, as it is presented to a signer.
     ///
     /// # Panics
     /// As [`encode`](Self::encode).
@@ -242,7 +248,7 @@ impl Transaction {
         writer.finish()
     }
 
-    /// Reads what [`encode_unsigned`](Self::encode_unsigned) wrote, and nothing else.
+    /// Decodes the output of [`encode_unsigned`](Self::encode_unsigned), rejecting anything else.
     ///
     /// # Errors
     /// As for [`decode`](Self::decode).
@@ -262,7 +268,7 @@ impl Transaction {
     }
 }
 
-fn mark(chain: &GroupId) -> [u8; 4] {
+fn chain_prefix(chain: &GroupId) -> [u8; 4] {
     *chain.as_hash().as_bytes().first_chunk().expect("a hash is longer")
 }
 
@@ -278,40 +284,40 @@ impl<'de> Deserialize<'de> for Transaction {
     }
 }
 
-/// The call is too long.
+/// The error returned when a call exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a call has at most 32,768 bytes, not {len}")]
-pub struct Long {
-    /// Its length in bytes.
+pub struct CallTooLong {
+    /// The call's length in bytes.
     pub len: usize,
 }
 
-/// The account has no such key.
+/// The error returned when a key is not one of the account's signers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the key isn't one of the account's")]
 pub struct NoSigner;
 
-/// Why a transaction isn't its account's will.
+/// The reason a transaction is not validly signed by its account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsigned {
-    /// It is for another chain.
+    /// The transaction is for another chain.
     #[error("it was signed for another chain")]
     Chain,
-    /// Too few have signed, or too many, or they aren't in order.
+    /// The signatures are too few, too many, or out of order.
     #[error("it has to be signed by as many as the account asks for, and by no more")]
     Count,
-    /// A signature isn't of this transaction and key.
+    /// A signature does not match the transaction and its key.
     #[error("a signature does not verify")]
     Signature,
 }
 
-/// Why bytes are no transaction.
+/// An error decoding a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// No account has such signers.
+    /// The signer set is invalid.
     #[error(transparent)]
     Signers(#[from] SignersError),
-    /// Torn, or a call that is too long.
+    /// The input is malformed, or the call is too long.
     #[error("the transaction can't be read")]
     Torn(#[from] WireError),
 }
@@ -366,7 +372,7 @@ mod tests {
         let signers = Signers::one(key(1).public());
         let of = |len| Transaction::new(&chain(1), signers.clone(), 0, &"x".repeat(len));
         assert!(of(MAX_CALL - 3).is_ok());
-        assert_eq!(of(MAX_CALL), Err(Long { len: MAX_CALL + 3 }));
+        assert_eq!(of(MAX_CALL), Err(CallTooLong { len: MAX_CALL + 3 }));
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! Other rules, from some block on.
+//! Coordinated upgrades of the execution rules.
 //!
-//! All members have to execute alike, so nobody can change how a ledger executes by running another
-//! program. A program that knows new rules goes by the old ones until the account that governs the
-//! ledger has named a block from which on the new ones hold. A member whose program doesn't know
-//! them stops before that block, and goes on from there once it runs one that does.
+//! All members must execute identically, so running a different program cannot change a ledger's
+//! behavior. A program that supports new rules follows the old ones until the activation height set
+//! by the ledger's governor account. A member whose program lacks the new rules halts before that
+//! block, and resumes from it once upgraded.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,94 +12,94 @@ use crate::{
     host::{Host, Rows},
 };
 
-/// The key of what was decided last.
+/// The row key of the most recently scheduled upgrade.
 const RULES: &[u8] = b"u";
 
-/// Rules that hold from some block on.
+/// A rules version and its activation height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
-    /// Their number. A ledger begins with those numbered 1.
+    /// The rules version. A ledger starts at version 1.
     pub rules: u32,
-    /// The first block that goes by them.
+    /// The first block executed under these rules.
     pub height: u64,
 }
 
-/// What was decided last, and the rules before.
+/// The most recently scheduled upgrade, and the rules version before it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Decided {
+struct Schedule {
     before: u32,
     next: Upgrade,
 }
 
-/// Why there will be no other rules.
+/// An error scheduling an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpgradeError {
-    /// The ledger was founded without an account that governs it.
+    /// The ledger was founded without a governor.
     #[error("nobody governs this ledger: its rules stay as they are")]
     Fixed,
-    /// The sender isn't the one that governs the ledger.
+    /// The sender is not the ledger's governor.
     #[error("the ledger is governed by {governor}")]
     Governor {
-        /// Who is.
+        /// The governor.
         governor: Address,
     },
-    /// The block has been, or is this one.
+    /// The activation height is not in the future.
     #[error("block {height} is no later one")]
     Late {
-        /// Which.
+        /// The requested height.
         height: u64,
     },
-    /// There is no way back.
+    /// The rules version is not higher than the current one.
     #[error("rules {rules} hold by now: new ones have a higher number")]
     Old {
-        /// Those that hold.
+        /// The current version.
         rules: u32,
     },
 }
 
-fn decided(rows: &dyn Rows) -> Option<Decided> {
+fn read_schedule(rows: &dyn Rows) -> Option<Schedule> {
     ciborium::from_reader(&rows.get(RULES)?[..]).ok()
 }
 
-/// By which rules a block goes.
+/// Returns the rules version at `height`.
 pub(crate) fn rules(rows: &dyn Rows, height: u64) -> u32 {
-    match decided(rows) {
-        Some(Decided { next, .. }) if height >= next.height => next.rules,
-        Some(Decided { before, .. }) => before,
+    match read_schedule(rows) {
+        Some(Schedule { next, .. }) if height >= next.height => next.rules,
+        Some(Schedule { before, .. }) => before,
         None => 1,
     }
 }
 
-/// What was decided last.
+/// Returns the most recently scheduled upgrade.
 pub(crate) fn newest(rows: &dyn Rows) -> Option<Upgrade> {
-    Some(decided(rows)?.next)
+    Some(read_schedule(rows)?.next)
 }
 
-/// How a ledger changes its rules.
+/// Upgrade operations.
 impl Host<'_> {
-    /// By which rules this block goes: 1 at first. An application that executes something otherwise
-    /// than it did asks for that, and says in [`RULES`](crate::Application::RULES) what it knows.
+    /// Returns the current block's rules version, initially 1. An application that changes its
+    /// behavior branches on this, and declares the latest version it supports in
+    /// [`RULES`](crate::Application::RULES).
     pub fn rules(&self) -> u32 {
         rules(self, self.moment().height)
     }
 
-    /// Whether to refuse what rules allow that are older than these. That is so if the block goes
-    /// by these, and also while a call is only tried before it is proposed: whoever makes a mistake
-    /// is told so, and members of all releases still execute alike what was proposed.
+    /// Whether to enforce a restriction introduced in version `rules`. True once that version is
+    /// active, and always in the dry run before a call is proposed. Users thus learn of their
+    /// mistakes, while members of all releases still execute proposed calls identically.
     pub fn refuses_by(&self, rules: u32) -> bool {
-        self.terms.is_tried || self.rules() >= rules
+        self.params.is_dry_run || self.rules() >= rules
     }
 
-    /// Has other rules hold from a later block on, if the sender governs the ledger. What was
-    /// decided before and doesn't hold yet is taken back. Leave enough blocks for all members to
-    /// run a program that knows the rules: those that don't stop there, and without a quorum that
-    /// does the ledger waits for them.
+    /// Schedules new rules for a future block, if the sender is the governor. Replaces any upgrade
+    /// that is not active yet. Leave enough blocks for all members to update their programs:
+    /// outdated members halt at that height, and the ledger waits until a quorum has updated.
     ///
     /// # Errors
-    /// It is somebody else's to decide, or the block or the rules are no later ones.
+    /// The sender is not the governor, or the height or version is not above the current one.
     pub fn upgrade(&mut self, next: Upgrade) -> Result<(), UpgradeError> {
-        let governor = self.terms.governor.ok_or(UpgradeError::Fixed)?;
+        let governor = self.params.governor.ok_or(UpgradeError::Fixed)?;
         if governor != *self.sender() {
             return Err(UpgradeError::Governor { governor });
         }
@@ -111,8 +111,8 @@ impl Host<'_> {
             return Err(UpgradeError::Old { rules: before });
         }
         let mut bytes = Vec::new();
-        let decided = Decided { before, next };
-        ciborium::into_writer(&decided, &mut bytes).expect("memory takes all of it");
+        let schedule = Schedule { before, next };
+        ciborium::into_writer(&schedule, &mut bytes).expect("memory takes all of it");
         self.set_row(RULES.to_vec(), Some(bytes));
         Ok(())
     }

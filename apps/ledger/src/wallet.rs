@@ -1,4 +1,4 @@
-//! An account's key, at a member of the ledger's group.
+//! A wallet, which signs and submits calls through a member of the ledger's group.
 
 use aether_consensus::{Applied, Group, SubmitError};
 use aether_core::SecretKey;
@@ -6,57 +6,56 @@ use aether_core::SecretKey;
 use crate::{
     address::{Address, Signers},
     ledger::{Application, Ledger},
-    mempool::Turned,
-    once::{RequestId, made},
+    mempool::MempoolError,
+    once::{RequestId, find_receipt},
     receipt::Receipt,
     refused::Refused,
     signer::{SignError, Signer},
-    transaction::{Long, Transaction},
+    transaction::{CallTooLong, Transaction},
 };
 
-/// How often others of the account may come first before a call is given up.
-const TRIES: usize = 1000;
+/// The maximum number of retries after another transaction has taken the nonce.
+const MAX_RETRIES: usize = 1000;
 
-/// An account of one key: it signs calls with the right nonce and the least fee, one after the
-/// other. The key may be [elsewhere](Signer), and other wallets and programs may use it at the same
-/// time: whose nonce another has taken signs again.
+/// A client for a single-key account. It signs calls one at a time, with the correct nonce and the
+/// minimum fee. The key may be [external](Signer), and other wallets and programs may use it
+/// concurrently: a call whose nonce was taken is signed again.
 pub struct Wallet<A: Application, S = SecretKey> {
     group: Group<Ledger<A>>,
     signer: S,
 }
 
 impl<A: Application, S: Signer> Wallet<A, S> {
-    /// The wallet of this key.
+    /// Creates a wallet for a signer's key.
     pub const fn new(group: Group<Ledger<A>>, signer: S) -> Self {
         Self { group, signer }
     }
 
-    /// The account.
+    /// Returns the account's address.
     pub fn address(&self) -> Address {
         Signers::one(self.signer.public()).address()
     }
 
-    /// The member by which it asks.
+    /// Returns the group handle that calls are submitted through.
     pub const fn group(&self) -> &Group<Ledger<A>> {
         &self.group
     }
 
-    /// Has the application do something, and waits until that is final. Each call counts, though it
-    /// be like another.
+    /// Submits a call and waits until it is final. Identical calls each take effect.
     ///
     /// # Errors
-    /// It is refused, or it isn't known what became of it: whoever wants to make it again then uses
-    /// [`call_once`](Self::call_once) from the beginning.
+    /// The call is refused, or its outcome is unknown. To be able to retry safely, use
+    /// [`call_once`](Self::call_once) from the first attempt.
     pub async fn call(&mut self, call: &A::Call) -> Result<Receipt, CallError<A::Error>> {
-        self.ask(&RequestId::random(), call, false).await
+        self.submit(&RequestId::random(), call, false).await
     }
 
-    /// The same, unless the account has made the call under this id before, by whatever program and
-    /// member, and however long ago: then that is what it gives. So it can be called again until it
-    /// is known what became of it. It costs and promises what [`Mempool::submit_once`] does.
+    /// Submits a call idempotently. If the account has ever made the call under this id, through
+    /// any program or member, returns that receipt, so it is safe to retry until the outcome is
+    /// known. The cost and guarantees are those of [`Mempool::submit_once`].
     ///
     /// # Errors
-    /// As for [`call`](Self::call), or the id was used for something else.
+    /// As for [`call`](Self::call), or the id was used for a different call.
     ///
     /// [`Mempool::submit_once`]: crate::Mempool::submit_once
     pub async fn call_once(
@@ -64,28 +63,28 @@ impl<A: Application, S: Signer> Wallet<A, S> {
         id: &RequestId,
         call: &A::Call,
     ) -> Result<Receipt, CallError<A::Error>> {
-        self.ask(id, call, true).await
+        self.submit(id, call, true).await
     }
 
-    async fn ask(
+    async fn submit(
         &mut self,
         id: &RequestId,
         call: &A::Call,
-        is_known: bool,
+        deduplicate: bool,
     ) -> Result<Receipt, CallError<A::Error>> {
         let (chain, signers) = (self.group.id(), Signers::one(self.signer.public()));
         let mut transaction = Transaction::new(&chain, signers, 0, call)?;
         transaction.request(id);
         let (asked, address) = (transaction.clone(), self.address());
-        // It sees all that is final, so that this member doesn't refuse what others made possible.
+        // Catch up with all final blocks, so that the call isn't refused on stale state.
         let known = self.group.query(move |ledger, view| {
             (ledger.account(view, &address).nonce, ledger.least_fee(&asked))
         });
         let (nonce, fee) = known.await?;
         (transaction.nonce, transaction.fee) = (nonce, fee.unwrap_or_default());
-        let mut tries = 0..TRIES;
+        let mut tries = 0..MAX_RETRIES;
         loop {
-            if is_known && let Some(receipt) = made(&self.group, &transaction).await? {
+            if deduplicate && let Some(receipt) = find_receipt(&self.group, &transaction).await? {
                 return Ok(receipt);
             }
             transaction.signatures.clear();
@@ -95,7 +94,7 @@ impl<A: Application, S: Signer> Wallet<A, S> {
                 Err(error @ SubmitError::Refused { .. }) => error.into(),
                 answer => return Ok(answer?.reply?),
             };
-            // It had no effect. If another has taken its nonce, it never will.
+            // The transaction had no effect, and never will if another has taken its nonce.
             let next = self.group.query(move |ledger, view| ledger.account(view, &address).nonce);
             let next = next.await?;
             if next == transaction.nonce || tries.next().is_none() {
@@ -112,22 +111,22 @@ impl<A: Application, S: Signer> std::fmt::Debug for Wallet<A, S> {
     }
 }
 
-/// Why a call had no effect, or may have had none.
+/// The reason a call had, or may have had, no effect.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError<E> {
-    /// It is too long.
+    /// The call is too long.
     #[error(transparent)]
-    Long(#[from] Long),
-    /// It isn't signed.
+    Long(#[from] CallTooLong),
+    /// Signing failed.
     #[error(transparent)]
     Unsigned(#[from] SignError),
-    /// The group didn't take it, or didn't agree in time.
+    /// The group did not accept the transaction, or did not finalize it in time.
     #[error(transparent)]
     Group(#[from] SubmitError),
-    /// It was final and took no effect: others came first.
+    /// The transaction was finalized without effect, because others came first.
     #[error(transparent)]
     Refused(#[from] Refused<E>),
-    /// The member by which it was asked had no place for it, or not for so long.
+    /// The member's mempool rejected or evicted the transaction.
     #[error(transparent)]
-    Turned(#[from] Turned),
+    Turned(#[from] MempoolError),
 }

@@ -1,16 +1,16 @@
-//! An admin's folder: what founds a closed mesh, and whoever is in it.
+//! The admin folder: the key and genesis of a closed mesh, and a record of its members.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `admin.key` | the admin's secret key, for its owner only; whoever has it decides who is in |
-//! | `genesis` | the mesh's genesis as text; no secret |
-//! | `record` | what was signed with the key, a line each; no secret |
+//! | `admin.key` | the admin's secret key, owner-only; its holder controls membership |
+//! | `genesis` | the mesh's genesis as text; not secret |
+//! | `record` | everything signed with the key, one line each; not secret |
 //!
-//! The folder isn't needed where a node runs: it may be kept elsewhere, and offline. A mesh that is
-//! founded has two, each with a key of its own: one to use, and a spare one.
+//! A running node doesn't need the folder, so it can be stored elsewhere and offline. Founding a
+//! mesh creates two folders, each with its own key: a primary and a spare.
 //!
-//! A line of the record begins with a word: `invite` and `member`, each with the id that was let
-//! in, the role and until when; and `revocation`, with its text.
+//! Each line of the record starts with a keyword: `invite` or `member`, followed by the admitted
+//! id, the role and the expiry; or `revocation`, followed by its text.
 
 use std::{
     fs::{self, OpenOptions},
@@ -30,16 +30,16 @@ use anyhow::Context as _;
 
 use crate::{commands::mesh::key_of, output};
 
-/// What an admin holds.
+/// An open admin folder.
 pub(crate) struct Admin {
     pub(crate) genesis: Genesis,
     pub(crate) key: SecretKey,
     folder: PathBuf,
 }
 
-/// What an admin's key was used for.
+/// A record of one use of the admin key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Signed {
+pub(crate) enum AuditEntry {
     /// An invite, by its id.
     Invite(PublicKey, Role, Wall),
     /// A membership.
@@ -47,7 +47,7 @@ pub(crate) enum Signed {
     Revocation(Revocation),
 }
 
-impl Signed {
+impl AuditEntry {
     fn line(&self) -> String {
         let granted = |what, key: &PublicKey, role: &Role, until: &Wall| {
             format!("{what} {} {role} {}", peer_id(key), until.as_secs())
@@ -59,7 +59,7 @@ impl Signed {
         }
     }
 
-    /// `None` for what a later release wrote, or was torn.
+    /// Returns `None` for a torn line, or one written by a later release.
     fn parse(line: &str) -> Option<Self> {
         let (what, rest) = line.split_once(' ')?;
         if what == "revocation" {
@@ -89,7 +89,7 @@ impl Admin {
         folder.join("record")
     }
 
-    /// Founds a mesh that a spare key can admit to, too. Never replaces one.
+    /// Founds a mesh with a primary and a spare admin key. Never overwrites an existing mesh.
     pub(crate) fn found(
         folder: &Path,
         spare: &Path,
@@ -104,7 +104,7 @@ impl Admin {
                 genesis_file.display()
             );
         }
-        let (key, spare_key) = (key_in(folder)?, key_in(spare)?);
+        let (key, spare_key) = (load_or_create_key(folder)?, load_or_create_key(spare)?);
         anyhow::ensure!(
             key.public() != spare_key.public(),
             "the spare key needs a folder of its own"
@@ -117,15 +117,15 @@ impl Admin {
             error => error.into(),
         })?;
         write_genesis(spare, &genesis)?;
-        // Both or none, so that the command can be repeated.
+        // Write both or neither, so that the command can be retried.
         write_genesis(folder, &genesis).inspect_err(|_| {
             let _ = fs::remove_file(Self::genesis_file(spare));
         })?;
         Ok(Self { genesis, key, folder: folder.to_owned() })
     }
 
-    /// Reads what was founded. Where only the key is, as with an admin who was named at the
-    /// founding, the genesis is that of the node which keeps its data in `data`.
+    /// Opens an admin folder. If it holds only a key, as for an additional admin named at the
+    /// founding, the genesis is copied from the node's data folder `data`.
     pub(crate) fn open(folder: &Path, data: &Path) -> anyhow::Result<Self> {
         let file = Self::genesis_file(folder);
         if !file.exists()
@@ -147,14 +147,14 @@ impl Admin {
         Ok(Self { genesis, key, folder: folder.to_owned() })
     }
 
-    /// What the key was used for, oldest first, as far as it is recorded.
-    pub(crate) fn record(&self) -> Vec<Signed> {
+    /// Returns the recorded uses of the key, oldest first.
+    pub(crate) fn audit_log(&self) -> Vec<AuditEntry> {
         let text = fs::read_to_string(Self::record_file(&self.folder)).unwrap_or_default();
-        text.lines().filter_map(Signed::parse).collect()
+        text.lines().filter_map(AuditEntry::parse).collect()
     }
 
-    /// Records what the key is used for. A folder that can't be written to is no reason to stop.
-    pub(crate) fn note(&self, signed: &Signed) {
+    /// Records a use of the key. An unwritable folder only causes a warning.
+    pub(crate) fn log(&self, signed: &AuditEntry) {
         let path = Self::record_file(&self.folder);
         let write = || -> io::Result<()> {
             if let Err(error) = files::create_private(&path)
@@ -163,7 +163,7 @@ impl Admin {
                 return Err(error);
             }
             let mut file = OpenOptions::new().append(true).open(&path)?;
-            // After a torn line this one is whole all the same.
+            // The leading newline separates this line from a torn predecessor.
             file.write_all(format!("\n{}\n", signed.line()).as_bytes())?;
             file.sync_all()
         };
@@ -172,7 +172,7 @@ impl Admin {
         }
     }
 
-    /// The genesis alone, if there is one.
+    /// Reads only the genesis, if there is one.
     pub(crate) fn genesis(folder: &Path) -> Option<Genesis> {
         parse_genesis(&fs::read_to_string(Self::genesis_file(folder)).ok()?).ok()
     }
@@ -182,9 +182,8 @@ impl Admin {
     }
 }
 
-/// The key in this folder: one that was made by hand, or by a founding that broke off, or else a
-/// new one.
-fn key_in(folder: &Path) -> anyhow::Result<SecretKey> {
+/// Loads the folder's key (created manually or by an interrupted founding), or generates one.
+fn load_or_create_key(folder: &Path) -> anyhow::Result<SecretKey> {
     let made = files::create_private_dir(folder);
     made.with_context(|| format!("can't make the folder {}", folder.display()))?;
     let file = Admin::key_file(folder);
@@ -241,16 +240,16 @@ mod tests {
         let (key, until) = (admin.key.public(), Wall::from_secs(1_800_000_000));
         let revocation = Revocation::sign(&admin.issuer().unwrap(), key, until).unwrap();
         let signed = [
-            Signed::Invite(key, Role::Writer, until),
-            Signed::Member(key, Role::Reader, until),
-            Signed::Revocation(revocation),
+            AuditEntry::Invite(key, Role::Writer, until),
+            AuditEntry::Member(key, Role::Reader, until),
+            AuditEntry::Revocation(revocation),
         ];
         for signed in &signed {
-            admin.note(signed);
+            admin.log(signed);
             let mut file =
                 OpenOptions::new().append(true).open(Admin::record_file(&admin.folder)).unwrap();
             file.write_all(b"revocation aether_revo").unwrap();
         }
-        assert_eq!(admin.record(), signed);
+        assert_eq!(admin.audit_log(), signed);
     }
 }

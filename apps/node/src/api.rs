@@ -1,39 +1,39 @@
-//! The local HTTP interface of a running node.
+//! The local HTTP API of a running node.
 //!
 //! Everything under `/v1` is described by the OpenAPI document at `/v1/openapi.json`, which is
-//! made from the handlers themselves. Live data are server-sent events. Errors are problem
-//! documents (RFC 9457). Beside it stand `/health/live`, `/health/ready` (and `/health`, the
-//! same), and `/metrics` in the OpenMetrics text format.
+//! generated from the handlers. Live data is sent as server-sent events. Errors are problem
+//! documents (RFC 9457). The node also serves `/health/live`, `/health/ready` (alias `/health`),
+//! and `/metrics` in the OpenMetrics text format.
 //!
-//! **Who may use it.** On loopback, where it listens unless told otherwise, whoever reaches it
-//! controls the node. With `api.auth = "token"` each request must carry a token, in the header
-//! `Authorization: Bearer TOKEN` (RFC 6750); an address beyond loopback is refused without that.
-//! There are two kinds, alike in form, and each grants a role until it expires or is revoked:
+//! **Authorization.** By default the API listens on loopback, and anyone who can connect controls
+//! the node. With `api.auth = "token"`, which is required for non-loopback addresses, each request
+//! must carry the header `Authorization: Bearer TOKEN` (RFC 6750). There are two kinds of token
+//! with the same format. Each grants a role until it expires or is revoked:
 //!
-//! - a token of this interface, which `aether api token` signs with the node's key and
-//!   `aether api revoke` takes back; it is good at this node alone, and lets nobody into any mesh;
-//! - an invite to the closed mesh that the node is in; it is good at each of its nodes.
+//! - an API token, which `aether api token` signs with the node's key and `aether api revoke`
+//!   revokes; it is valid at this node only and grants no access to any mesh;
+//! - an invite to the node's closed mesh; it is valid at every node of that mesh.
 //!
 //! | role | may |
 //! |---|---|
-//! | none needed | ask for health, and for the OpenAPI document |
-//! | reader | read: status, peers, what the network allows, lists, messages, blobs, maps, partitioned ones too, documents, presence, archives of spaces, groups and ledgers with their proofs, metrics |
-//! | writer, validator | publish, call services, add and get blobs, pin and unpin them, found spaces and partitioned maps, write to maps, documents and groups, submit transactions to ledgers, say where the served site is from and purge it, say things of the node in spaces, see tickets |
-//! | admin | dial, revoke, renew the node; join, import, compact, close, open and delete spaces, and change who may do what in them; join partitioned maps, and say which nodes hold them; found, join and leave groups and ledgers, and vote on who votes in them; remove blobs; read and write files where the node runs |
+//! | none needed | read health and the OpenAPI document |
+//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, metrics |
+//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents and groups, submit transactions to ledgers, set the served site's source and purge it, set the node's presence in spaces, read tickets |
+//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; remove blobs; read and write files on the node's machine |
 //!
-//! A token is judged when a request begins. A stream of events ends within five seconds if its
-//! token is revoked before it expires; expiry alone doesn't end it.
+//! A token is checked when a request starts. An event stream ends within five seconds if its token
+//! is revoked before it expires; expiry alone doesn't end it.
 //!
-//! **TLS.** With `api.tls` the interface speaks TLS 1.3, by a certificate that the node makes once
-//! and keeps, or by one that is given; with `api.client_ca` clients must show one too. Without TLS
-//! whoever sees the traffic has the tokens. A [`Client`](crate::Client) of the same user on the
-//! same machine needs no flag: `api.json` in the data folder, for its owner only, holds an admin's
-//! token and the certificate.
+//! **TLS.** With `api.tls` the API uses TLS 1.3, with a configured certificate or one that the node
+//! generates once and stores. With `api.client_ca` clients must present a certificate too. Without
+//! TLS, an eavesdropper can read the tokens. A [`Client`](crate::Client) run by the same user on
+//! the same machine needs no flags: the owner-only file `api.json` in the data folder holds an
+//! admin token and the certificate.
 //!
-//! `/explorer` shows the node's ledgers to a browser. Its pages ask the routes above, and their
-//! reader for a token where those do; they check proofs by themselves.
+//! `/explorer` shows the node's ledgers in a browser. Its pages call the routes above, prompt for a
+//! token if one is required, and verify proofs themselves.
 //!
-//! It refuses what web pages of other origins send, whatever they carry.
+//! Requests from web pages of other origins are rejected regardless of their credentials.
 
 mod access;
 mod auth;
@@ -41,6 +41,7 @@ mod blobs;
 mod cdn;
 mod conditions;
 mod documents;
+mod drain;
 mod explorer;
 mod form;
 mod groups;
@@ -48,20 +49,19 @@ mod guard;
 mod health;
 mod json;
 mod ledgers;
+mod limiter;
 mod media;
 mod node;
 mod openapi;
 mod pmaps;
 mod presence;
 mod problem;
-mod room;
 mod routes;
 mod serve;
 mod services;
 mod spaces;
 mod topics;
 mod types;
-mod unread;
 
 use std::{sync::Arc, time::Duration};
 
@@ -84,11 +84,11 @@ use tokio::{
 };
 
 use crate::{
+    api_tokens::ApiTokens,
     config::{self, Api as Settings},
-    interface::Interface,
 };
 
-use self::room::Room;
+use self::limiter::Limiter;
 pub(crate) use self::{auth::Auth, serve::serve};
 pub use self::{
     problem::Problem,
@@ -111,36 +111,36 @@ pub use self::{
     },
 };
 
-/// Live streams that go on at a time. Each of the kinds here has room of its own: what waits for a
-/// blob that nobody has holds up no message.
+/// Maximum concurrent event streams. Each kind of request below has a separate limit, so that
+/// waiting for an unavailable blob never delays a message.
 const MAX_STREAMS: usize = 64;
-/// Requests to publish at a time; more wait.
+/// Maximum concurrent publish requests; further ones wait.
 const MAX_PUBLISHING: usize = 64;
-/// Readers at a time of blobs that have to come from others; more wait.
+/// Maximum concurrent reads of blobs that must be fetched from peers; further ones wait.
 const MAX_FETCHING: usize = 64;
-/// Requests at a time that read or write much; more wait.
+/// Maximum concurrent requests that read or write a lot of data; further ones wait.
 const MAX_WORK: usize = 64;
-/// Files at a time that come or go as fast as their clients are; more wait.
+/// Maximum concurrent client-paced uploads and downloads; further ones wait.
 const MAX_TRANSFERS: usize = 64;
-/// Bytes of a JSON body.
+/// Maximum size of a JSON body, in bytes.
 const MAX_BODY: usize = 16 * 1024;
-/// Bytes of a call's arguments in JSON, and of what is written to a map or a document at once.
+/// Maximum size in bytes of a call's JSON arguments, or of one write to a map or document.
 const MAX_ARGUMENTS: usize = 4 * 1024 * 1024;
-/// How often an idle stream is told to be alive.
+/// Interval between keep-alives on an idle stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// Tells when the program stops.
+/// The receiving side of the program's shutdown signal.
 #[derive(Clone, Debug)]
-pub(crate) struct Stopping(watch::Receiver<bool>);
+pub(crate) struct Shutdown(watch::Receiver<bool>);
 
-impl Stopping {
-    /// The signal, and the one who hears it.
+impl Shutdown {
+    /// Creates the signal's sender and receiver.
     pub(crate) fn new() -> (watch::Sender<bool>, Self) {
-        let (signal, heard) = watch::channel(false);
-        (signal, Self(heard))
+        let (signal, receiver) = watch::channel(false);
+        (signal, Self(receiver))
     }
 
-    /// Waits for the signal. Whoever was to give it and is gone has given it.
+    /// Waits for the signal. Dropping the sender counts as a signal.
     pub(crate) async fn wait(&mut self) {
         let _ = self.0.wait_for(|stop| *stop).await;
     }
@@ -150,35 +150,35 @@ impl Stopping {
     }
 }
 
-/// What handlers share.
+/// State shared by all handlers.
 #[derive(Clone)]
 pub(crate) struct Api(Arc<Inner>);
 
-/// What there is one of in the program, and the interface shows.
-pub(crate) struct Shared {
+/// The program-wide components that the API exposes.
+pub(crate) struct Components {
     pub(crate) node: Node,
     pub(crate) spaces: aether_crdt::Spaces,
     pub(crate) groups: crate::groups::Groups,
-    pub(crate) site: Option<crate::site::Serving>,
+    pub(crate) site: Option<crate::site::SiteHost>,
 }
 
 struct Inner {
     node: Node,
     spaces: aether_crdt::Spaces,
     groups: crate::groups::Groups,
-    site: Option<crate::site::Serving>,
-    interface: Arc<Interface>,
+    site: Option<crate::site::SiteHost>,
+    tokens: Arc<ApiTokens>,
     hosts: Vec<String>,
     started: Instant,
-    stopping: Stopping,
-    streams: Room,
-    turns: Room,
-    transfers: Room,
-    fetching: Room,
+    shutdown: Shutdown,
+    streams: Limiter,
+    work: Limiter,
+    transfers: Limiter,
+    fetching: Limiter,
     conditional: Mutex<()>,
-    topics: topics::Kept,
-    documents: documents::Kept,
-    presence: presence::Kept,
+    topics: topics::TopicCache,
+    documents: documents::DocumentCache,
+    presence: presence::PresenceCache,
     openapi: String,
 }
 
@@ -195,66 +195,66 @@ impl Api {
         &self.0.groups
     }
 
-    fn site(&self) -> Option<&crate::site::Serving> {
+    fn site(&self) -> Option<&crate::site::SiteHost> {
         self.0.site.as_ref()
     }
 
-    fn documents(&self) -> &documents::Kept {
+    fn documents(&self) -> &documents::DocumentCache {
         &self.0.documents
     }
 
-    fn presence(&self) -> &presence::Kept {
+    fn presence(&self) -> &presence::PresenceCache {
         &self.0.presence
     }
 
-    fn interface(&self) -> Arc<Interface> {
-        self.0.interface.clone()
+    fn tokens(&self) -> Arc<ApiTokens> {
+        self.0.tokens.clone()
     }
 
     fn hosts(&self) -> &[String] {
         &self.0.hosts
     }
 
-    fn stopping(&self) -> Stopping {
-        self.0.stopping.clone()
+    fn shutdown(&self) -> Shutdown {
+        self.0.shutdown.clone()
     }
 
-    /// Room for one more stream.
-    fn stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        self.0.streams.free().ok_or_else(|| {
+    /// Reserves a slot for an event stream, or fails if none is free.
+    fn stream_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.0.streams.try_acquire().ok_or_else(|| {
             Problem::busy(format!("{MAX_STREAMS} streams are open, which is the limit; close one"))
         })
     }
 
-    /// The turn of a request that reads or writes much, and then ends.
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        self.turns().turn().await
+    /// Waits for a permit for a finite request that reads or writes a lot of data.
+    async fn work_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.work_limiter().admit().await
     }
 
-    fn turns(&self) -> &Room {
-        &self.0.turns
+    fn work_limiter(&self) -> &Limiter {
+        &self.0.work
     }
 
-    /// The turn of a file that comes or goes as fast as the client is.
-    async fn transfer(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        self.0.transfers.turn().await
+    /// Waits for a permit for a client-paced upload or download.
+    async fn transfer_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.0.transfers.admit().await
     }
 
-    /// The turn of a blob's reader that others have to be asked for.
-    async fn fetching(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        self.0.fetching.turn().await
+    /// Waits for a permit to read a blob that must be fetched from peers.
+    async fn fetch_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.0.fetching.admit().await
     }
 
-    /// Held by a request that looks at what is there and then writes: one does at a time.
-    async fn alone(&self, headers: &HeaderMap) -> Option<MutexGuard<'_, ()>> {
+    /// Serializes conditional requests, which check the current state and then write.
+    async fn lock_if_conditional(&self, headers: &HeaderMap) -> Option<MutexGuard<'_, ()>> {
         match conditions::has_any(headers) {
             true => Some(self.0.conditional.lock().await),
             false => None,
         }
     }
 
-    /// Answers with events, each under its name, until the program stops or the client goes. The
-    /// stream holds its room until then.
+    /// Responds with named server-sent events until the program stops or the client disconnects.
+    /// The stream holds `permit` until then.
     fn events<S, T>(
         &self,
         permit: OwnedSemaphorePermit,
@@ -264,12 +264,11 @@ impl Api {
         S: Stream<Item = (&'static str, T)> + Send + 'static,
         T: Serialize + 'static,
     {
-        self.numbered(permit, events.map(|(name, event)| (None, name, event)))
+        self.events_with_ids(permit, events.map(|(name, event)| (None, name, event)))
     }
 
-    /// The same, where an event may have an id, which a client that comes back sends as
-    /// `Last-Event-ID`.
-    fn numbered<S, T>(
+    /// Like `events`, with optional ids, which a reconnecting client sends as `Last-Event-ID`.
+    fn events_with_ids<S, T>(
         &self,
         permit: OwnedSemaphorePermit,
         events: S,
@@ -278,10 +277,10 @@ impl Api {
         S: Stream<Item = (Option<u64>, &'static str, T)> + Send + 'static,
         T: Serialize + 'static,
     {
-        let mut stopping = self.stopping();
-        let events = events.take_until(async move { stopping.wait().await });
+        let mut shutdown = self.shutdown();
+        let events = events.take_until(async move { shutdown.wait().await });
         let events = events.map(move |(id, name, event)| {
-            // Dropped with the stream, and not before.
+            // Capture the permit, so that it is dropped with the stream.
             let _ = &permit;
             let sent = Event::default().event(name);
             let sent = match id {
@@ -294,23 +293,23 @@ impl Api {
     }
 }
 
-/// The number of the last event that a client had which comes back (WHATWG HTML, section 9.2.4).
-fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+/// Parses the `Last-Event-ID` of a reconnecting client (WHATWG HTML, section 9.2.4).
+fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let number = |id: &HeaderValue| id.to_str().ok()?.trim().parse().ok();
     let wrong = "Last-Event-ID is the number of an event that came from here";
     let wrong = || Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong);
     headers.get("last-event-id").map(|id| number(id).ok_or_else(wrong)).transpose()
 }
 
-/// All routes over a node.
+/// Builds the router with all routes and middleware.
 pub(crate) fn router(
-    Shared { node, spaces, groups, site }: Shared,
-    interface: Arc<Interface>,
+    Components { node, spaces, groups, site }: Components,
+    tokens: Arc<ApiTokens>,
     settings: &Settings,
-    stopping: Stopping,
+    shutdown: Shutdown,
 ) -> Router {
-    let asks = settings.auth == config::Auth::Token;
-    let auth = Auth::new(node.clone(), interface.clone(), asks);
+    let needs_token = settings.auth == config::Auth::Token;
+    let auth = Auth::new(node.clone(), tokens.clone(), needs_token);
     let (router, openapi) = routes::routes(&auth).split();
     #[expect(clippy::disallowed_methods, reason = "the uptime is the program's own")]
     let started = Instant::now();
@@ -319,42 +318,42 @@ pub(crate) fn router(
         spaces,
         groups,
         site,
-        interface,
+        tokens,
         hosts: settings.hosts.clone(),
         started,
-        stopping,
-        streams: Room::new(MAX_STREAMS),
-        turns: Room::new(MAX_WORK),
-        transfers: Room::new(MAX_TRANSFERS),
-        fetching: Room::new(MAX_FETCHING),
+        shutdown,
+        streams: Limiter::new(MAX_STREAMS),
+        work: Limiter::new(MAX_WORK),
+        transfers: Limiter::new(MAX_TRANSFERS),
+        fetching: Limiter::new(MAX_FETCHING),
         conditional: Mutex::default(),
-        topics: topics::Kept::default(),
-        documents: documents::Kept::default(),
-        presence: presence::Kept::default(),
+        topics: topics::TopicCache::default(),
+        documents: documents::DocumentCache::default(),
+        presence: presence::PresenceCache::default(),
         openapi: openapi::finish(openapi),
     }));
-    // What comes last sees requests first.
+    // The last layer sees requests first.
     let router = router
         .layer(DefaultBodyLimit::max(MAX_BODY))
-        .layer(middleware::from_fn(conditions::judge))
-        .layer(middleware::from_fn(media::bounded))
-        .layer(media::unpacking())
-        .layer(middleware::from_fn(media::known))
+        .layer(middleware::from_fn(conditions::evaluate))
+        .layer(middleware::from_fn(media::limit_ratio))
+        .layer(media::decompression())
+        .layer(middleware::from_fn(media::normalize))
         .layer(middleware::map_response(problem::unify))
-        .layer(middleware::map_response(unbuffered))
+        .layer(middleware::map_response(disable_buffering))
         .layer(middleware::from_fn_with_state(api.clone(), guard::guard))
-        .layer(middleware::from_fn(unread::read));
-    // On this machine it takes longer to pack an answer than to send it.
+        .layer(middleware::from_fn(drain::drain_rejected));
+    // On loopback, compressing a response takes longer than sending it.
     let router = match settings.listen.ip().is_loopback() {
         true => router,
-        false => router.layer(media::packing()),
+        false => router.layer(media::compression()),
     };
     router.with_state(api)
 }
 
-/// Proxies such as nginx hold back what they pass on until a buffer is full, unless they are told;
-/// others do while they pack it.
-async fn unbuffered(mut response: Response) -> Response {
+/// Tells proxies not to delay event streams: nginx buffers responses by default, and other proxies
+/// buffer while compressing.
+async fn disable_buffering(mut response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
         let headers = response.headers_mut();

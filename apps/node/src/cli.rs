@@ -2,13 +2,13 @@
 //!
 //! | exit code | meaning |
 //! |---|---|
-//! | 0 | done; also when the reader of the output is gone, and after Ctrl-C of what only watches |
-//! | 1 | failed |
-//! | 2 | the command line or the settings are wrong |
-//! | 3 | no node runs, or it can't be reached |
-//! | 4 | what was waited for did not come in time |
-//! | 5 | `aether doctor` found something that hinders the node |
-//! | 130 | stopped by Ctrl-C before it was known to be done: it may have taken effect |
+//! | 0 | success; also when stdout is closed, and after Ctrl-C of a command that only watches |
+//! | 1 | failure |
+//! | 2 | invalid command line or settings |
+//! | 3 | no node is running, or the node is unreachable |
+//! | 4 | timed out |
+//! | 5 | `aether doctor` found a problem that hinders the node |
+//! | 130 | interrupted by Ctrl-C with the outcome unknown: the command may have taken effect |
 
 mod cdn;
 mod doctor;
@@ -26,23 +26,25 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 
 use self::interface::Interface;
 pub(crate) use self::{
-    cdn::{Cdn, Curator, Meant, Which},
+    cdn::{Cdn, PurgeArgs, SiteArgs, SiteCommand},
     doctor::Doctor,
-    documents::{Attending, Doc, Paper, Watching},
-    groups::{Asked, Club, Expecting, Founded, Group, Position},
+    documents::{Doc, DocArgs, DocWatchArgs, PresenceArgs},
+    groups::{CasCondition, Group, GroupArgs, GroupCallArgs, NewGroupArgs, Position},
     interface::{Api, Remote, Secret},
-    ledgers::{Dev, Faucet, Keys, Ledger, NewStakes, Period, Signed, Teller, Voter},
-    meshes::{AdminFolder, Granted, Mesh},
-    pmaps::{Pmap, Sheet, Used},
+    ledgers::{
+        Dev, Faucet, Keys, Ledger, LedgerCommand, Period, SignArgs, StakingArgs, ValidatorArgs,
+    },
+    meshes::{AdminFolder, GrantArgs, Mesh},
+    pmaps::{Pmap, PmapArgs, PmapCallArgs},
     spaces::{
-        Columns, Decimal, Encoding, Exported, Format, Imported, Map, Place, Scanned, Space, Table,
-        Watched,
+        Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
+        MapWatchArgs, ScanArgs, Space,
     },
 };
 use crate::{
     client::ClientError,
     commands,
-    config::{Given, Loaded, SettingsError, load},
+    config::{Loaded, Override, SettingsError, load},
 };
 
 const AFTER_HELP: &str = "\
@@ -53,7 +55,7 @@ Settings come from defaults, then the config file, then variables such as
 AETHER_NETWORK__SEEDS, then flags; a later one replaces an earlier one, lists too.
 `aether config default` prints a file with every key.";
 
-/// A node of an Aether mesh: peers that find each other and talk, with no server in the middle.
+/// A node of an Aether mesh: peers that discover each other and communicate without a server.
 #[derive(Debug, Parser)]
 #[command(name = "aether", version, after_help = AFTER_HELP)]
 struct Cli {
@@ -63,26 +65,26 @@ struct Cli {
     command: Command,
 }
 
-/// Flags of every command.
+/// Flags shared by all commands.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
-    /// Config file [default: $XDG_CONFIG_HOME/aether/config.toml, if there is one]
+    /// Config file [default: $XDG_CONFIG_HOME/aether/config.toml, if it exists]
     #[arg(long, global = true, value_name = "FILE", env = "AETHER_CONFIG")]
     pub(crate) config: Option<PathBuf>,
-    /// Folder of the node's key and memory
+    /// Data folder, which holds the node's key and state
     #[arg(long, global = true, value_name = "FOLDER")]
     pub(crate) data: Option<PathBuf>,
-    /// Form of the output
+    /// Output format
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }
 
-/// Form of the output.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// For people.
+    /// Human-readable.
     Table,
-    /// For programs.
+    /// Machine-readable.
     Json,
 }
 
@@ -90,63 +92,63 @@ pub(crate) enum Output {
 enum Command {
     /// Run a node until Ctrl-C or SIGTERM
     Run(Box<Run>),
-    /// Make or show an identity
+    /// Create or show an identity
     #[command(subcommand)]
     Key(Key),
-    /// Show the running node
+    /// Show the status of the running node
     Status(Remote),
     /// Show the members of the mesh and the connected peers
     Peers(Remote),
-    /// Say what this network allows, and what to do about it; ends with 5 if something hinders
+    /// Diagnose network connectivity and suggest fixes; exits with 5 if there is a problem
     ///
-    /// It asks the node that runs. Without one it starts a node with the same settings for some
-    /// seconds. It talks to nobody but the seeds and peers that the node has anyway.
+    /// Queries the running node. If none is running, starts one with the same settings for a few
+    /// seconds. Contacts only the seeds and peers that the node would use anyway.
     Doctor(Box<Doctor>),
-    /// Publish and receive
+    /// Publish and subscribe to topics
     #[command(subcommand)]
     Topic(Topic),
-    /// See and call services
+    /// List and call services
     #[command(subcommand)]
     Service(Service),
-    /// Add, get and keep content by its hash
+    /// Add, fetch and pin content-addressed blobs
     #[command(subcommand)]
     Blob(Blob),
-    /// Found spaces and join them: state that all who have it write to, and that converges
+    /// Create and join spaces: replicated state that all members write to and that converges
     #[command(subcommand)]
     Space(Space),
     /// Read and write the maps of spaces
     #[command(subcommand)]
     Map(Box<Map>),
-    /// Found, hold and use partitioned maps: each node that serves one holds a part of it
+    /// Create, serve and use partitioned maps: each serving node stores a part of the map
     #[command(subcommand)]
     Pmap(Box<Pmap>),
-    /// Found groups and use them: nodes that agree on one order of changes, though some may lie
+    /// Create and use groups: nodes that agree on an order of changes, even if some are malicious
     #[command(subcommand)]
     Group(Box<Group>),
-    /// Found ledgers and use them: accounts that sign payments, and tokens that anybody issues
+    /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]
     Ledger(Box<Ledger>),
-    /// Serve a site from a cache at the edge, together with other nodes or alone
+    /// Serve a site from an edge cache, alone or together with other nodes
     #[command(subcommand)]
     Cdn(Cdn),
-    /// Read and edit the documents of spaces: texts that many write at once
+    /// Read and edit the documents of spaces: texts that several people can edit concurrently
     #[command(subcommand)]
     Doc(Box<Doc>),
-    /// Found a closed mesh, and say who is in it
+    /// Create a closed mesh and manage its members
     #[command(subcommand)]
     Mesh(Box<Mesh>),
-    /// Say who may use the interface of this node
+    /// Manage access to this node's HTTP API
     #[command(subcommand)]
     Api(Box<Api>),
     /// Check and show settings
     #[command(subcommand)]
     Config(Config),
-    /// Make what a disk has damaged anew, of all that can still be read; no node may run
+    /// Rebuild a corrupted store from the data that is still readable; the node must be stopped
     ///
-    /// The damaged store is kept beside the new one. What it lost of spaces comes from their other
-    /// members when the node runs again. What this node alone had written is lost.
+    /// The corrupted store is kept next to the new one. Missing data of spaces is fetched from
+    /// their other members once the node runs again. Missing data that only this node had is lost.
     Repair {
-        /// Say what would be kept, and change nothing
+        /// Report what would be recovered, without changing anything
         #[arg(long)]
         dry_run: bool,
     },
@@ -157,10 +159,10 @@ enum Command {
     },
 }
 
-/// Flags of `aether run`. Each stands for the key that its help names.
+/// Flags of `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// Where the node lives: local, lan, internet or closed (preset)
+    /// Network environment: local, lan, internet or closed (preset)
     #[arg(long)]
     preset: Option<String>,
     /// Name of the mesh (mesh)
@@ -168,36 +170,36 @@ pub(crate) struct Run {
     mesh: Option<String>,
     /// Join a closed mesh with this invite or membership (access.invite)
     ///
-    /// Others on this machine see it: AETHER_ACCESS__INVITE and the config file are more discreet.
+    /// Other users of this machine can see flags: prefer AETHER_ACCESS__INVITE or the config file.
     #[arg(long, value_name = "TOKEN")]
     invite: Option<String>,
-    /// Folder of an admin's key: renew the members of a closed mesh (access.admin)
+    /// Folder with an admin key, used to renew the members of a closed mesh (access.admin)
     #[arg(long, value_name = "FOLDER")]
     admin: Option<String>,
     /// Addresses to listen on (network.listen)
     #[arg(long, value_name = "ADDR", num_args = 1..)]
     listen: Vec<String>,
-    /// Nodes to begin with (network.seeds)
+    /// Nodes to bootstrap from (network.seeds)
     #[arg(long, value_name = "ADDR", num_args = 1..)]
     seed: Vec<String>,
-    /// Relay connections for nodes that can't be reached (roles.relay)
+    /// Relay connections for nodes that are not directly reachable (roles.relay)
     #[arg(long)]
     relay: bool,
-    /// Keep a list of nodes for others (roles.rendezvous)
+    /// Act as a rendezvous point, where nodes discover each other (roles.rendezvous)
     #[arg(long)]
     rendezvous: bool,
     #[command(flatten)]
     interface: Interface,
-    /// What is logged, such as info,aether_mesh=debug (log.filter)
+    /// Log filter, such as info,aether_mesh=debug (log.filter)
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// human or json (log.format)
+    /// Log format: human or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
 }
 
 impl Run {
-    fn given(&self) -> Vec<Given> {
+    fn overrides(&self) -> Vec<Override> {
         let texts = [
             ("--preset", "preset", &self.preset),
             ("--mesh", "mesh", &self.mesh),
@@ -212,26 +214,26 @@ impl Run {
             ("--log-format", "log.format", &self.log_format),
         ];
         let texts = texts.into_iter().filter_map(|(flag, key, text)| {
-            text.as_ref().map(|text| Given::flag(flag, key, text.clone()))
+            text.as_ref().map(|text| Override::flag(flag, key, text.clone()))
         });
         let lists =
             [("--listen", "network.listen", &self.listen), ("--seed", "network.seeds", &self.seed)];
         let lists = lists.into_iter().filter(|(_, _, list)| !list.is_empty());
-        let lists = lists.map(|(flag, key, list)| Given::flag(flag, key, list.clone()));
+        let lists = lists.map(|(flag, key, list)| Override::flag(flag, key, list.clone()));
         let switches = [
             ("--relay", "roles.relay", self.relay),
             ("--rendezvous", "roles.rendezvous", self.rendezvous),
             ("--api-tls", "api.tls", self.interface.api_tls),
         ];
         let switches = switches.into_iter().filter(|(_, _, set)| *set);
-        let switches = switches.map(|(flag, key, _)| Given::flag(flag, key, true));
+        let switches = switches.map(|(flag, key, _)| Override::flag(flag, key, true));
         texts.chain(lists).chain(switches).collect()
     }
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Key {
-    /// Make a new identity; never replaces one
+    /// Generate a new identity; never overwrites an existing one
     New {
         /// The key file [default: identity.key in the data folder]
         file: Option<PathBuf>,
@@ -245,35 +247,35 @@ pub(crate) enum Key {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Topic {
-    /// Publish each line of the input as a message
+    /// Publish each line of stdin as a message
     Publish {
         /// The topic's name
         name: String,
         #[command(flatten)]
         remote: Remote,
-        /// Wait until so many connected nodes read the topic
+        /// Wait until this many connected nodes subscribe to the topic
         #[arg(long, value_name = "NODES", default_value_t = 0)]
         wait: usize,
-        /// How long to wait for them
+        /// How long to wait for the subscribers
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
         timeout: Duration,
-        /// Who publishes: `subscribe` with the same id at this node doesn't print the messages
+        /// Client id: `subscribe` with the same id on this node skips these messages
         #[arg(long, value_name = "ID")]
         client_id: Option<String>,
     },
-    /// Print messages as they come, each on a line; control characters are escaped
+    /// Print messages as they arrive, one per line; control characters are escaped
     Subscribe {
         /// The topic's name
         name: String,
         #[command(flatten)]
         remote: Remote,
-        /// Stop after so many messages
+        /// Stop after this many messages
         #[arg(long, value_name = "MESSAGES")]
         count: Option<u64>,
-        /// Stop after so long; without all of --count this exits with 4
+        /// Stop after this long; exits with 4 if --count was not reached
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
-        /// Who reads: what is published at this node under the same id is left out
+        /// Client id: skip messages published on this node with the same id
         #[arg(long, value_name = "ID")]
         client_id: Option<String>,
     },
@@ -281,7 +283,7 @@ pub(crate) enum Topic {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Service {
-    /// Show the instances of all services that the node knows
+    /// List the instances of all services known to the node
     List(Remote),
     /// Call a service, and print its reply as JSON
     Call(Box<ServiceCall>),
@@ -291,86 +293,86 @@ pub(crate) enum Service {
 pub(crate) struct ServiceCall {
     /// The service's name
     pub(crate) service: String,
-    /// What is asked of it
+    /// The endpoint to call
     pub(crate) endpoint: String,
-    /// The arguments as JSON; `-` reads them from the input
+    /// The arguments as JSON; `-` reads them from stdin
     #[arg(default_value = "null", allow_negative_numbers = true)]
     pub(crate) arguments: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
-    /// How long the call may take, retries included
+    /// Time limit for the call, including retries
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     pub(crate) deadline: Duration,
-    /// The call may be made twice with the effect of once, so it may be tried again
+    /// Allow retries: making the call twice has the same effect as making it once
     #[arg(long)]
     pub(crate) idempotent: bool,
-    /// Ask the instance that owns this key
+    /// Call the instance that owns this key
     #[arg(long, value_name = "KEY", conflicts_with = "every")]
     pub(crate) owner: Option<String>,
-    /// Ask every instance
+    /// Call every instance
     #[arg(long)]
     pub(crate) every: bool,
-    /// The endpoint answers with a stream: print each item on a line
+    /// The endpoint returns a stream: print one item per line
     #[arg(long, conflicts_with = "every")]
     pub(crate) items: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Blob {
-    /// Add a file or a folder of the node's machine, and print its id
+    /// Add a file or folder from the node's machine, and print its id
     Add {
         /// The file or folder
         path: PathBuf,
-        /// Keep it from being evicted, under this name
+        /// Protect the blob from eviction with a pin of this name
         #[arg(long, value_name = "NAME")]
         pin: Option<String>,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Have a blob, or a folder with its files, on the node; and write it to a path
+    /// Fetch a blob, or a folder with its files, to the node, and optionally write it to a path
     Get {
         /// The blob's id
         id: String,
-        /// Where to write it, on the node's machine; nothing may be there
+        /// Destination path on the node's machine; must not exist
         path: Option<PathBuf>,
-        /// Ask this node first
+        /// Try this peer first
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// How long to look for somebody who has it; 10s by default
+        /// How long to search for a provider; 10s by default
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Print a blob's content, fetched while it is printed
+    /// Stream a blob's content to stdout while it is fetched
     Cat {
         /// The blob's id
         id: String,
-        /// How long to look for somebody who has it; 10s by default
+        /// How long to search for a provider; 10s by default
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show the blobs that the node holds, in whole or part
+    /// List the blobs that the node stores, complete or partial
     List {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Keep a blob from being evicted
+    /// Protect a blob from eviction
     Pin {
         /// The blob's id
         id: String,
-        /// The pin's name, 1 to 64 of a-z, 0-9, _ and -
+        /// The pin's name: 1 to 64 characters from a-z, 0-9, _ and -
         #[arg(long, default_value = "cli")]
         name: String,
-        /// It is a folder: keep its files too
+        /// The blob is a folder: pin its files too
         #[arg(long)]
         content: bool,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take a pin away
+    /// Remove a pin
     Unpin {
         /// The blob's id
         id: String,
@@ -380,7 +382,7 @@ pub(crate) enum Blob {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Remove a blob that nobody uses and no pin keeps
+    /// Remove a blob that is neither in use nor pinned
     Remove {
         /// The blob's id
         id: String,
@@ -395,7 +397,7 @@ fn time(text: &str) -> Result<Duration, humantime::DurationError> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Check the settings as `aether run` would take them
+    /// Validate the settings that `aether run` would use
     Check,
     /// Show every setting and where it comes from
     Show,
@@ -404,34 +406,34 @@ pub(crate) enum Config {
 }
 
 impl Common {
-    /// The settings, without the flags of `aether run`.
+    /// Loads the settings, without the flags of `aether run`.
     pub(crate) fn settings(&self) -> Result<Loaded, SettingsError> {
         self.settings_with(Vec::new())
     }
 
-    pub(crate) fn settings_with(&self, mut flags: Vec<Given>) -> Result<Loaded, SettingsError> {
+    pub(crate) fn settings_with(&self, mut flags: Vec<Override>) -> Result<Loaded, SettingsError> {
         let data = self.data.as_ref().map(|data| data.to_string_lossy().into_owned());
-        flags.extend(data.map(|data| Given::flag("--data", "data", data)));
+        flags.extend(data.map(|data| Override::flag("--data", "data", data)));
         load(self.config.as_deref(), std::env::vars_os(), flags)
     }
 }
 
-/// Waited in vain: exit code 4.
+/// A wait timed out: exit code 4.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct TimedOut(pub(crate) String);
 
-/// Stopped by the user before it was done: exit code 130, as of a program that the signal ends.
+/// The user interrupted an unfinished command: exit code 130, as for a process killed by SIGINT.
 #[derive(Debug, thiserror::Error)]
 #[error("stopped before it was known to be done: it may have taken effect")]
-pub(crate) struct Stopped;
+pub(crate) struct Interrupted;
 
-/// The network hinders the node: exit code 5.
+/// A network problem hinders the node: exit code 5.
 #[derive(Debug, thiserror::Error)]
 #[error("something hinders this node: see the lines with !!")]
-pub(crate) struct Hindered;
+pub(crate) struct NetworkProblem;
 
-/// No node to talk to: exit code 3.
+/// No node is reachable: exit code 3.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct NoNode(pub(crate) String);
@@ -454,17 +456,17 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build();
     match command {
         Command::Run(run) => {
-            let loaded = common.settings_with(run.given())?;
+            let loaded = common.settings_with(run.overrides())?;
             commands::run::run(runtime()?, &loaded, None)
         }
         Command::Key(key) => commands::key::key(&common, key),
         Command::Status(remote) => runtime()?.block_on(commands::status::status(&common, &remote)),
         Command::Peers(remote) => runtime()?.block_on(commands::status::peers(&common, &remote)),
-        Command::Doctor(asks) => commands::doctor::doctor(runtime()?, &common, &asks),
+        Command::Doctor(args) => commands::doctor::doctor(runtime()?, &common, &args),
         Command::Topic(topic) => {
             let runtime = runtime()?;
             let result = runtime.block_on(commands::topic::topic(&common, topic));
-            // A thread that waits for the next line of the input can't be ended otherwise.
+            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
             runtime.shutdown_background();
             result
         }
@@ -476,7 +478,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Map(map) => {
             let runtime = runtime()?;
             let result = runtime.block_on(commands::map::map(&common, *map));
-            // A thread that reads the input can't be ended otherwise.
+            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
             runtime.shutdown_background();
             result
         }
@@ -484,24 +486,24 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Group(group) => runtime()?.block_on(commands::group::group(&common, *group)),
         Command::Ledger(ledger) => match *ledger {
             Ledger::Dev(dev) => {
-                let api = dev.api.clone().map(|api| Given::flag("--api", "api.listen", api));
+                let api = dev.api.clone().map(|api| Override::flag("--api", "api.listen", api));
                 let chain = commands::ledger::dev::Chain::new(&common, dev)?;
                 let flags = chain.settings().into_iter().chain(api).collect();
                 commands::run::run(runtime()?, &common.settings_with(flags)?, Some(&chain))
             }
-            Ledger::Teller(asks) => runtime()?.block_on(commands::ledger::ledger(&common, *asks)),
+            Ledger::Client(args) => runtime()?.block_on(commands::ledger::ledger(&common, *args)),
         },
         Command::Cdn(cdn) => match cdn {
             Cdn::Run(serve) => {
-                let loaded = common.settings_with(serve.given())?;
+                let loaded = common.settings_with(serve.overrides())?;
                 commands::run::run(runtime()?, &loaded, None)
             }
-            Cdn::Curator(asks) => runtime()?.block_on(commands::cdn::cdn(&common, *asks)),
+            Cdn::Client(args) => runtime()?.block_on(commands::cdn::cdn(&common, *args)),
         },
         Command::Doc(doc) => {
             let runtime = runtime()?;
             let result = runtime.block_on(commands::doc::doc(&common, *doc));
-            // A thread that reads the input can't be ended otherwise.
+            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
             runtime.shutdown_background();
             result
         }
@@ -517,7 +519,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
     }
 }
 
-/// Whether nobody reads what is printed any more. A connection to the node breaks so, too.
+/// Whether the output's reader is gone. A broken pipe to the node doesn't count.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let is_broken = |cause: &io::Error| cause.kind() == io::ErrorKind::BrokenPipe;
     let is_printing = !error.chain().any(|cause| cause.is::<ClientError>());
@@ -526,7 +528,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 fn exit_code(error: &anyhow::Error) -> ExitCode {
     for cause in error.chain() {
-        if cause.is::<Stopped>() {
+        if cause.is::<Interrupted>() {
             return ExitCode::from(130);
         }
         if cause.is::<TimedOut>() {
@@ -535,7 +537,7 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
         if cause.is::<NoNode>() {
             return ExitCode::from(3);
         }
-        if cause.is::<Hindered>() {
+        if cause.is::<NetworkProblem>() {
             return ExitCode::from(5);
         }
         if cause.is::<SettingsError>() {
@@ -578,7 +580,7 @@ mod tests {
                     --api-auth token --api-tls --api-certificate c --api-key k --api-client-ca ca";
         let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
         let Command::Run(run) = cli.command else { panic!("not run") };
-        let given = run.given();
+        let given = run.overrides();
         assert_eq!(given.len(), 16);
         for one in &given {
             assert!(crate::config::KEYS.iter().any(|key| key.name == one.key), "{one:?}");
@@ -606,8 +608,8 @@ mod tests {
         assert_eq!(code(anyhow::Error::new(SettingsError::NoHome).context("y")), expected(2));
         assert_eq!(code(NoNode(String::new()).into()), expected(3));
         assert_eq!(code(TimedOut(String::new()).into()), expected(4));
-        assert_eq!(code(Hindered.into()), expected(5));
-        assert_eq!(code(Stopped.into()), expected(130));
+        assert_eq!(code(NetworkProblem.into()), expected(5));
+        assert_eq!(code(Interrupted.into()), expected(130));
     }
 
     #[test]
@@ -618,8 +620,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_does_not_answer_is_told_from_one_that_is_gone() {
-        // The system takes the connection, and nobody reads from it.
+    async fn a_node_that_does_not_answer_is_distinguished_from_one_that_is_gone() {
+        // The OS accepts the connection, but nothing reads from it.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", silent.local_addr().unwrap());
         let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_millis(50));

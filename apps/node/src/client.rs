@@ -1,4 +1,4 @@
-//! Talks to a running node over its local interface.
+//! A client for the HTTP API of a running node.
 
 mod blobs;
 mod cdn;
@@ -37,41 +37,41 @@ use crate::{
         Diagnosis, Dial, Health, MemberChange, Peer, Problem, Published, Roll, Status, Token,
         TopicEvent, Topics,
     },
-    events::EventReader,
-    exact,
+    exact_json,
+    sse::EventReader,
     tls::TlsFileError,
 };
 
-/// How long a connection to the interface may take.
+/// Timeout for connecting to the API.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a stream of events may be silent: the node says every 15 seconds that it is there.
-const SILENCE: Duration = Duration::from_secs(60);
-/// How long a plain question may take.
+/// Idle timeout of an event stream. The node sends a keep-alive every 15 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of an ordinary request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a node can't be asked, or doesn't do as asked.
+/// An error reaching a node, or one returned by the node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// That is no URL of an interface.
+    /// The API URL is invalid.
     #[error("{url:?} is no URL such as http://127.0.0.1:7070 or https://node1.example:7070")]
     Url {
-        /// What was given.
+        /// The given URL.
         url: String,
     },
-    /// URLs have no such names: they are steps to other folders.
+    /// The name can't be sent; in a URL, for example, `.` and `..` are relative path segments.
     #[error("{name:?} can't be asked for over HTTP: choose another name")]
     Name {
         /// The name.
         name: String,
     },
-    /// The token can't be one, whatever the node.
+    /// The token is malformed.
     #[error("the token to send can't be used")]
     Token(#[from] aether_mesh::access::TokenError),
     /// A certificate or a key can't be used.
     #[error(transparent)]
     Tls(#[from] TlsFileError),
-    /// The system has no certificates to trust.
+    /// The system has no trusted root certificates.
     #[error("this system has no certificates to trust, so say with --ca which file has some")]
     NoRoots(#[source] Box<dyn Error + Send + Sync>),
     /// The node's certificate isn't trusted.
@@ -81,50 +81,50 @@ pub enum ClientError {
          it itself"
     )]
     Untrusted {
-        /// The interface's URL.
+        /// The API's URL.
         url: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// The node doesn't take this client for one of its own.
+    /// The node requires a client certificate that it trusts.
     #[error(
         "the node at {url} wants its clients to show a certificate, and {why}; give one that it \
          trusts with --cert FILE and --key FILE"
     )]
     Certificate {
-        /// The interface's URL.
+        /// The API's URL.
         url: String,
-        /// What is wrong with what was shown.
+        /// The problem with the client's certificate.
         why: &'static str,
     },
-    /// Nobody answers.
+    /// The node can't be reached.
     #[error("no node answers at {url}")]
     Unreachable {
-        /// The interface's URL.
+        /// The API's URL.
         url: String,
-        /// Why.
+        /// The underlying error.
         source: reqwest::Error,
     },
-    /// The connection broke, or took too long. What was asked for may be done, or not.
+    /// The connection failed or timed out. The request may or may not have taken effect.
     #[error("the connection to the node at {url} broke, and what was asked for may be done or not")]
     Broken {
-        /// The interface's URL.
+        /// The API's URL.
         url: String,
-        /// Why.
+        /// The underlying error.
         source: reqwest::Error,
     },
-    /// The messages to publish came to no good end; those before were published.
+    /// The stream of messages to publish failed. Earlier messages were published.
     #[error("the messages to publish broke off")]
     Messages(#[source] Box<dyn Error + Send + Sync>),
-    /// The node refused.
+    /// The node rejected the request.
     #[error("the node refused: {} ({})", .0.detail, .0.status)]
     Refused(Problem),
-    /// Something answered that isn't a node.
+    /// The server that responded isn't a node.
     #[error("what answers at {url} does not speak as a node does: {detail}")]
     Foreign {
-        /// The interface's URL.
+        /// The API's URL.
         url: String,
-        /// What is odd.
+        /// A description of the unexpected response.
         detail: String,
     },
 }
@@ -137,22 +137,22 @@ pub type Events<T> = Pin<Box<dyn Stream<Item = Result<T, ClientError>> + Send>>;
 pub struct Client {
     base: String,
     http: reqwest::Client,
-    /// What it does TLS with, if it does.
+    /// The TLS configuration, if TLS is used.
     tls: Option<Arc<ClientConfig>>,
     client_id: Option<String>,
-    look_for: Option<Duration>,
+    lookup_timeout: Option<Duration>,
 }
 
 impl Client {
-    /// A client of the node whose interface has this URL, `http://host:port` or
-    /// `https://host:port`. It sends no token, and trusts what the system trusts.
+    /// Creates a client for the API at `http://host:port` or `https://host:port`. It sends no token
+    /// and trusts the system's root certificates.
     pub fn new(url: &str) -> Result<Self, ClientError> {
         Self::with(url, &ClientOptions::default())
     }
 
-    /// A client that proves who it is, or trusts something else than the system does.
+    /// Creates a client with credentials or custom trust roots.
     ///
-    /// Options that need files read them here.
+    /// Any files named in the options are read by this call.
     pub fn with(url: &str, options: &ClientOptions) -> Result<Self, ClientError> {
         let base = url.trim_end_matches('/').to_owned();
         let wrong = || ClientError::Url { url: url.to_owned() };
@@ -160,8 +160,8 @@ impl Client {
         if !matches!(parsed.scheme(), "http" | "https") || !parsed.has_host() {
             return Err(wrong());
         }
-        // No proxy: the interface is the local node's. No other place, either: the token is for
-        // this one.
+        // No proxy, because the API is the local node's. No redirects, because the token is meant
+        // for this URL only.
         let is_tls = parsed.scheme() == "https";
         let tls = options.tls(is_tls)?;
         let http = reqwest::Client::builder()
@@ -170,96 +170,96 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls.clone())
             .default_headers(options.headers()?);
-        // Who publishes faster than a topic takes it waits, and Linux would take a node that reads
-        // nothing for half a minute for a dead one.
+        // A fast publisher is blocked by backpressure, and Linux would treat a node that reads
+        // nothing for 30 seconds as dead.
         #[cfg(target_os = "linux")]
         let http = http.tcp_user_timeout(None::<Duration>);
         let http = http.build().map_err(|_| wrong())?;
         let tls = is_tls.then(|| Arc::new(tls));
-        Ok(Self { base, http, tls, client_id: None, look_for: None })
+        Ok(Self { base, http, tls, client_id: None, lookup_timeout: None })
     }
 
-    /// The same client, under an id of 1 to 255 bytes: on topics it doesn't hear what is published
-    /// at the node under that id.
+    /// Sets the client id, 1 to 255 bytes. Topic subscriptions then exclude messages published on
+    /// the node under the same id.
     #[must_use]
     pub fn client_id(mut self, id: &str) -> Self {
         self.client_id = Some(id.to_owned());
         self
     }
 
-    /// The same client, which has the node look so long for somebody who has a blob.
+    /// Sets how long the node searches for a provider of a blob.
     #[must_use]
-    pub fn look_for(mut self, patience: Duration) -> Self {
-        self.look_for = Some(patience);
+    pub fn look_for(mut self, timeout: Duration) -> Self {
+        self.lookup_timeout = Some(timeout);
         self
     }
 
-    /// The interface's URL.
+    /// Returns the API's URL.
     pub fn url(&self) -> &str {
         &self.base
     }
 
-    /// The node as it is now.
+    /// Returns the node's current status.
     pub async fn status(&self) -> Result<Status, ClientError> {
         self.json(self.get("/v1/status").timeout(TIMEOUT)).await
     }
 
-    /// Whether the node can do its work, and why not.
+    /// Returns whether the node is ready, and the reasons if it isn't.
     pub async fn health(&self) -> Result<Health, ClientError> {
         let sent = self.get("/health/ready").timeout(TIMEOUT).send().await;
         let response = match sent {
             Ok(response) => response,
-            Err(source) => return Err(self.unsent(source).await),
+            Err(source) => return Err(self.send_error(source).await),
         };
-        // The answer says the same whichever status it has.
+        // The body has the same format for every status.
         response.json().await.map_err(|source| self.broken(source))
     }
 
-    /// Members of the mesh and connected peers.
+    /// Lists mesh members and connected peers.
     pub async fn peers(&self) -> Result<Vec<Peer>, ClientError> {
         self.json(self.get("/v1/peers").timeout(TIMEOUT)).await
     }
 
-    /// What the node's network allows, and what to do about it.
+    /// Returns a diagnosis of the node's connectivity, with advice.
     pub async fn doctor(&self) -> Result<Diagnosis, ClientError> {
         self.json(self.get("/v1/doctor").timeout(TIMEOUT)).await
     }
 
-    /// The topics that the node has joined.
+    /// Lists the topics that the node has joined.
     pub async fn topics(&self) -> Result<Topics, ClientError> {
         self.json(self.get("/v1/topics").timeout(TIMEOUT)).await
     }
 
-    /// Has the node take an address for a seed.
+    /// Adds an address to the node's seeds.
     pub async fn dial(&self, address: &str) -> Result<(), ClientError> {
         let dial = Dial { address: address.to_owned() };
         let request = self.http.post(format!("{}/v1/peers/dial", self.base)).json(&dial);
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Whom the node knows of its closed mesh.
+    /// Lists the known members and revocations of the node's closed mesh.
     pub async fn roll(&self) -> Result<Roll, ClientError> {
         self.json(self.get("/v1/access").timeout(TIMEOUT)).await
     }
 
-    /// Puts a revocation into force, given as text.
+    /// Applies a revocation, given as text.
     pub async fn revoke(&self, revocation: &str) -> Result<(), ClientError> {
-        self.give("/v1/access/revocations", revocation).await
+        self.post_token("/v1/access/revocations", revocation).await
     }
 
-    /// Renews the node by a membership, given as text.
+    /// Renews the node's access with a membership, given as text.
     pub async fn accept(&self, membership: &str) -> Result<(), ClientError> {
-        self.give("/v1/access/membership", membership).await
+        self.post_token("/v1/access/membership", membership).await
     }
 
-    async fn give(&self, path: &str, token: &str) -> Result<(), ClientError> {
+    async fn post_token(&self, path: &str, token: &str) -> Result<(), ClientError> {
         let token = Token { token: token.to_owned() };
         let request = self.http.post(format!("{}{path}", self.base)).json(&token);
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Publishes messages as they come, once `wait_neighbours` connected nodes read the topic, for
-    /// which it waits at most `timeout`.
+    /// Publishes a stream of messages, after waiting up to `timeout` for `wait_neighbours`
+    /// connected nodes to subscribe to the topic.
     pub async fn publish<S>(
         &self,
         topic: &str,
@@ -271,19 +271,19 @@ impl Client {
         S: TryStream<Ok = String> + Send + 'static,
         S::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        // The HTTP client would tell of a broken connection, so the cause is kept beside it.
+        // The HTTP client would only report a broken connection, so store the cause separately.
         let broken = Arc::new(Mutex::new(None::<Box<dyn Error + Send + Sync>>));
-        let kept = broken.clone();
+        let slot = broken.clone();
         let lines = messages.map_ok(|message| {
             let mut line = serde_json::to_vec(&message).expect("a string is JSON");
             line.push(b'\n');
             Bytes::from(line)
         });
         let lines = lines.map_err(move |error| {
-            *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.into());
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.into());
             io::Error::other("the messages broke off")
         });
-        let mut url = self.messages(topic)?;
+        let mut url = self.messages_url(topic)?;
         url.query_pairs_mut()
             .append_pair("wait_neighbours", &wait_neighbours.to_string())
             .append_pair("timeout_seconds", &timeout.as_secs_f64().to_string());
@@ -299,17 +299,17 @@ impl Client {
         }
     }
 
-    /// Messages published from now on, those of this node too: once this returns, none is missed
-    /// unsaid.
+    /// Subscribes to future messages, including this node's. Once this returns, no message is lost
+    /// without notice.
     pub async fn subscribe(&self, topic: &str) -> Result<Events<TopicEvent>, ClientError> {
-        let mut url = self.messages(topic)?;
+        let mut url = self.messages_url(topic)?;
         if let Some(id) = &self.client_id {
             url.query_pairs_mut().append_pair("client_id", id);
         }
         self.events(self.http.get(url)).await
     }
 
-    /// Changes among the members from now on.
+    /// Subscribes to future membership changes.
     pub async fn member_events(&self) -> Result<Events<MemberChange>, ClientError> {
         self.events(self.get("/v1/members/events")).await
     }
@@ -318,13 +318,13 @@ impl Client {
         self.http.get(format!("{}{path}", self.base))
     }
 
-    /// A topic's name is one segment of the path, whatever is in it.
-    fn messages(&self, topic: &str) -> Result<reqwest::Url, ClientError> {
+    /// Returns the URL of a topic's messages. The name is always a single path segment.
+    fn messages_url(&self, topic: &str) -> Result<reqwest::Url, ClientError> {
         self.path(["v1", "topics", topic, "messages"])
     }
 
-    /// The URL of a route. Each part is one segment of the path, and arrives as it is: what a
-    /// parser of URLs would leave out, such as tabs, is encoded first.
+    /// Builds a route's URL. Each part is one path segment and arrives unchanged: characters that a
+    /// URL parser would strip, such as tabs, are encoded first.
     fn path<'a>(
         &self,
         parts: impl IntoIterator<Item = &'a str>,
@@ -346,7 +346,7 @@ impl Client {
     async fn send(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let response = match request.send().await {
             Ok(response) => response,
-            Err(source) => return Err(self.unsent(source).await),
+            Err(source) => return Err(self.send_error(source).await),
         };
         let status = response.status();
         if status.is_success() {
@@ -362,7 +362,7 @@ impl Client {
     async fn json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ClientError> {
         let response = self.send(request).await?;
         let bytes = response.bytes().await.map_err(|source| self.broken(source))?;
-        exact::read(&bytes).map_err(|error| self.foreign(error.to_string()))
+        exact_json::read(&bytes).map_err(|error| self.foreign(error.to_string()))
     }
 
     async fn events<T: DeserializeOwned + Send + 'static>(
@@ -374,28 +374,28 @@ impl Client {
             return Err(self.foreign("no stream of events".to_owned()));
         }
         let client = self.clone();
-        // A node that stands still, or a machine that sleeps, closes no connection.
+        // A frozen node or a sleeping machine doesn't close its connections.
         let bytes = stream::unfold(response.bytes_stream(), |mut bytes| async move {
-            let read = tokio::time::timeout(SILENCE, bytes.next()).await.ok()??;
+            let read = tokio::time::timeout(IDLE_TIMEOUT, bytes.next()).await.ok()??;
             Some((read, bytes))
         });
         let events = EventReader::new(Box::pin(bytes)).into_stream();
         Ok(Box::pin(events.map(move |data| {
             let data = data.map_err(|source| client.broken(source))?;
-            exact::read(data.as_bytes()).map_err(|error| client.foreign(error.to_string()))
+            exact_json::read(data.as_bytes()).map_err(|error| client.foreign(error.to_string()))
         })))
     }
 
-    async fn unsent(&self, source: reqwest::Error) -> ClientError {
+    async fn send_error(&self, source: reqwest::Error) -> ClientError {
         let url = self.base.clone();
-        let failure = match (TlsFailure::of(&source), &self.tls) {
-            (None, Some(tls)) if !source.is_timeout() => TlsFailure::found(&url, tls).await,
+        let failure = match (TlsFailure::from_error(&source), &self.tls) {
+            (None, Some(tls)) if !source.is_timeout() => TlsFailure::probe(&url, tls).await,
             (failure, _) => failure,
         };
         match failure {
             Some(TlsFailure::Untrusted(why)) => ClientError::Untrusted { url, why },
             Some(TlsFailure::Certificate(why)) => ClientError::Certificate { url, why },
-            Some(TlsFailure::Foreign) => {
+            Some(TlsFailure::NotTls) => {
                 self.foreign("it speaks no TLS; does its URL begin with http://?".to_owned())
             }
             None if source.is_connect() => ClientError::Unreachable { url, source },
@@ -437,7 +437,7 @@ mod tests {
                 assert_eq!(found, name);
             }
         }
-        exact::cases::each(|cases| {
+        exact_json::cases::each(|cases| {
             let name = cases.text();
             let Ok(url) = client.path(["v1", &name, "end"]) else {
                 return assert!(name.starts_with('.'));
@@ -454,7 +454,7 @@ mod tests {
     #[test]
     fn a_topic_is_one_segment() {
         let client = Client::new("http://127.0.0.1:1").unwrap();
-        let url = client.messages("a/b c?d").unwrap();
+        let url = client.messages_url("a/b c?d").unwrap();
         assert_eq!(url.path(), "/v1/topics/a%2Fb%20c%3Fd/messages");
     }
 }

@@ -1,9 +1,10 @@
-//! What the commands do.
+//! Implementations of the commands.
 
 pub(crate) mod api;
 pub(crate) mod blob;
 pub(crate) mod cdn;
 pub(crate) mod config;
+mod csv_writer;
 pub(crate) mod doc;
 pub(crate) mod doctor;
 pub(crate) mod group;
@@ -15,7 +16,6 @@ pub(crate) mod pmap;
 pub(crate) mod repair;
 pub(crate) mod run;
 pub(crate) mod service;
-mod sheet;
 pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod topic;
@@ -23,40 +23,40 @@ pub(crate) mod topic;
 use anyhow::Context as _;
 
 use crate::{
-    cli::{Common, NoNode, Remote, Stopped},
+    cli::{Common, Interrupted, NoNode, Remote},
     client::{ApiFile, Client, ClientError, ClientOptions},
 };
 
-/// Does what a command is for, until that is done or the user has had enough (Ctrl-C).
+/// Runs a command until it completes or the user presses Ctrl-C.
 ///
-/// Who `only_watches` has then seen what there was to see. Anything else may have taken effect, or
-/// not, and a script must not go on as if it had.
+/// Ctrl-C counts as success if the command `only_watches`. Any other command may or may not have
+/// taken effect, so it fails: a script must not continue as if it had succeeded.
 pub(crate) async fn until_stopped(
     only_watches: bool,
     work: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        // The signal comes first, so that it is caught before the work begins.
+        // Poll the signal first, so that its handler is installed before the work starts.
         biased;
-        _ = tokio::signal::ctrl_c() => if only_watches { Ok(()) } else { Err(Stopped.into()) },
+        _ = tokio::signal::ctrl_c() => if only_watches { Ok(()) } else { Err(Interrupted.into()) },
         result = work => result,
     }
 }
 
-/// A running node, and what to say when it isn't.
+/// A client for a running node, with context for the error if the node is unreachable.
 pub(crate) struct Connected {
     pub(crate) client: Client,
     /// How the URL was found.
-    found: String,
+    url_source: String,
 }
 
 impl Connected {
-    /// The node that `--api`, `AETHER_API` or the data folder leads to.
+    /// Creates a client for the node given by `--api`, `AETHER_API` or the data folder.
     pub(crate) fn new(common: &Common, remote: &Remote) -> anyhow::Result<Self> {
         if let Some(url) = &remote.api {
             return Ok(Self {
-                client: Client::with(url, &remote.over(ClientOptions::default()))?,
-                found: "as --api or AETHER_API says".into(),
+                client: Client::with(url, &remote.apply_to(ClientOptions::default()))?,
+                url_source: "as --api or AETHER_API says".into(),
             });
         }
         let data = common.settings()?.settings.data;
@@ -71,17 +71,17 @@ impl Connected {
             );
             return Err(NoNode(message).into());
         };
-        let found = format!("where process {} ran, by {}", file.pid, path.display());
-        Ok(Self { client: Client::with(&file.api, &remote.over(file.options()))?, found })
+        let url_source = format!("where process {} ran, by {}", file.pid, path.display());
+        Ok(Self { client: Client::with(&file.api, &remote.apply_to(file.options()))?, url_source })
     }
 
-    /// Says what to do when nobody answers.
+    /// Adds advice to the error if the node is unreachable.
     pub(crate) fn explain<T>(&self, result: Result<T, ClientError>) -> anyhow::Result<T> {
         result.map_err(|error| match error {
             ClientError::Unreachable { .. } => NoNode(format!(
                 "no node answers at {}, {}; start it with `aether run`",
                 self.client.url(),
-                self.found
+                self.url_source
             ))
             .into(),
             error => error.into(),

@@ -1,8 +1,8 @@
-//! Settings: what a file, the environment and flags say, checked and put together.
+//! Settings, merged from a file, the environment and flags, and then validated.
 //!
-//! A later source replaces what an earlier one said, whole lists too: defaults, then the file,
-//! then variables `AETHER_KEY` or `AETHER_SECTION__KEY`, then flags. [`KEYS`] lists every key.
-//! Unknown keys are errors in all of them, so that no typo is passed over in silence.
+//! Later sources override earlier ones, replacing lists whole: defaults, then the file, then the
+//! variables `AETHER_KEY` or `AETHER_SECTION__KEY`, then flags. [`KEYS`] lists every key. An
+//! unknown key is an error in every source, so that typos aren't silently ignored.
 
 mod api;
 mod keys;
@@ -25,35 +25,35 @@ pub(crate) use self::{api::TlsFiles, values::parse_address};
 pub use self::{
     api::{Api, Auth, DEFAULT_API},
     keys::{KEYS, Key, default_file},
-    layers::{Given, SettingsError},
+    layers::{Override, SettingsError},
 };
 
-/// Everything that can be set.
+/// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Folder of the node's identity and memory.
+    /// The data folder, which holds the node's identity and state.
     pub data: PathBuf,
-    /// Where the node lives.
+    /// The kind of network that the node runs in.
     #[serde(deserialize_with = "values::word")]
     pub preset: Preset,
     /// Name of the mesh.
     pub mesh: String,
-    /// How it is reached, and how it finds others.
+    /// Addresses and peer discovery.
     pub network: Network,
-    /// What it does for others.
+    /// Roles that the node performs for peers.
     pub roles: Roles,
-    /// What it keeps of content.
+    /// Blob storage.
     pub blobs: Blobs,
-    /// What it keeps of groups.
+    /// Group storage.
     pub groups: Groups,
-    /// The site that it serves.
+    /// The site that the node serves.
     pub cdn: Cdn,
-    /// What lets it into a closed mesh.
+    /// Credentials for a closed mesh.
     pub access: Access,
-    /// The local interface.
+    /// The local HTTP API.
     pub api: Api,
-    /// What it tells of itself.
+    /// Logging.
     pub log: Log,
 }
 
@@ -75,17 +75,17 @@ impl Default for Settings {
     }
 }
 
-/// The node's surroundings; see [`aether_mesh::Preset`].
+/// The kind of network that a node runs in; see [`aether_mesh::Preset`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Preset {
     /// One machine.
     Local,
-    /// One network.
+    /// One local network.
     Lan,
     /// The open Internet.
     Internet,
-    /// The open Internet, and a closed mesh.
+    /// A closed mesh on the open Internet.
     Closed,
 }
 
@@ -100,26 +100,26 @@ impl From<Preset> for aether_mesh::Preset {
     }
 }
 
-/// Section `network`. What is `None` is the preset's.
+/// Section `network`. Fields that are `None` use the preset's value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Network {
     /// Addresses to listen on.
     #[serde(deserialize_with = "values::some_addresses")]
     pub listen: Option<Vec<Multiaddr>>,
-    /// Addresses that others reach the node at.
+    /// Addresses at which peers can reach the node.
     #[serde(deserialize_with = "values::addresses")]
     pub external: Vec<Multiaddr>,
-    /// Nodes to begin with.
+    /// Nodes to bootstrap from.
     #[serde(deserialize_with = "values::addresses")]
     pub seeds: Vec<Multiaddr>,
-    /// Names to ask for nodes in DNS.
+    /// DNS names to query for nodes.
     #[serde(deserialize_with = "values::words")]
     pub dns: Vec<String>,
-    /// The DNS server to ask.
+    /// The DNS server to query.
     #[serde(deserialize_with = "values::some_word")]
     pub dns_server: Option<SocketAddr>,
-    /// Look for nodes on the local network.
+    /// Whether to discover nodes on the local network.
     #[serde(deserialize_with = "values::some_word")]
     pub mdns: Option<bool>,
     /// Rendezvous nodes.
@@ -128,13 +128,13 @@ pub struct Network {
     /// Relays.
     #[serde(deserialize_with = "values::addresses")]
     pub relays: Vec<Multiaddr>,
-    /// Peers to look for.
+    /// Target number of peers.
     #[serde(deserialize_with = "values::some_word")]
     pub target_peers: Option<usize>,
-    /// Connections to accept.
+    /// Maximum number of connections.
     #[serde(deserialize_with = "values::some_word")]
     pub max_connections: Option<u32>,
-    /// Resident bytes above which no connection is accepted.
+    /// Resident memory, in bytes, above which no connection is accepted.
     #[serde(deserialize_with = "values::some_word")]
     pub max_memory: Option<usize>,
 }
@@ -146,10 +146,10 @@ pub struct Roles {
     /// Relay connections for nodes that can't be reached.
     #[serde(deserialize_with = "values::word")]
     pub relay: bool,
-    /// Keep a list of nodes.
+    /// Act as a rendezvous point, which maintains a list of nodes.
     #[serde(deserialize_with = "values::word")]
     pub rendezvous: bool,
-    /// Relay by itself where others reach this node without a relay.
+    /// Relay automatically if peers can reach this node directly.
     #[serde(deserialize_with = "values::some_word")]
     pub relay_when_public: Option<bool>,
 }
@@ -158,12 +158,12 @@ pub struct Roles {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
-    /// An invite or a membership, as text. Shown as what it is, never as it stands.
+    /// An invite or a membership, as text. It is redacted when displayed.
     #[serde(deserialize_with = "values::ticket", serialize_with = "values::hidden")]
     pub invite: Option<String>,
-    /// The folder of an admin's key and genesis: the node renews members.
+    /// An admin folder with a key and genesis. If set, the node renews memberships.
     pub admin: Option<PathBuf>,
-    /// How far the nodes' clocks may be apart.
+    /// Maximum tolerated difference between the nodes' clocks.
     #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
     pub clock_skew: Option<Duration>,
 }
@@ -172,10 +172,10 @@ pub struct Access {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Blobs {
-    /// Bytes on disk that blobs may take.
+    /// Disk quota for blobs, in bytes.
     #[serde(deserialize_with = "values::some_word")]
     pub quota: Option<u64>,
-    /// What goes first when the quota is reached.
+    /// The eviction policy applied when the quota is reached.
     #[serde(deserialize_with = "values::word")]
     pub eviction: Eviction,
 }
@@ -184,7 +184,7 @@ pub struct Blobs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Groups {
-    /// Keep all blocks.
+    /// Whether to retain all blocks.
     #[serde(deserialize_with = "values::word")]
     pub archive: bool,
 }
@@ -199,45 +199,45 @@ impl Default for Groups {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cdn {
-    /// Where the node serves a site, if it does.
+    /// The address on which to serve a site, if any.
     #[serde(deserialize_with = "values::some_word")]
     pub listen: Option<SocketAddr>,
-    /// Which: a ticket that another edge printed, or the name of a site that this node has.
+    /// The site: a ticket printed by another edge, or the name of one of this node's sites.
     pub site: Option<String>,
-    /// PEM file with the certificate that it shows; without one it is served in the clear.
+    /// PEM file with the site's certificate. Without one, the site is served without TLS.
     pub certificate: Option<PathBuf>,
     /// PEM file with the certificate's key.
     pub key: Option<PathBuf>,
-    /// The servers that the site is from.
+    /// The site's origin servers.
     #[serde(deserialize_with = "values::words")]
     pub origin: Vec<String>,
-    /// What they are asked for to see whether they are well.
+    /// The path requested for health checks of the origin servers.
     pub health: Option<String>,
-    /// Other sites, each a host that clients name, =, and what `site` would be.
+    /// Additional sites, each as `HOST=SITE`, where `SITE` has the same form as `site`.
     #[serde(deserialize_with = "values::words")]
     pub hosts: Vec<String>,
-    /// Requests a second that a client may send.
+    /// Maximum requests per second from one client.
     #[serde(deserialize_with = "values::some_word")]
     pub rate: Option<NonZeroU32>,
-    /// Bytes of memory for what is stored of it.
+    /// Size of the memory cache, in bytes.
     #[serde(deserialize_with = "values::some_word")]
     pub memory: Option<u64>,
-    /// Bytes on disk for it.
+    /// Size of the disk cache, in bytes.
     #[serde(deserialize_with = "values::some_word")]
     pub disk: Option<u64>,
-    /// What leaves the memory first.
+    /// The eviction policy of the memory cache.
     #[serde(deserialize_with = "values::word")]
     pub eviction: Eviction,
 }
 
-/// What goes first when there isn't room for all.
+/// An eviction policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Eviction {
-    /// What was used once, then what was used least recently.
+    /// Evicts items that were used only once first, then the least recently used.
     #[default]
     S3Fifo,
-    /// What was used least recently.
+    /// Evicts the least recently used items.
     Lru,
 }
 
@@ -254,23 +254,23 @@ impl From<Eviction> for aether_mesh::blobs::Eviction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// For people or for programs.
+    /// The output format.
     #[serde(deserialize_with = "values::word")]
     pub format: LogFormat,
-    /// Which events are logged, as `level` and `module=level`.
+    /// The event filter, made of `level` and `module=level` directives.
     #[serde(deserialize_with = "values::filter")]
     pub filter: String,
 }
 
 impl Default for Log {
     fn default() -> Self {
-        // AutoNAT warns of each peer that is too slow for it, again and again.
+        // AutoNAT warns repeatedly about every peer that is too slow for it.
         let filter = "warn,aether=info,libp2p_autonat=error".to_owned();
         Self { format: LogFormat::Human, filter }
     }
 }
 
-/// How a logged event is written.
+/// The format of log events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
@@ -280,7 +280,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Settings with the knowledge where each comes from.
+/// Settings together with the origin of each value.
 #[derive(Debug)]
 pub struct Loaded {
     /// The settings.
@@ -291,7 +291,7 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Where a key's value comes from: a file and line, a variable, a flag, or `default`.
+    /// Returns the origin of a key's value: a file and line, a variable, a flag, or `default`.
     pub fn origin(&self, key: &str) -> String {
         match self.figment.find_metadata(key) {
             Some(metadata) => metadata.name.to_string(),
@@ -299,30 +299,30 @@ impl Loaded {
         }
     }
 
-    /// Says what is wrong with a key's value, and where it comes from.
-    pub(crate) fn wrong(&self, key: &str, message: impl ToString) -> SettingsError {
+    /// Builds the error for a key's invalid value, including the value's origin.
+    pub(crate) fn invalid(&self, key: &str, message: impl ToString) -> SettingsError {
         let (origin, key, message) = (self.origin(key), key.to_owned(), message.to_string());
         SettingsError::Value { origin, key, message }
     }
 
-    /// Refuses what the node would refuse, here where it is known who said it.
+    /// Rejects settings that the node would reject, while their origin is still known.
     fn check(&self) -> Result<(), SettingsError> {
         self.check_api()?;
         self.settings.config().check().map_err(|error| {
-            // The field that it names first is a key of this section.
+            // The error starts with a field name, which is a key of this section.
             let (field, message) = error.split_once(": ").unwrap_or(("", error.as_str()));
-            self.wrong(&format!("network.{field}"), message)
+            self.invalid(&format!("network.{field}"), message)
         })
     }
 }
 
-/// Reads the file, the environment and what flags gave, in this order.
+/// Loads settings from the file, the environment and the flags, in that order.
 ///
 /// Without `file`, [`default_path`] is read if it exists.
 pub fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
-    flags: Vec<Given>,
+    flags: Vec<Override>,
 ) -> Result<Loaded, SettingsError> {
     let file = match file {
         Some(file) => Some(file.to_path_buf()),
@@ -358,7 +358,7 @@ pub fn default_data() -> Option<PathBuf> {
 }
 
 impl Settings {
-    /// The node that these settings describe, ready to be spawned.
+    /// Returns a builder for the node that these settings describe.
     pub fn builder(&self) -> Builder {
         let builder = Builder::from_config(self.config()).mesh(&self.mesh);
         match &self.access.invite {
@@ -367,7 +367,7 @@ impl Settings {
         }
     }
 
-    /// All of that but the mesh, whose name the builder checks.
+    /// Builds the node's configuration, except for the mesh name, which the builder validates.
     fn config(&self) -> Config {
         let mut config = Config::new(self.preset.into());
         let network = &self.network;
@@ -397,6 +397,10 @@ impl Settings {
         config
     }
 }
+
+#[deprecated = "renamed to `Override`"]
+#[doc(hidden)]
+pub type Given = Override;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
-//! What a node's network allows, and why a peer isn't reached better: facts in, plain words out.
+//! Network diagnostics: plain-language explanations of a node's connectivity and relayed peers.
 //!
-//! [`judge`] and [`why_relayed`] decide, and ask nobody. [`Facts::of`] asks a node for what it
-//! knows already; nothing is sent for it.
+//! [`diagnose`] and [`why_relayed`] are pure. [`Facts::collect`] reads a node's existing state and
+//! sends nothing over the network.
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aether_crdt::{Spaces, proto::time::MAX_LEAD};
 use aether_mesh::{
-    Closed, Member, Multiaddr, NameServer, NetworkStatus, Node, Outward, Reachability,
+    Closed, Egress, Member, Multiaddr, NameServer, NetworkStatus, Node, Reachability,
     access::wall_now,
 };
 
@@ -19,37 +19,37 @@ use crate::{
     output,
 };
 
-/// Facts of a node and its network.
+/// Observations of a node and its network.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
-    /// Whether others get through to it; nothing where no NAT is to be expected.
+    /// The node's reachability; `None` if no NAT is expected.
     pub(crate) reachability: Option<Reachability>,
-    /// Its addresses that a peer has tried in vain.
-    pub(crate) doubtful: Vec<Multiaddr>,
-    pub(crate) outward: Outward,
+    /// The node's addresses that a peer failed to reach.
+    pub(crate) unreached: Vec<Multiaddr>,
+    pub(crate) outward: Egress,
     pub(crate) has_ip6: bool,
     pub(crate) name_server: NameServer,
-    /// Whether it begins with names.
-    pub(crate) needs_names: bool,
-    /// The addresses that it begins with.
+    /// Whether the node bootstraps from DNS names.
+    pub(crate) needs_dns: bool,
+    /// The seed addresses.
     pub(crate) seeds: Vec<Multiaddr>,
-    /// How many peers are connected, and how many of them through relays.
+    /// The number of connected peers, and how many of them are relayed.
     pub(crate) peers: (usize, usize),
-    /// Where it should listen, and something else does.
-    pub(crate) taken: Vec<Multiaddr>,
-    /// How far members' clocks are ahead of this one, at least.
+    /// Listen addresses that another program is using.
+    pub(crate) in_use: Vec<Multiaddr>,
+    /// Lower bounds on how far each member's clock is ahead of the local one.
     pub(crate) ahead: Vec<Duration>,
-    /// How many seconds the clocks of peers are ahead of this one, where that keeps messages back.
+    /// Seconds by which peers' clocks are ahead, where the skew holds back messages.
     pub(crate) wrong_clocks: Vec<i64>,
-    /// What threatens its place in a closed mesh.
+    /// A warning about the node's membership of a closed mesh.
     pub(crate) access: Option<String>,
-    /// What spaces warn of.
+    /// Warnings from the node's spaces.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Facts {
-    /// What a node knows now.
-    pub(crate) async fn of(node: &Node, spaces: Option<&Spaces>) -> Result<Self, Closed> {
+    /// Collects a node's current observations.
+    pub(crate) async fn collect(node: &Node, spaces: Option<&Spaces>) -> Result<Self, Closed> {
         let (network, config) = (node.status().await?, node.config());
         let members = node.members().await?;
         let mut warnings = Vec::new();
@@ -58,23 +58,23 @@ impl Facts {
                 warnings.extend(space.warnings().await.unwrap_or_default());
             }
         }
-        // Nodes warn alike in each space.
+        // The same warning may come from several spaces.
         warnings.sort_unstable();
         warnings.dedup();
         let is_name = |seed: &Multiaddr| seed.to_string().starts_with("/dns");
-        let NetworkStatus { connections, reachability, doubtful, outward, .. } = network;
+        let NetworkStatus { connections, reachability, doubtful: unreached, outward, .. } = network;
         let relayed = connections.iter().filter(|connection| connection.relayed).count();
         Ok(Self {
             reachability,
-            doubtful,
+            unreached,
             outward,
             has_ip6: network.has_ip6,
             name_server: network.name_server,
-            needs_names: !config.dns.is_empty() || config.seeds.iter().any(is_name),
+            needs_dns: !config.dns.is_empty() || config.seeds.iter().any(is_name),
             seeds: config.seeds.clone(),
             peers: (connections.len(), relayed),
-            taken: Vec::new(),
-            ahead: ahead(&members, wall_now().as_secs()),
+            in_use: Vec::new(),
+            ahead: clock_leads(&members, wall_now().as_secs()),
             wrong_clocks: network.wrong_clocks.iter().map(|clock| clock.ahead_seconds).collect(),
             access: node.access().and_then(|access| access.warning),
             warnings,
@@ -82,14 +82,14 @@ impl Facts {
     }
 }
 
-/// How far members' clocks were ahead of this one, at least: each says when it started, by its own.
-fn ahead(members: &[Member], now: u64) -> Vec<Duration> {
+/// Returns a lower bound on each member's clock lead, from its self-reported start time.
+fn clock_leads(members: &[Member], now: u64) -> Vec<Duration> {
     let ahead = |member: &Member| Duration::from_secs((member.started / 1000).saturating_sub(now));
     members.iter().map(ahead).collect()
 }
 
-/// What the facts mean, and what to do about them.
-pub(crate) fn judge(facts: &Facts) -> Diagnosis {
+/// Turns the facts into findings and advice.
+pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
     let found = [
         Some(peers(facts)),
         ports(facts),
@@ -98,32 +98,32 @@ pub(crate) fn judge(facts: &Facts) -> Diagnosis {
         ip6(facts),
         dns(facts),
         clock(facts),
-        facts.access.as_ref().map(|warning| hindrance("access", warning, None)),
+        facts.access.as_ref().map(|warning| problem("access", warning, None)),
     ];
-    let warnings = facts.warnings.iter().map(|warning| hindrance("spaces", warning, None));
+    let warnings = facts.warnings.iter().map(|warning| problem("spaces", warning, None));
     let findings: Vec<Finding> = found.into_iter().flatten().chain(warnings).collect();
     Diagnosis { ok: !findings.iter().any(|finding| finding.hinders), findings }
 }
 
-fn fine(about: &str, says: &str, advice: Option<&str>) -> Finding {
+fn info(about: &str, says: &str, advice: Option<&str>) -> Finding {
     let (about, says) = (about.to_owned(), says.to_owned());
     Finding { about, hinders: false, says, advice: advice.map(str::to_owned) }
 }
 
-fn hindrance(about: &str, says: &str, advice: Option<&str>) -> Finding {
-    Finding { hinders: true, ..fine(about, says, advice) }
+fn problem(about: &str, says: &str, advice: Option<&str>) -> Finding {
+    Finding { hinders: true, ..info(about, says, advice) }
 }
 
 fn peers(facts: &Facts) -> Finding {
     let (peers, relayed) = facts.peers;
     let is_udp = |seed: &Multiaddr| seed.to_string().contains("/udp/");
     match (peers, facts.seeds.len()) {
-        (0, 0) if !facts.needs_names => fine(
+        (0, 0) if !facts.needs_dns => info(
             "peers",
             "nobody is connected, and there is no seed to begin with",
             Some("if this isn't the mesh's first node, name another's address with --seed"),
         ),
-        (0, seeds) => hindrance(
+        (0, seeds) => problem(
             "peers",
             &match seeds {
                 0 => "nobody is connected: no name leads to a node that is reached".to_owned(),
@@ -142,14 +142,14 @@ fn peers(facts: &Facts) -> Finding {
                 }
             }),
         ),
-        (peers, _) => fine("peers", &format!("{peers} connected, {relayed} by a relay"), None),
+        (peers, _) => info("peers", &format!("{peers} connected, {relayed} by a relay"), None),
     }
 }
 
 fn ports(facts: &Facts) -> Option<Finding> {
-    let taken: Vec<String> = facts.taken.iter().map(ToString::to_string).collect();
+    let taken: Vec<String> = facts.in_use.iter().map(ToString::to_string).collect();
     (!taken.is_empty()).then(|| {
-        hindrance(
+        problem(
             "ports",
             &format!("another program listens on {}", taken.join(", ")),
             Some("stop it, or choose another port with network.listen"),
@@ -157,8 +157,8 @@ fn ports(facts: &Facts) -> Option<Finding> {
     })
 }
 
-/// Whether others get through to a node, in words.
-pub(crate) const fn reached(reachability: Reachability) -> &'static str {
+/// Describes a node's reachability for users.
+pub(crate) const fn reachability_text(reachability: Reachability) -> &'static str {
     match reachability {
         Reachability::Public => "public: others reach this node directly",
         Reachability::PortKeeping => {
@@ -176,24 +176,24 @@ pub(crate) const fn reached(reachability: Reachability) -> &'static str {
 fn reach(facts: &Facts) -> Finding {
     let Some(reachability) = facts.reachability else {
         let says = "this node is set up for one network, and not for the Internet";
-        return fine("reach", says, Some("for the Internet, start it with --preset internet"));
+        return info("reach", says, Some("for the Internet, start it with --preset internet"));
     };
-    let says = reached(reachability);
+    let says = reachability_text(reachability);
     match reachability {
-        Reachability::Public => match facts.doubtful.first() {
-            None => fine("reach", says, None),
-            Some(address) => hindrance(
+        Reachability::Public => match facts.unreached.first() {
+            None => info("reach", says, None),
+            Some(address) => problem(
                 "reach",
                 &format!("this node has a public address, but a peer couldn't reach {address}"),
                 Some("open that port in the firewall, inwards"),
             ),
         },
-        Reachability::PortKeeping => fine(
+        Reachability::PortKeeping => info(
             "reach",
             says,
             Some("to be reached at once, open port 4001 in it by UDP and TCP, inwards"),
         ),
-        Reachability::Symmetric => hindrance(
+        Reachability::Symmetric => problem(
             "reach",
             says,
             Some(
@@ -202,15 +202,15 @@ fn reach(facts: &Facts) -> Finding {
             ),
         ),
         Reachability::Unknown if facts.outward.udp == Some(false) => {
-            fine("reach", "others reach this node through a relay, as UDP is blocked", None)
+            info("reach", "others reach this node through a relay, as UDP is blocked", None)
         }
-        Reachability::Unknown => fine("reach", says, None),
+        Reachability::Unknown => info("reach", says, None),
     }
 }
 
 fn outward(facts: &Facts) -> Option<Finding> {
     if facts.outward.https_alone {
-        return Some(hindrance(
+        return Some(problem(
             "firewall",
             "a firewall lets nothing out but TCP to port 443",
             Some(
@@ -220,8 +220,8 @@ fn outward(facts: &Facts) -> Option<Finding> {
         ));
     }
     Some(match facts.outward.udp? {
-        true => fine("udp", "UDP gets through", None),
-        false => hindrance(
+        true => info("udp", "UDP gets through", None),
+        false => problem(
             "udp",
             "UDP is blocked here: connections go by TCP, and hole punching hardly works",
             Some("let UDP out, to port 4001 at least"),
@@ -232,8 +232,8 @@ fn outward(facts: &Facts) -> Option<Finding> {
 fn ip6(facts: &Facts) -> Option<Finding> {
     facts.reachability?;
     Some(match facts.has_ip6 {
-        true => fine("ipv6", "this node has a public address by IPv6", None),
-        false => fine("ipv6", "there is no IPv6 here, and no need for it", None),
+        true => info("ipv6", "this node has a public address by IPv6", None),
+        false => info("ipv6", "there is no IPv6 here, and no need for it", None),
     })
 }
 
@@ -242,27 +242,27 @@ fn dns(facts: &Facts) -> Option<Finding> {
         "name one that answers in network.dns_server, or begin with addresses in place of names";
     let says = match facts.name_server {
         NameServer::Unasked => return None,
-        NameServer::Answers => return Some(fine("dns", "the name server answers", None)),
+        NameServer::Answers => return Some(info("dns", "the name server answers", None)),
         NameServer::Missing => "this system has no name server, so names lead to no nodes",
         NameServer::Silent => "the name server doesn't answer, so names lead to no nodes",
     };
-    Some(match facts.needs_names {
-        true => hindrance("dns", says, Some(ADVICE)),
-        false => fine("dns", &format!("{says}; this node needs none"), None),
+    Some(match facts.needs_dns {
+        true => problem("dns", says, Some(ADVICE)),
+        false => info("dns", &format!("{says}; this node needs none"), None),
     })
 }
 
-/// Most clocks are right, so this one is wrong if most others are ahead of it.
+/// Checks for clock skew. The local clock counts as wrong if most others are ahead of it.
 fn clock(facts: &Facts) -> Option<Finding> {
     const ADVICE: &str =
         "set it, best by NTP: messages that are 10 minutes off are taken by nobody";
     let mut ahead = facts.ahead.clone();
     ahead.sort_unstable();
-    let usual = ahead.len().checked_sub(1).map_or(Duration::ZERO, |last| ahead[last / 2]);
-    if usual > MAX_LEAD {
-        let by = output::duration(usual.as_secs_f64());
+    let median = ahead.len().checked_sub(1).map_or(Duration::ZERO, |last| ahead[last / 2]);
+    if median > MAX_LEAD {
+        let by = output::duration(median.as_secs_f64());
         let says = format!("this machine's clock is {by} behind those of most members, or more");
-        return Some(hindrance("clock", &says, Some(ADVICE)));
+        return Some(problem("clock", &says, Some(ADVICE)));
     }
     let seconds = *facts.wrong_clocks.first()?;
     let by = output::duration(seconds.unsigned_abs() as f64);
@@ -271,24 +271,24 @@ fn clock(facts: &Facts) -> Option<Finding> {
         1 => format!("a peer's clock is {by} {side} this machine's"),
         count => format!("{count} peers have other clocks: one is {by} {side} this machine's"),
     };
-    Some(hindrance("clock", &says, Some("find out which is wrong, and set it, best by NTP")))
+    Some(problem("clock", &says, Some("find out which is wrong, and set it, best by NTP")))
 }
 
-/// What is known of a peer that is reached through a relay.
+/// Observations of a relayed peer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Relayed {
-    /// Whether others get through to this node; nothing where no NAT is to be expected.
+pub(crate) struct RelayFacts {
+    /// This node's reachability; `None` if no NAT is expected.
     pub(crate) own: Option<Reachability>,
-    /// Whether the peer says that its network gives each connection another port.
+    /// Whether the peer reports being behind a symmetric NAT.
     pub(crate) is_symmetric: Option<bool>,
-    /// Whether UDP gets out here.
+    /// Whether outbound UDP works from this node.
     pub(crate) udp: Option<bool>,
-    /// How often hole punching has failed, and how long ago the last time.
+    /// The number of failed hole punches, and the time since the last.
     pub(crate) failed: (u32, Option<Duration>),
 }
 
-/// Why a peer isn't reached without a relay.
-pub(crate) fn why_relayed(facts: &Relayed) -> String {
+/// Explains why the connection to a peer isn't direct.
+pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
     let is_symmetric = facts.own == Some(Reachability::Symmetric);
     let ports = match (is_symmetric, facts.is_symmetric == Some(true)) {
         (true, true) => Some("both networks give each connection another port"),

@@ -1,12 +1,12 @@
-//! The `aether` program: runs a node of a mesh, and talks to it from scripts, browsers and shells.
+//! The `aether` program: runs a mesh node, and controls it from scripts, browsers and shells.
 //!
-//! `aether run` starts a [node](aether_mesh::Node) with an HTTP [interface](api) on loopback; all
-//! other commands are clients of it, as any program can be. The interface is described by an
-//! OpenAPI document that the node serves, under `/v1`; what is there stays there.
+//! `aether run` starts a [node](aether_mesh::Node) with an HTTP [API](api) on loopback. All other
+//! commands are clients of that API, which any program can use. The node serves an OpenAPI document
+//! that describes it, and routes under `/v1` are stable.
 //!
-//! In reading order: [`config`], what can be set and where; [`api`], the types of the interface;
-//! [`Client`], the same from Rust, with [`ClientOptions`] for nodes that ask who it is; [`cli`],
-//! the command line and its exit codes.
+//! In reading order: [`config`], the settings and their sources; [`api`], the API's types;
+//! [`Client`], the Rust client, with [`ClientOptions`] for authentication; [`cli`], the command
+//! line and its exit codes.
 //!
 //! ```no_run
 //! use aether_node::{Client, api::TopicEvent};
@@ -28,19 +28,19 @@
 
 mod admin;
 pub mod api;
+mod api_tokens;
 pub mod cli;
 mod client;
 mod commands;
 pub mod config;
 mod doctor;
-mod events;
-mod exact;
+mod exact_json;
 mod groups;
-mod interface;
 mod output;
 mod proto;
 mod registry;
 mod site;
+mod sse;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// A node's threads hand each other what they have allocated, at which the system's allocator is
-/// slow.
+/// The global allocator. A node's threads pass allocations to each other, which the system
+/// allocator handles slowly.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -1,4 +1,4 @@
-//! What people and programs read.
+//! Human- and machine-readable output.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -8,7 +8,7 @@ use std::{
 use comfy_table::{Attribute, Cell, ContentArrangement, Table, presets};
 use serde::Serialize;
 
-/// Prints an error with its causes, and a hint if one of them has one.
+/// Prints an error and its causes to stderr.
 pub(crate) fn report(error: &anyhow::Error) {
     let mut text = String::from("error: ");
     for (depth, cause) in error.chain().enumerate() {
@@ -24,15 +24,15 @@ pub(crate) fn report(error: &anyhow::Error) {
     note(&text);
 }
 
-/// An error with what caused it, on one line.
-pub(crate) fn told(error: &dyn std::error::Error) -> String {
+/// Formats an error and its causes on one line.
+pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     match error.source() {
-        Some(source) => format!("{error}: {}", told(source)),
+        Some(source) => format!("{error}: {}", error_chain(source)),
         None => error.to_string(),
     }
 }
 
-/// Tells a person something beside the output. That nobody listens is no reason to stop.
+/// Prints a message to stderr, ignoring write errors.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
@@ -44,7 +44,7 @@ pub(crate) fn line(text: &str) -> io::Result<()> {
     out.flush()
 }
 
-/// Prints a value as JSON, on one line or, for people that look at it, on several.
+/// Prints a value as JSON: pretty-printed on a terminal, otherwise on one line.
 pub(crate) fn json<T: Serialize>(value: &T) -> io::Result<()> {
     let text = match io::stdout().is_terminal() {
         true => serde_json::to_string_pretty(value)?,
@@ -58,12 +58,12 @@ pub(crate) fn no_color() -> bool {
     std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
 }
 
-/// Whether what is printed may have colours: on a terminal, unless `NO_COLOR` is set.
+/// Whether output may be coloured: on a terminal, unless `NO_COLOR` is set.
 pub(crate) fn is_coloured() -> bool {
     io::stdout().is_terminal() && !no_color()
 }
 
-/// A table without lines, with this header.
+/// Creates a borderless table with the given header.
 pub(crate) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -74,9 +74,9 @@ pub(crate) fn table(header: &[&str]) -> Table {
     table
 }
 
-/// Text from elsewhere, with control characters escaped: it can't break a line, nor talk to the
+/// Escapes control characters in untrusted text, so that it can't break lines or control the
 /// terminal.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     let escape = |c: char| match c {
         '\t' => "\t".to_owned(),
         c if c.is_control() => c.escape_default().to_string(),
@@ -85,7 +85,7 @@ pub(crate) fn plain(text: &str) -> String {
     text.chars().map(escape).collect()
 }
 
-/// A time in its two largest units.
+/// Formats a duration using its two largest units.
 pub(crate) fn duration(seconds: f64) -> String {
     let whole = Duration::try_from_secs_f64(seconds).unwrap_or_default().as_secs();
     let text = humantime::format_duration(Duration::from_secs(whole)).to_string();
@@ -98,8 +98,8 @@ mod tests {
 
     #[test]
     fn foreign_text_stays_on_its_line() {
-        assert_eq!(plain("a\tb ä"), "a\tb ä");
-        assert_eq!(plain("a\nb\u{1b}[31m\u{9b}"), "a\\nb\\u{1b}[31m\\u{9b}");
+        assert_eq!(sanitize("a\tb ä"), "a\tb ä");
+        assert_eq!(sanitize("a\nb\u{1b}[31m\u{9b}"), "a\\nb\\u{1b}[31m\\u{9b}");
     }
 
     #[test]

@@ -1,3 +1,3 @@
-//! What decides. Nothing here does I/O, reads a clock or draws at random.
+//! Pure protocol logic. Nothing here does I/O, reads a clock or uses randomness.
 
 pub(crate) mod founding;

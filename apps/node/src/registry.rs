@@ -1,25 +1,25 @@
-//! The registry that a group of nodes agrees on: names, and a JSON value at each.
+//! The registry: a group's replicated map from names to JSON values.
 //!
-//! Values are kept as the text that was submitted, and compared as such. So it doesn't matter to
-//! the state how a release reads JSON, and members of different releases come to the same rows.
+//! Values are stored and compared as the submitted text. The state therefore doesn't depend on how
+//! a release parses JSON, and members running different releases compute the same rows.
 //!
-//! Each change has a version, counted from 1 over the whole registry. Several changes may stand in
-//! one block, so the block's height wouldn't tell them apart.
+//! Each change has a version, counted from 1 across the whole registry. The block height wouldn't
+//! identify a change, since a block may contain several.
 //!
 //! | row | holds |
 //! |---|---|
-//! | `m` | how many changes there were, how many bytes are held, and what is yet to be restored |
+//! | `m` | the number of changes, the bytes stored, and the next part to restore |
 //! | `n` and a name | the version, the height and the value |
-//! | `l` and a key | a validator that was proved to have lied: the height, the epoch and the view |
-//! | `v` | the [election](aether_consensus::proto::ballots): what validators said of who is to vote |
+//! | `l` and a key | a validator's proven equivocation: the height, the epoch and the view |
+//! | `v` | the [election](aether_consensus::proto::ballots): votes on the validator set |
 //!
-//! A release that knows more commands founds groups of a next [form](Beginning): members that
-//! can't read a command would come to other rows.
+//! A release that adds commands founds groups with a new [format version](RegistryInit), because
+//! members that can't decode a command would diverge.
 
 mod archive;
-mod beginning;
-mod reading;
-mod refused;
+mod error;
+mod init;
+mod query;
 
 use aether_consensus::{Context, State, StateMachine, View};
 use aether_core::{Hash, PublicKey};
@@ -29,97 +29,97 @@ use tokio::sync::broadcast;
 
 pub(crate) use self::{
     archive::{Archive, MAX_ARCHIVE},
-    beginning::{Beginning, BeginningError},
-    reading::{Liar, election, entries, entry, liars},
-    refused::Refused,
+    error::Refused,
+    init::{RegistryInit, RegistryInitError},
+    query::{Offender, election, entries, entry, offenders},
 };
 use aether_consensus::proto::ballots::Ballot;
 
-/// Longest name, in bytes.
+/// Maximum length of a name, in bytes.
 pub(crate) const MAX_NAME: usize = 256;
-/// Longest value, in bytes of JSON. A command holds two of them.
+/// Maximum length of a value, in bytes of JSON. Two values fit in a command.
 pub(crate) const MAX_VALUE: usize = 16 << 10;
-/// Most bytes of all names and values, and 12 for each. At worst a question reads all of them into
-/// memory.
+/// Maximum total size of the names and values, plus 12 bytes per entry. In the worst case a query
+/// loads them all into memory.
 pub(crate) const MAX_BYTES: u64 = 16 << 20;
-/// Changes that wait for a slow reader. Then it misses some, and is told.
+/// Changes buffered for a slow subscriber. Beyond this it misses changes and is notified.
 const MAX_UNREAD: usize = 1024;
 
-const TALLY: &[u8] = b"m";
+const META: &[u8] = b"m";
 const NAMES: u8 = b'n';
-const LIARS: u8 = b'l';
+const OFFENDERS: u8 = b'l';
 const ELECTION: &[u8] = b"v";
 
-/// What members agree on.
+/// A command that the group orders and applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Gives a name a value.
+    /// Sets a name to a value.
     Put { name: String, value: String },
-    /// Removes a name. That it isn't there is no error.
+    /// Removes a name. Succeeds even if the name doesn't exist.
     Remove { name: String },
-    /// Gives a name a value, or removes it, if it is as expected.
+    /// Sets or removes a name if its entry is as expected.
     Swap { name: String, expected: Expected, value: Option<String> },
-    /// Adds to an integer; one that isn't there is 0.
+    /// Adds to an integer; a missing entry counts as 0.
     Add { name: String, add: i64 },
-    /// The next part of what the registry begins with.
+    /// Restores the next part of the initial state.
     Restore {
         #[serde(with = "octets")]
         part: Vec<u8>,
     },
-    /// A [`Ballot`] on who is to vote.
+    /// Casts a [`Ballot`] on the validator set.
     Vote {
         #[serde(with = "octets")]
         ballot: Vec<u8>,
     },
 }
 
-/// What a swap expects.
+/// The condition of a swap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Expected {
-    /// That nothing is there.
+    /// The entry must not exist.
     Nothing,
-    /// That it was last changed by this version.
+    /// The entry must have this version.
     Version(u64),
-    /// This value.
+    /// The entry must have this value.
     Value(String),
 }
 
-/// What is at a name.
+/// A registry entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// Which change it comes from.
+    /// The version of the change that wrote the entry.
     pub(crate) version: u64,
-    /// In which block that was.
+    /// The height of the block with that change.
     pub(crate) height: u64,
     /// The value, as JSON.
     pub(crate) value: String,
 }
 
-/// What a command did to a name; nothing, if it was about none.
+/// A command's effect on an entry; empty if it affected none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) before: Option<Entry>,
     pub(crate) after: Option<Entry>,
 }
 
-/// A change, as readers are told.
+/// A change, as sent to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct RegistryEvent {
     pub(crate) name: String,
     pub(crate) version: u64,
     pub(crate) height: u64,
     /// The block's time, in milliseconds since 1970.
     pub(crate) time: u64,
-    /// What is there now; nothing if it was removed.
+    /// The new value; `None` if the name was removed.
     pub(crate) value: Option<String>,
 }
 
-/// What is known of the whole registry.
+/// Registry-wide metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Tally {
+struct Meta {
     version: u64,
     bytes: u64,
-    /// The hash of the part that is to be restored next.
+    /// The hash of the next part to restore.
     restores: Option<[u8; 32]>,
 }
 
@@ -127,35 +127,35 @@ struct Tally {
 #[derive(Debug)]
 pub(crate) struct Registry {
     group: GroupId,
-    restores: Option<[u8; 32]>,
-    told: broadcast::Sender<Told>,
+    first_part: Option<[u8; 32]>,
+    events: broadcast::Sender<RegistryEvent>,
 }
 
 impl Registry {
-    /// The registry of a group that begins so.
-    pub(crate) fn new(group: GroupId, beginning: &Beginning) -> Self {
-        let restores = beginning.restores.map(|hash| *hash.as_bytes());
-        Self { group, restores, told: broadcast::Sender::new(MAX_UNREAD) }
+    /// Creates a group's registry from its genesis parameters.
+    pub(crate) fn new(group: GroupId, init: &RegistryInit) -> Self {
+        let first_part = init.first_part.map(|hash| *hash.as_bytes());
+        Self { group, first_part, events: broadcast::Sender::new(MAX_UNREAD) }
     }
 
-    /// Changes from now on.
-    pub(crate) fn watch(&self) -> broadcast::Receiver<Told> {
-        self.told.subscribe()
+    /// Subscribes to future changes.
+    pub(crate) fn watch(&self) -> broadcast::Receiver<RegistryEvent> {
+        self.events.subscribe()
     }
 
-    fn tally(&self, row: Option<Vec<u8>>) -> Tally {
-        let first = Tally { restores: self.restores, ..Tally::default() };
+    fn meta(&self, row: Option<Vec<u8>>) -> Meta {
+        let first = Meta { restores: self.first_part, ..Meta::default() };
         row.and_then(|row| ciborium::from_reader(&row[..]).ok()).unwrap_or(first)
     }
 
-    /// How many changes there were.
+    /// Returns the number of changes so far.
     pub(crate) fn version(&self, view: &View<'_>) -> u64 {
-        self.tally(view.get(TALLY)).version
+        self.meta(view.get(META)).version
     }
 
-    /// The hash of the part that is to be restored next, if the registry isn't whole yet.
-    pub(crate) fn restores(&self, view: &View<'_>) -> Option<Hash> {
-        self.tally(view.get(TALLY)).restores.map(Hash::from_bytes)
+    /// Returns the hash of the next part to restore; `None` once the registry is complete.
+    pub(crate) fn next_part(&self, view: &View<'_>) -> Option<Hash> {
+        self.meta(view.get(META)).restores.map(Hash::from_bytes)
     }
 
     fn change(
@@ -165,8 +165,8 @@ impl Registry {
         state: &mut State<'_>,
         change: impl FnOnce(Option<&Entry>) -> Result<Option<String>, Refused>,
     ) -> Result<Change, Refused> {
-        let mut tally = self.tally(state.get(TALLY));
-        if tally.restores.is_some() {
+        let mut meta = self.meta(state.get(META));
+        if meta.restores.is_some() {
             return Err(Refused::Restoring);
         }
         check_name(name)?;
@@ -176,22 +176,22 @@ impl Registry {
             return Ok(Change::default());
         }
         let bytes = value.as_ref().map_or(0, |value| size(name, value));
-        tally.bytes -= before.as_ref().map_or(0, |entry| size(name, &entry.value));
-        tally.bytes += bytes;
-        if tally.bytes > MAX_BYTES && bytes > 0 {
+        meta.bytes -= before.as_ref().map_or(0, |entry| size(name, &entry.value));
+        meta.bytes += bytes;
+        if meta.bytes > MAX_BYTES && bytes > 0 {
             return Err(Refused::Full);
         }
-        tally.version += 1;
-        let (version, height) = (tally.version, context.height);
-        state.write(TALLY, &tally);
+        meta.version += 1;
+        let (version, height) = (meta.version, context.height);
+        state.write(META, &meta);
         let after = value.map(|value| Entry { version, height, value });
         match &after {
             Some(entry) => state.write(&row(name), entry),
             None => state.remove(&row(name)),
         }
         let value = after.as_ref().map(|entry| entry.value.clone());
-        // That nobody listens is no error.
-        let _ = self.told.send(Told {
+        // Having no subscribers isn't an error.
+        let _ = self.events.send(RegistryEvent {
             name: name.to_owned(),
             version,
             height,
@@ -207,19 +207,19 @@ impl Registry {
         part: &[u8],
         state: &mut State<'_>,
     ) -> Result<Change, Refused> {
-        let mut tally = self.tally(state.get(TALLY));
-        let part = archive::Part::read(part, tally.restores).ok_or(Refused::Part)?;
-        tally.bytes += part.rows.iter().map(|(name, _, value)| size(name, value)).sum::<u64>();
-        if tally.bytes > MAX_BYTES {
+        let mut meta = self.meta(state.get(META));
+        let part = archive::Part::read(part, meta.restores).ok_or(Refused::Part)?;
+        meta.bytes += part.rows.iter().map(|(name, _, value)| size(name, value)).sum::<u64>();
+        if meta.bytes > MAX_BYTES {
             return Err(Refused::Full);
         }
         for (name, version, value) in part.rows {
             let entry = Entry { version, height: context.height, value };
             state.write(&row(&name), &entry);
         }
-        tally.version = part.version;
-        tally.restores = part.next;
-        state.write(TALLY, &tally);
+        meta.version = part.version;
+        meta.restores = part.next;
+        state.write(META, &meta);
         Ok(Change::default())
     }
 
@@ -229,7 +229,7 @@ impl Registry {
         ballot: &[u8],
         state: &mut State<'_>,
     ) -> Result<Change, Refused> {
-        let mut election = reading::read_election(state.get(ELECTION));
+        let mut election = query::read_election(state.get(ELECTION));
         let now = (context.epoch, state.validators());
         let elected = election.cast(&self.group, now, Ballot::decode(ballot)?)?;
         state.put(ELECTION, election.encode());
@@ -249,9 +249,9 @@ impl StateMachine for Registry {
             Command::Put { name, value } => (name, Some(value)),
             Command::Swap { name, value, .. } => (name, value.as_ref()),
             Command::Remove { name } | Command::Add { name, .. } => (name, None),
-            // Which part is due is judged when its turn comes.
+            // The order of the parts is checked when they are applied.
             Command::Restore { .. } => {
-                let is_whole = self.restores(state).is_none();
+                let is_whole = self.next_part(state).is_none();
                 return if is_whole { Err(Refused::Part.to_string()) } else { Ok(()) };
             }
             Command::Vote { ballot } => {
@@ -259,7 +259,7 @@ impl StateMachine for Registry {
                 return signed.map_err(|error| error.to_string());
             }
         };
-        let restores = self.restores(state).map_or(Ok(()), |_| Err(Refused::Restoring));
+        let restores = self.next_part(state).map_or(Ok(()), |_| Err(Refused::Restoring));
         let checked = restores.and_then(|()| check_name(name));
         let checked = checked.and_then(|()| value.map_or(Ok(()), |value| check_value(value)));
         checked.map_err(|refused| refused.to_string())
@@ -277,7 +277,7 @@ impl StateMachine for Registry {
             }
             Command::Remove { name } => self.change(context, &name, state, |_| Ok(None)),
             Command::Swap { name, expected, value } => {
-                self.change(context, &name, state, |found| match expected.fits(found) {
+                self.change(context, &name, state, |found| match expected.matches(found) {
                     true => value.map(bounded).transpose(),
                     false => Err(Refused::Differs { found: found.cloned() }),
                 })
@@ -297,8 +297,8 @@ impl StateMachine for Registry {
         proof: &Evidence,
         state: &mut State<'_>,
     ) {
-        let key = [&[LIARS], &offender.as_bytes()[..]].concat();
-        // The first time is what counts.
+        let key = [&[OFFENDERS], &offender.as_bytes()[..]].concat();
+        // Only the first offence is recorded.
         if state.get(&key).is_none() {
             state.write(&key, &(context.height, proof.epoch(), proof.view()));
         }
@@ -306,7 +306,7 @@ impl StateMachine for Registry {
 }
 
 impl Expected {
-    fn fits(&self, found: Option<&Entry>) -> bool {
+    fn matches(&self, found: Option<&Entry>) -> bool {
         match (self, found) {
             (Self::Nothing, found) => found.is_none(),
             (Self::Version(version), Some(found)) => found.version == *version,
@@ -320,7 +320,7 @@ fn row(name: &str) -> Vec<u8> {
     [&[NAMES], name.as_bytes()].concat()
 }
 
-/// What an entry counts, in bytes: what it takes in an archive, at most.
+/// Returns an entry's accounted size in bytes, an upper bound on its size in an archive.
 fn size(name: &str, value: &str) -> u64 {
     u64::try_from(name.len() + value.len() + 12).unwrap_or(u64::MAX)
 }
@@ -336,8 +336,8 @@ fn bounded(value: String) -> Result<String, Refused> {
     if value.len() > MAX_VALUE { Err(Refused::Value { len: value.len() }) } else { Ok(value) }
 }
 
-/// What is asked before a value is submitted. That it is JSON can't be asked when it is applied:
-/// releases may differ in what they read.
+/// Validates a value before submission. JSON syntax can't be checked on apply, because releases may
+/// parse it differently.
 fn check_value(value: &str) -> Result<(), Refused> {
     if value.len() > MAX_VALUE {
         return Err(Refused::Value { len: value.len() });
@@ -359,7 +359,7 @@ fn sum(found: Option<&Entry>, add: i64) -> Result<String, Refused> {
     Ok(sum.to_string())
 }
 
-/// Bytes as CBOR has them.
+/// Serde adapter for CBOR byte strings.
 mod octets {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 

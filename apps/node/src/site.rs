@@ -1,8 +1,8 @@
-//! The sites that the node serves, if its settings say so.
+//! The sites that the node serves, if configured to.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use aether_cdn::{Attending, Edge, EdgeCache, Options, Server, Source};
+use aether_cdn::{Edge, EdgeCache, EdgeGuard, Options, Server, Source};
 use aether_crdt::{OpenError, Space, Spaces};
 use aether_mesh::Node;
 use anyhow::{Context as _, bail, ensure};
@@ -14,52 +14,53 @@ use crate::{
     tls::{self, Identity},
 };
 
-/// What a ticket begins with.
-const TICKET: &str = "space-";
-/// How long it is waited for another edge that knows where the site is from, before clients come.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often it is looked for a new certificate.
-const LOOK: Duration = Duration::from_secs(60);
-/// What a site is called that nobody has named.
-const NAME: &str = "site";
+/// The prefix of a ticket.
+const TICKET_PREFIX: &str = "space-";
+/// Time to wait for another edge to supply the site's source, before serving clients.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between checks for a new certificate.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
+/// The default site name.
+const DEFAULT_SITE: &str = "site";
 
-/// Sites that are served as long as this is there.
-pub(crate) struct Serving {
+/// The hosted sites, which are served until this is dropped.
+pub(crate) struct SiteHost {
     pub(crate) url: String,
-    first: Stand,
-    /// Those of clients that name a host.
-    pub(crate) named: BTreeMap<String, Stand>,
+    first: HostedSite,
+    /// Additional sites, by host name.
+    pub(crate) by_host: BTreeMap<String, HostedSite>,
     _tasks: JoinSet<()>,
 }
 
-/// A site that is served.
-pub(crate) struct Stand {
+/// A site that the node serves.
+pub(crate) struct HostedSite {
     pub(crate) edge: Edge,
     pub(crate) space: Space,
-    _attending: Attending,
+    _guard: EdgeGuard,
 }
 
-impl Serving {
-    /// The site of clients that name a host, or the first; or why there is none.
-    pub(crate) fn stand(&self, host: Option<&str>) -> Result<&Stand, String> {
+impl SiteHost {
+    /// Returns the site for a host name, or the first site for `None`.
+    pub(crate) fn site(&self, host: Option<&str>) -> Result<&HostedSite, String> {
         let Some(host) = host else { return Ok(&self.first) };
         let none = || format!("the node serves no site of its own for {host}: set cdn.hosts");
-        self.named.get(&host.to_ascii_lowercase()).ok_or_else(none)
+        self.by_host.get(&host.to_ascii_lowercase()).ok_or_else(none)
     }
 }
 
-/// Serves the sites that the settings name.
-pub(crate) async fn begin(
+/// Starts serving the configured sites.
+pub(crate) async fn start(
     node: &Node,
     spaces: &Spaces,
     settings: &Cdn,
-) -> anyhow::Result<Option<Serving>> {
+) -> anyhow::Result<Option<SiteHost>> {
     let Some(listen) = settings.listen else { return Ok(None) };
     let listener = TcpListener::bind(listen).await.with_context(|| {
         format!("can't serve the site on {listen}; choose another address with --http")
     })?;
     let cache = EdgeCache::on(node, options(settings))?;
-    let first = stand(node, spaces, &cache, settings.site.as_deref().unwrap_or(NAME)).await?;
+    let first =
+        host_site(node, spaces, &cache, settings.site.as_deref().unwrap_or(DEFAULT_SITE)).await?;
     if settings.origin.is_empty() {
         ensure!(settings.health.is_none(), "cdn.health is for the servers of cdn.origin: set both");
     } else {
@@ -70,14 +71,14 @@ pub(crate) async fn begin(
         }
     }
     let mut server = Server::new(cache.clone(), first.edge.clone(), first.edge.host());
-    let mut named = BTreeMap::new();
+    let mut by_host = BTreeMap::new();
     for host in &settings.hosts {
         let (host, wanted) = host.split_once('=').with_context(|| {
             format!("{host} in cdn.hosts is no site: say a host, =, and a ticket or a name")
         })?;
-        let stand = stand(node, spaces, &cache, wanted).await?;
-        server = server.site(host, stand.edge.clone(), stand.edge.host());
-        named.insert(host.to_ascii_lowercase(), stand);
+        let site = host_site(node, spaces, &cache, wanted).await?;
+        server = server.site(host, site.edge.clone(), site.edge.host());
+        by_host.insert(host.to_ascii_lowercase(), site);
     }
     if let Some(rate) = settings.rate {
         server = server.rate(rate);
@@ -86,8 +87,8 @@ pub(crate) async fn begin(
     let scheme = match (&settings.certificate, &settings.key) {
         (Some(certificate), Some(key)) => {
             let files = (certificate.clone(), key.clone());
-            let (shown, tls) = watch::channel(Arc::new(read(&files)?));
-            tasks.spawn(renew(files, shown));
+            let (sender, tls) = watch::channel(Arc::new(read(&files)?));
+            tasks.spawn(reload(files, sender));
             server = server.tls(tls);
             "https"
         }
@@ -100,7 +101,7 @@ pub(crate) async fn begin(
         }
     });
     let url = format!("{scheme}://{address}");
-    Ok(Some(Serving { url, first, named, _tasks: tasks }))
+    Ok(Some(SiteHost { url, first, by_host, _tasks: tasks }))
 }
 
 fn options(settings: &Cdn) -> Options {
@@ -111,34 +112,36 @@ fn options(settings: &Cdn) -> Options {
     options
 }
 
-/// Takes part in a site: that of a ticket, or one that this node has.
-async fn stand(
+/// Becomes an edge of a site, given by ticket or by local name.
+async fn host_site(
     node: &Node,
     spaces: &Spaces,
     cache: &EdgeCache,
     wanted: &str,
-) -> anyhow::Result<Stand> {
+) -> anyhow::Result<HostedSite> {
     let space = open(spaces, wanted).await.with_context(|| format!("there is no site {wanted}"))?;
-    let (edge, attending) = Edge::open(node, &space, cache.clone()).await?;
-    if wanted.starts_with(TICKET) {
-        edge.wait_for_source(PATIENCE).await;
+    let (edge, guard) = Edge::open(node, &space, cache.clone()).await?;
+    if wanted.starts_with(TICKET_PREFIX) {
+        edge.wait_for_source(SOURCE_TIMEOUT).await;
     }
-    Ok(Stand { edge, space, _attending: attending })
+    Ok(HostedSite { edge, space, _guard: guard })
 }
 
-/// The space of a site: that of a ticket, or one that this node has, or a new one.
+/// Opens a site's space by ticket or name, creating the default site if it is missing.
 async fn open(spaces: &Spaces, wanted: &str) -> Result<Space, OpenError> {
-    if wanted.starts_with(TICKET) {
+    if wanted.starts_with(TICKET_PREFIX) {
         return spaces.join(wanted).await;
     }
     match spaces.find(wanted).await {
         Ok(found) => spaces.open_again(found).await,
-        Err(OpenError::NotFound { .. }) if wanted == NAME => spaces.create(NAME).await,
+        Err(OpenError::NotFound { .. }) if wanted == DEFAULT_SITE => {
+            spaces.create(DEFAULT_SITE).await
+        }
         Err(error) => Err(error),
     }
 }
 
-/// A certificate and its key.
+/// The paths of a certificate and its key.
 type Files = (PathBuf, PathBuf);
 
 fn read((certificate, key): &Files) -> anyhow::Result<ServerConfig> {
@@ -147,17 +150,17 @@ fn read((certificate, key): &Files) -> anyhow::Result<ServerConfig> {
     Ok(config)
 }
 
-/// Shows a certificate that has replaced the old one.
-async fn renew(files: Files, shown: watch::Sender<Arc<ServerConfig>>) {
+/// Periodically reloads the certificate, to pick up a replacement.
+async fn reload(files: Files, sender: watch::Sender<Arc<ServerConfig>>) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(RELOAD_INTERVAL).await;
         let files = files.clone();
         match tokio::task::spawn_blocking(move || read(&files)).await {
-            Ok(Ok(config)) => drop(shown.send_replace(Arc::new(config))),
+            Ok(Ok(config)) => drop(sender.send_replace(Arc::new(config))),
             Ok(Err(error)) => {
                 tracing::warn!(error = %format!("{error:#}"), "the old certificate stays")
             }
-            // The program ends.
+            // The program is shutting down.
             Err(_) => return,
         }
     }

@@ -1,10 +1,10 @@
-//! Certificates and keys of the interface: files in PEM, and the certificate that a node makes
-//! itself.
+//! The API's certificates and keys: PEM files, and the node's self-signed certificate.
 //!
-//! That one is in the file `api-tls.pem` of the data folder, below a line with the names that it is
-//! for and one with its time; it may be handed out, to be trusted. Its key is in `api-tls.key`, for
-//! its owner only. Browsers want an end that is near, so it is made anew in time, of the same key
-//! and in the same name: a program that trusts the old one as an authority trusts the new one, too.
+//! The self-signed certificate is stored in `api-tls.pem` in the data folder, after one line with
+//! its names and one with its creation time. It can be given to clients to trust. Its key is in the
+//! owner-only file `api-tls.key`. Browsers require a limited lifetime, so it is renewed before it
+//! expires, with the same key and subject: a program that trusts the old certificate as an
+//! authority also trusts the new one.
 
 use std::{
     collections::BTreeSet,
@@ -30,25 +30,25 @@ use rustls::{
     version::TLS13,
 };
 
-/// Longest PEM file: a bundle of all public roots has a quarter of it.
+/// Maximum size of a PEM file: four times a bundle of all public roots.
 const MAX_FILE: u64 = 1024 * 1024;
-/// What the line with the names begins with.
+/// Prefix of the line with the certificate's names.
 const NAMES: &str = "# an Aether node made this for";
-/// What the line with the time begins with: seconds since 1970 follow.
+/// Prefix of the line with the creation time, in seconds since 1970.
 const TIME: &str = "# at";
 
 const DAY: u64 = 24 * 60 * 60;
-/// How long the node's own certificate is valid. Apple's systems take none of more than 825 days.
-const VALID: u64 = 800 * DAY;
-/// After how long it is made anew: who copies it by hand has some months for that.
-const RENEWED: u64 = 700 * DAY;
+/// Lifetime of the self-signed certificate. Apple's systems reject more than 825 days.
+const LIFETIME: u64 = 800 * DAY;
+/// Age at which the certificate is renewed, leaving a few months to copy it by hand.
+const RENEW_AFTER: u64 = 700 * DAY;
 
-/// The cryptography of all TLS here: said where it is used, so that no other crate's choice counts.
+/// Returns the crypto provider. It is passed explicitly, so no other crate's default applies.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-/// Why a certificate or a key can't be used.
+/// An error loading a certificate or key.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsFileError {
@@ -57,7 +57,7 @@ pub enum TlsFileError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
     /// The file isn't PEM.
@@ -66,28 +66,28 @@ pub enum TlsFileError {
         /// The file.
         path: PathBuf,
     },
-    /// There is something else in it.
+    /// The file doesn't contain the expected item.
     #[error("{} holds no {what} in PEM, -----BEGIN {begins}-----", path.display())]
     Lacking {
         /// The file.
         path: PathBuf,
-        /// What should be there.
+        /// The expected item.
         what: &'static str,
-        /// How that begins.
+        /// The item's PEM label.
         begins: &'static str,
     },
-    /// What is in it can't be used.
+    /// The file's content can't be used.
     #[error("{} can't be used: {why}", path.display())]
     Unusable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
 impl TlsFileError {
-    /// Which file.
+    /// Returns the file's path.
     pub(crate) fn path(&self) -> &Path {
         match self {
             Self::Read { path, .. }
@@ -105,9 +105,9 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsFileError> {
     Ok(bytes)
 }
 
-/// All certificates of a file, of which there is at least one.
+/// Reads all certificates in a file, which must contain at least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
-    let found = certificates_of(&read(path)?);
+    let found = parse_certificates(&read(path)?);
     let found = found.map_err(|_| TlsFileError::Pem { path: path.to_path_buf() })?;
     if found.is_empty() {
         let (what, begins) = ("certificate", "CERTIFICATE");
@@ -116,11 +116,11 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     Ok(found)
 }
 
-fn certificates_of(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
+fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
     CertificateDer::pem_slice_iter(pem).collect()
 }
 
-/// The first key of a file.
+/// Reads the first private key in a file.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFileError> {
     PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|error| match error {
         pem::Error::NoItemsFound => TlsFileError::Lacking {
@@ -132,7 +132,7 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFile
     })
 }
 
-/// The certificates of a file, to trust what they vouch for.
+/// Reads a file's certificates as trust roots.
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsFileError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path)? {
@@ -145,10 +145,10 @@ pub(crate) fn unusable(path: &Path, why: impl ToString) -> TlsFileError {
     TlsFileError::Unusable { path: path.to_path_buf(), why: why.to_string() }
 }
 
-/// What a server or a client proves who it is with.
+/// The certificate chain and private key of a server or client.
 #[derive(Debug)]
 pub(crate) struct Identity {
-    /// Its own certificate, and those that lead up to it.
+    /// The end-entity certificate, followed by its issuers.
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
 }
@@ -168,26 +168,26 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Whether the key is the certificate's.
+    /// Checks that the key matches the certificate.
     fn check(&self) -> Result<(), rustls::Error> {
         let (chain, key) = (self.chain.clone(), self.key.clone_key());
         CertifiedKey::from_der(chain, key, &provider()).map(drop)
     }
 
-    /// The node's own certificate: the one that is kept, if it is for these names and isn't about
-    /// to end, or a new one.
-    pub(crate) fn own(
+    /// Loads the node's self-signed certificate, or generates a new one unless the stored one is
+    /// for these names and isn't due for renewal.
+    pub(crate) fn self_signed(
         data: &Path,
         peer: &PeerId,
         names: &BTreeSet<String>,
         now: Wall,
     ) -> Result<Self, TlsFileError> {
-        let (path, key) = own_files(data);
+        let (path, key) = self_signed_paths(data);
         let names: Vec<String> = names.iter().cloned().collect();
         let title = format!("{NAMES} {}\n", names.join(" "));
         match read(&path) {
-            Ok(kept) if kept.starts_with(title.as_bytes()) => match Self::read(&path, &key) {
-                Ok(identity) if !is_due(&kept[title.len()..], now) => return Ok(identity),
+            Ok(stored) if stored.starts_with(title.as_bytes()) => match Self::read(&path, &key) {
+                Ok(identity) if !is_due(&stored[title.len()..], now) => return Ok(identity),
                 Ok(_) => tracing::info!("the interface gets a new certificate, of the same key"),
                 Err(error) => tracing::warn!(%error, "the interface gets a new certificate"),
             },
@@ -195,9 +195,9 @@ impl Identity {
             Err(TlsFileError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
-        let kept = std::fs::read_to_string(&key).ok();
-        let made = make(peer, names, kept, now).map_err(|error| unusable(&path, error))?;
-        // One without the other doesn't fit, and is made anew.
+        let stored = std::fs::read_to_string(&key).ok();
+        let made = generate(peer, names, stored, now).map_err(|error| unusable(&path, error))?;
+        // If only one file gets written, the pair won't match and is regenerated.
         let certificate = format!("{title}{TIME} {}\n{}", now.as_secs(), made.certificate);
         let files = [(&key, made.key, Readers::Owner), (&path, certificate, Readers::Default)];
         for (file, text, readers) in files {
@@ -208,59 +208,59 @@ impl Identity {
     }
 }
 
-/// Where a node keeps the certificate that it made, and its key.
-fn own_files(data: &Path) -> (PathBuf, PathBuf) {
+/// Returns the paths of the self-signed certificate and its key.
+fn self_signed_paths(data: &Path) -> (PathBuf, PathBuf) {
     (data.join("api-tls.pem"), data.join("api-tls.key"))
 }
 
-/// Whether a certificate can be for this name.
+/// Whether this is a valid subject name for a certificate.
 pub(crate) fn is_name(name: &str) -> bool {
     rustls::pki_types::ServerName::try_from(name).is_ok()
 }
 
 /// A certificate and its key, in PEM.
-struct Made {
+struct PemPair {
     certificate: String,
     key: String,
 }
 
-/// Whether a certificate, which begins with the line that says when it was made, is to be made
-/// anew. Those of before have no such line, and no end.
-fn is_due(kept: &[u8], now: Wall) -> bool {
+/// Whether a certificate, starting at its creation-time line, is due for renewal. Certificates from
+/// earlier releases have no such line and no expiry.
+fn is_due(stored: &[u8], now: Wall) -> bool {
     let line =
-        kept.strip_prefix(TIME.as_bytes()).and_then(|rest| rest.split(|it| *it == b'\n').next());
+        stored.strip_prefix(TIME.as_bytes()).and_then(|rest| rest.split(|it| *it == b'\n').next());
     let made = line.and_then(|line| str::from_utf8(line).ok()?.trim().parse::<u64>().ok());
-    // The clock may have been wrong when it was made.
-    made.is_none_or(|made| !(begin(made)..made + RENEWED).contains(&now.as_secs()))
+    // The clock may have been wrong when the certificate was created.
+    made.is_none_or(|made| !(not_before(made)..made + RENEW_AFTER).contains(&now.as_secs()))
 }
 
-/// When a certificate begins that is made now: clocks differ.
-const fn begin(made: u64) -> u64 {
+/// Returns the start of a new certificate's validity, backdated for clock skew.
+const fn not_before(made: u64) -> u64 {
     made.saturating_sub(DAY)
 }
 
-/// Makes a certificate, of the key that is kept if that can be read.
-fn make(
+/// Generates a certificate, reusing the stored key if it is readable.
+fn generate(
     peer: &PeerId,
     names: Vec<String>,
-    kept: Option<String>,
+    stored: Option<String>,
     now: Wall,
-) -> Result<Made, rcgen::Error> {
-    let key = kept.and_then(|kept| KeyPair::from_pem(&kept).ok());
+) -> Result<PemPair, rcgen::Error> {
+    let key = stored.and_then(|stored| KeyPair::from_pem(&stored).ok());
     let key = key.map_or_else(KeyPair::generate, Ok)?;
     let (made, epoch) = (now.as_secs(), rcgen::date_time_ymd(1970, 1, 1));
     let mut params = CertificateParams::new(names)?;
-    params.not_before = epoch + Duration::from_secs(begin(made));
-    params.not_after = epoch + Duration::from_secs(begin(made) + VALID);
-    // Browsers refuse two of one issuer that have one number.
+    params.not_before = epoch + Duration::from_secs(not_before(made));
+    params.not_after = epoch + Duration::from_secs(not_before(made) + LIFETIME);
+    // Browsers reject two certificates with the same issuer and serial number.
     params.serial_number = Some(made.into());
     params.distinguished_name.push(DnType::CommonName, format!("aether {peer}"));
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let certificate = params.self_signed(&key)?;
-    Ok(Made { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(PemPair { certificate: certificate.pem(), key: key.serialize_pem() })
 }
 
-/// A certificate as text.
+/// Encodes a certificate as PEM.
 pub(crate) fn to_pem(certificate: &CertificateDer<'_>) -> String {
     let body = data_encoding::BASE64.encode(certificate);
     let mut text = String::from("-----BEGIN CERTIFICATE-----\n");
@@ -271,56 +271,56 @@ pub(crate) fn to_pem(certificate: &CertificateDer<'_>) -> String {
     text + "-----END CERTIFICATE-----\n"
 }
 
-/// The first certificate of a text.
+/// Parses the first certificate in a PEM text.
 pub(crate) fn from_pem(text: &str) -> Option<CertificateDer<'static>> {
-    certificates_of(text.as_bytes()).ok()?.into_iter().next()
+    parse_certificates(text.as_bytes()).ok()?.into_iter().next()
 }
 
-/// What a server proves who it is with, which may be replaced while it runs.
+/// A server's certificate and key, replaceable while the server runs.
 #[derive(Debug)]
-pub(crate) struct Shown(RwLock<Arc<CertifiedKey>>);
+pub(crate) struct CertResolver(RwLock<Arc<CertifiedKey>>);
 
-impl Shown {
+impl CertResolver {
     pub(crate) fn new(identity: Identity) -> Result<Self, rustls::Error> {
         let key = CertifiedKey::from_der(identity.chain, identity.key, &provider())?;
         Ok(Self(RwLock::new(Arc::new(key))))
     }
 
-    fn now(&self) -> Arc<CertifiedKey> {
+    fn current(&self) -> Arc<CertifiedKey> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The server's own certificate, in PEM.
+    /// Returns the server's end-entity certificate, in PEM.
     pub(crate) fn certificate(&self) -> String {
-        self.now().cert.first().map(to_pem).unwrap_or_default()
+        self.current().cert.first().map(to_pem).unwrap_or_default()
     }
 
-    /// Shows another from now on. Returns whether it is one.
+    /// Replaces the certificate and key. Returns whether the certificate changed.
     pub(crate) fn replace(&self, identity: Identity) -> Result<bool, rustls::Error> {
         let key = CertifiedKey::from_der(identity.chain, identity.key, &provider())?;
-        let is_new = key.cert != self.now().cert;
+        let is_new = key.cert != self.current().cert;
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(key);
         Ok(is_new)
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.now())
+        Some(self.current())
     }
 }
 
-/// A server that always shows the same.
+/// Builds a server configuration with a fixed certificate.
 pub(crate) fn server(
     identity: Identity,
     clients: Option<RootCertStore>,
 ) -> Result<ServerConfig, ServerError> {
-    server_of(Arc::new(Shown::new(identity)?), clients)
+    server_with(Arc::new(CertResolver::new(identity)?), clients)
 }
 
-/// What the interface's side of TLS is: version 1.3, and HTTP/1.1 over it.
-pub(crate) fn server_of(
-    shown: Arc<Shown>,
+/// Builds the API's server configuration: HTTP/1.1 over TLS 1.3.
+pub(crate) fn server_with(
+    shown: Arc<CertResolver>,
     clients: Option<RootCertStore>,
 ) -> Result<ServerConfig, ServerError> {
     let config =
@@ -338,7 +338,7 @@ pub(crate) fn server_of(
     Ok(config)
 }
 
-/// Why there is no server.
+/// An error building a server configuration.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServerError {
     #[error(transparent)]
@@ -369,7 +369,7 @@ mod tests {
 
     fn at(data: &Path, given: &[&str], now: u64) -> Identity {
         let peer = peer_id(&PublicKey::from_bytes([1; 32]));
-        Identity::own(data, &peer, &names(given), Wall::from_secs(now)).unwrap()
+        Identity::self_signed(data, &peer, &names(given), Wall::from_secs(now)).unwrap()
     }
 
     fn own(data: &Path, given: &[&str]) -> CertificateDer<'static> {
@@ -380,7 +380,7 @@ mod tests {
     fn the_nodes_certificate_is_made_once_for_each_list_of_names() {
         let data = tempfile::tempdir().unwrap();
         let first = own(data.path(), &["localhost", "127.0.0.1"]);
-        let (certificate, key) = own_files(data.path());
+        let (certificate, key) = self_signed_paths(data.path());
         assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(!fs::read_to_string(&certificate).unwrap().contains("PRIVATE"));
         assert_eq!(own(data.path(), &["127.0.0.1", "localhost"]), first);
@@ -395,22 +395,22 @@ mod tests {
         assert_eq!(fs::read_dir(data.path()).unwrap().count(), 2);
     }
 
-    /// What a client sees that trusts these certificates.
-    fn shown(
+    /// Returns the server's certificate, if a client with these trust roots accepts it.
+    fn accepted(
         server: &Arc<ServerConfig>,
         trusted: &[CertificateDer<'static>],
         now: u64,
     ) -> Option<Vec<u8>> {
         #[derive(Debug)]
-        struct At(u64);
-        impl TimeProvider for At {
+        struct FixedTime(u64);
+        impl TimeProvider for FixedTime {
             fn current_time(&self) -> Option<UnixTime> {
                 Some(UnixTime::since_unix_epoch(Duration::from_secs(self.0)))
             }
         }
         let mut roots = RootCertStore::empty();
         trusted.iter().for_each(|it| roots.add(it.clone()).unwrap());
-        let client = ClientConfig::builder_with_details(provider(), Arc::new(At(now)));
+        let client = ClientConfig::builder_with_details(provider(), Arc::new(FixedTime(now)));
         let client = client.with_protocol_versions(&[&TLS13]).unwrap();
         let client = client.with_root_certificates(roots).with_no_client_auth();
         let mut client =
@@ -434,12 +434,12 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let given = ["localhost"];
         let first = own(data.path(), &given);
-        let (path, key) = own_files(data.path());
+        let (path, key) = self_signed_paths(data.path());
         let of = |now| at(data.path(), &given, now).chain.remove(0);
         assert_eq!(of(NOW + 699 * DAY), first);
         let first_server = Arc::new(server(at(data.path(), &given, NOW), None).unwrap());
         let trusted = [first.clone()];
-        let is_valid = |at: u64| shown(&first_server, &trusted, at).is_some();
+        let is_valid = |at: u64| accepted(&first_server, &trusted, at).is_some();
         assert!(is_valid(NOW - DAY + 1) && is_valid(NOW + 798 * DAY));
         assert!(!is_valid(NOW - DAY - 1) && !is_valid(NOW + 800 * DAY));
 
@@ -449,11 +449,11 @@ mod tests {
         assert_eq!(fs::read(&key).unwrap(), secret);
         let renewed = Arc::new(server(at(data.path(), &given, late), None).unwrap());
         assert_eq!(
-            shown(&renewed, &trusted, late).unwrap(),
+            accepted(&renewed, &trusted, late).unwrap(),
             second.to_vec(),
             "the old one vouches"
         );
-        // The clock was wrong; or a release before made it, without an end.
+        // The clock was wrong, or an earlier release created the certificate without an expiry.
         assert_ne!(of(NOW), second);
         let text = fs::read_to_string(&path).unwrap();
         let old: Vec<&str> = text.lines().filter(|line| !line.starts_with(TIME)).collect();
@@ -468,14 +468,14 @@ mod tests {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let [first, second] = [&one, &two].map(|data| own(data.path(), &["localhost"]));
         let identity = |data: &TempDir| at(data.path(), &["localhost"], NOW);
-        let certificate = Arc::new(Shown::new(identity(&one)).unwrap());
-        let server = Arc::new(server_of(certificate.clone(), None).unwrap());
+        let certificate = Arc::new(CertResolver::new(identity(&one)).unwrap());
+        let server = Arc::new(server_with(certificate.clone(), None).unwrap());
         let trusted = [first.clone(), second.clone()];
-        assert_eq!(shown(&server, &trusted, NOW).unwrap(), first.to_vec());
+        assert_eq!(accepted(&server, &trusted, NOW).unwrap(), first.to_vec());
         assert!(!certificate.replace(identity(&one)).unwrap());
         assert!(certificate.replace(identity(&two)).unwrap());
         assert_eq!(certificate.certificate(), to_pem(&second));
-        assert_eq!(shown(&server, &trusted, NOW).unwrap(), second.to_vec());
+        assert_eq!(accepted(&server, &trusted, NOW).unwrap(), second.to_vec());
     }
 
     #[test]
@@ -491,7 +491,7 @@ mod tests {
     fn files_that_can_not_be_used_are_named() {
         let data = tempfile::tempdir().unwrap();
         own(data.path(), &["localhost"]);
-        let (good, good_key) = own_files(data.path());
+        let (good, good_key) = self_signed_paths(data.path());
         let file = data.path().join("file");
         let other = tempfile::tempdir().unwrap();
         own(other.path(), &["localhost"]);
@@ -509,7 +509,8 @@ mod tests {
         error("-----BEGIN PRIVATE KEY-----\n!\n-----END PRIVATE KEY-----\n");
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         error(junk);
-        let error = Identity::read(&good, &own_files(other.path()).1).unwrap_err().to_string();
+        let error =
+            Identity::read(&good, &self_signed_paths(other.path()).1).unwrap_err().to_string();
         assert!(error.contains("isn't the key of the certificate in"), "{error}");
         fs::write(&file, junk).unwrap();
         assert!(roots(&file).unwrap_err().to_string().contains("can't be used"));

@@ -1,4 +1,4 @@
-//! The keys of accounts, in the data folder of whoever uses the command line.
+//! Account keys, stored in the data folder of the command-line user.
 
 use std::{
     fs,
@@ -7,25 +7,25 @@ use std::{
 };
 
 use aether_core::SecretKey;
-use aether_ledger::{Address, Effort, KeyFile, Signers};
+use aether_ledger::{Address, KdfParams, KeyFile, Signers};
 use aether_mesh::identity;
 use aether_store::files::{self, Readers};
 use anyhow::{Context as _, bail, ensure};
 
 use crate::output;
 
-/// Tells the password where nobody can be asked.
+/// The variable that supplies the password non-interactively.
 const PASSWORD: &str = "AETHER_PASSWORD";
-const ENDING: &str = "key";
+const EXTENSION: &str = "key";
 
-/// A folder with keys, each in a file that only its password opens.
+/// A folder of keys, each in a password-encrypted file.
 pub(crate) struct Wallet {
     folder: PathBuf,
 }
 
 impl Wallet {
-    /// That of a data folder.
-    pub(crate) fn of(data: &Path) -> Self {
+    /// Returns the wallet in a data folder.
+    pub(crate) fn new(data: &Path) -> Self {
         Self { folder: data.join("wallet") }
     }
 
@@ -33,7 +33,7 @@ impl Wallet {
         let is_letter = |one: char| one.is_ascii_alphanumeric() || one == '-' || one == '_';
         let is_name = !name.is_empty() && name.len() <= 64 && name.chars().all(is_letter);
         ensure!(is_name, "{name:?} is no address, and no key's name: use 1 to 64 of a-z 0-9 - _");
-        Ok(self.folder.join(name).with_extension(ENDING))
+        Ok(self.folder.join(name).with_extension(EXTENSION))
     }
 
     /// Whether there is a key of this name.
@@ -41,23 +41,23 @@ impl Wallet {
         Ok(self.file(name)?.exists())
     }
 
-    /// Makes a key, under a password that is asked for.
-    pub(crate) fn make(&self, name: &str) -> anyhow::Result<Address> {
+    /// Generates a key and stores it, prompting for a password.
+    pub(crate) fn generate(&self, name: &str) -> anyhow::Result<Address> {
         ensure!(!self.has(name)?, "there is a key {name} already, and nothing replaces it");
         let password = password("a password for the key: ")?;
         if std::env::var_os(PASSWORD).is_none() {
             ensure!(password == self::password("once more: ")?, "that was another password");
         }
-        self.keep(name, &identity::generate()?, &password, Effort::default())
+        self.store(name, &identity::generate()?, &password, KdfParams::default())
     }
 
-    /// Writes a key down. Never replaces one.
-    pub(crate) fn keep(
+    /// Encrypts and stores a key. Never overwrites an existing one.
+    pub(crate) fn store(
         &self,
         name: &str,
         key: &SecretKey,
         password: &str,
-        effort: Effort,
+        effort: KdfParams,
     ) -> anyhow::Result<Address> {
         let path = self.file(name)?;
         let file = KeyFile::seal(key, password, effort)?;
@@ -81,24 +81,24 @@ impl Wallet {
         KeyFile::decode(&bytes).with_context(|| path.display().to_string())
     }
 
-    /// The key of this name, to sign with.
+    /// Decrypts the named key for signing.
     pub(crate) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
         let file = self.read(name)?;
         let password = password(&format!("the password of the key {name}: "))?;
         Ok(file.open(&password)?)
     }
 
-    /// The address that is meant: as it is written, or that of a key.
+    /// Resolves a literal address or a key name to an address.
     pub(crate) fn address(&self, who: &str) -> anyhow::Result<Address> {
         if let Ok(address) = who.parse() {
             return Ok(address);
         }
-        // Whoever writes so much means an address.
+        // Text with the address prefix was meant as an address.
         ensure!(!who.contains("aeth1"), "the address {who} was mistyped: its checksum is wrong");
         self.read(who).map(|file| address(&file))
     }
 
-    /// All keys, by their names.
+    /// Lists all keys, ordered by name.
     pub(crate) fn list(&self) -> anyhow::Result<Vec<(String, Address)>> {
         let entries = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -109,7 +109,7 @@ impl Wallet {
             let path = entry?.path();
             let name = path.file_stem().and_then(|name| name.to_str());
             if let Some(name) = name
-                && path.extension().is_some_and(|ending| ending == ENDING)
+                && path.extension().is_some_and(|ending| ending == EXTENSION)
             {
                 match self.read(name) {
                     Ok(file) => keys.push((name.to_owned(), address(&file))),
@@ -126,10 +126,10 @@ fn address(file: &KeyFile) -> Address {
     Signers::one(*file.public()).address()
 }
 
-fn password(ask: &str) -> anyhow::Result<String> {
+fn password(prompt: &str) -> anyhow::Result<String> {
     match std::env::var(PASSWORD) {
         Ok(password) => Ok(password),
-        Err(_) if io::stdin().is_terminal() => Ok(rpassword::prompt_password(ask)?),
+        Err(_) if io::stdin().is_terminal() => Ok(rpassword::prompt_password(prompt)?),
         Err(_) => bail!("nobody can be asked for the password here: set {PASSWORD}"),
     }
 }

@@ -1,4 +1,4 @@
-//! What a group begins with is its own bytes.
+//! Checks that a decoded genesis encodes to the same bytes.
 
 #![no_main]
 

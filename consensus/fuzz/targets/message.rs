@@ -1,4 +1,4 @@
-//! What members say to each other is its own bytes.
+//! Checks that a decoded message encodes to the same bytes.
 
 #![no_main]
 

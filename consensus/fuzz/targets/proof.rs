@@ -1,4 +1,4 @@
-//! A proof is its own bytes, and nothing is proved of a group that never was.
+//! Checks that proofs round-trip, and that none verifies for a group that never existed.
 
 #![no_main]
 

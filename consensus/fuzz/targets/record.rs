@@ -1,4 +1,4 @@
-//! A record of the log is its own bytes, and whatever records a log holds can be replayed.
+//! Checks that log records round-trip, and that any sequence of them can be replayed.
 
 #![no_main]
 
@@ -10,7 +10,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|data: &[u8]| {
     let group = GroupId::from_hash(Hash::from_bytes([7; 32]));
     let mut records = Vec::new();
-    // Records are split at a byte that few of them hold.
+    // Split the input at a byte that few records contain.
     for bytes in data.split(|byte| *byte == 0xa5) {
         if let Ok(record) = Record::decode(&group, bytes) {
             assert_eq!(record.encode(), bytes);

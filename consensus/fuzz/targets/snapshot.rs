@@ -1,4 +1,4 @@
-//! A snapshot is read to its end or refused, whatever its bytes.
+//! Checks that any input is either read to the end as a snapshot or rejected.
 
 #![no_main]
 

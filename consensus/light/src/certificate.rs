@@ -1,4 +1,4 @@
-//! A quorum that says the same.
+//! Quorum certificates.
 
 use aether_core::{
     Signature,
@@ -16,11 +16,11 @@ use crate::{
 /// | bytes | field | rule |
 /// |---|---|---|
 /// | 17 or 49 | the vote: see [`Vote`] | |
-/// | 2 | how many signatures | at most 256 |
+/// | 2 | number of signatures | at most 256 |
 /// | 66 each | signer (2), signature (64) | signers strictly ascending |
 ///
-/// Integers are big endian. That it is a quorum, and that the signatures verify, isn't known of
-/// one that was read: see [`verify`](Self::verify).
+/// Integers are big endian. Decoding checks neither the quorum nor the signatures: see
+/// [`verify`](Self::verify).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Certificate {
     vote: Vote,
@@ -28,19 +28,19 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// The certificate of these signatures, given in any order.
+    /// Creates a certificate from signatures given in any order.
     pub fn new(vote: Vote, signatures: impl IntoIterator<Item = (u16, Signature)>) -> Self {
         let mut signatures = Vec::from_iter(signatures);
         signatures.sort_unstable_by_key(|(signer, _)| *signer);
         Self { vote, signatures }
     }
 
-    /// What the quorum says.
+    /// Returns the vote that the quorum signed.
     pub const fn vote(&self) -> &Vote {
         &self.vote
     }
 
-    /// The votes that it is made of, ascending by signer.
+    /// Returns the individual votes, in ascending order of signer.
     pub fn votes(&self) -> impl Iterator<Item = SignedVote> {
         let vote = self.vote;
         let signed = move |(signer, signature): &(u16, Signature)| SignedVote {
@@ -51,11 +51,11 @@ impl Certificate {
         self.signatures.iter().map(signed)
     }
 
-    /// Whether a quorum of the set signed it: each signer is one of them, once, and has signed just
-    /// this, for this group. One signature's check each, some 60 µs.
+    /// Verifies that distinct validators forming a quorum of `set` signed exactly this vote for
+    /// this group. Costs one signature verification per signer, about 60 µs each.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         group: &GroupId,
@@ -80,10 +80,10 @@ impl Certificate {
         Ok(())
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     ///
     /// # Panics
-    /// Of more signatures than there are validators of a group.
+    /// If there are more signatures than a group can have validators.
     pub fn write(&self, writer: &mut Writer) {
         self.vote.write(writer);
         assert!(self.signatures.len() <= Validators::MAX, "each validator signs once");
@@ -93,10 +93,10 @@ impl Certificate {
         }
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let vote = Vote::read(reader)?;
         let len = usize::from(reader.u16()?);
@@ -110,17 +110,17 @@ impl Certificate {
         Ok(Self { vote, signatures })
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         self.write(&mut writer);
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
         let certificate = Self::read(&mut reader)?;
@@ -129,31 +129,31 @@ impl Certificate {
     }
 }
 
-/// Why a certificate proves nothing.
+/// The reason a certificate is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// A signer twice, or out of order.
+    /// A signer is repeated or out of order.
     #[error("a certificate's signers are strictly ascending")]
     Order,
-    /// No quorum.
+    /// The signers do not form a quorum.
     #[error("validators with a stake of {stake} signed, a quorum has {quorum}")]
     Quorum {
-        /// The stake of those that signed.
+        /// The total stake of the signers.
         stake: u64,
-        /// What it takes.
+        /// The stake required.
         quorum: u64,
     },
-    /// Nobody of the set.
+    /// A signer is not in the validator set.
     #[error("signer {signer} is not one of the validators")]
     Signer {
-        /// The place that it names.
+        /// The signer's index.
         signer: u16,
     },
-    /// It didn't sign this.
+    /// A signature is invalid.
     #[error("the signature of validator {signer} does not verify")]
     Signature {
-        /// Whose.
+        /// The signer's index.
         signer: u16,
     },
 }

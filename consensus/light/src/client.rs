@@ -1,4 +1,4 @@
-//! Follows a group by its certificates alone.
+//! A light client, which follows a group using only certificates.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use crate::{
     vote::{Choice, Strict},
 };
 
-/// Knows what the newest block is that a group was seen to have finalized.
+/// A client that tracks the latest block a group is known to have finalized.
 ///
-/// It starts from a [`Genesis`], or from a block that its user trusts, and goes on by
-/// [`advance`](Self::advance): to any later block of the same epoch in one step, and through the
-/// last block of an epoch to the next, whose validators that block names. So it takes one header
-/// and one certificate for each epoch, however many blocks there are.
+/// It starts from a [`Genesis`] or a trusted block, and moves with [`advance`](Self::advance): to
+/// any later block of the same epoch in one step, and to the next epoch through an epoch's last
+/// block, which commits to the next validator set. It therefore needs one header and one
+/// certificate per epoch, regardless of the number of blocks.
 ///
-/// Validators that have left may sell their keys. So a client whose newest block is older than its
-/// trust period refuses to go on: it has to be told a newer block that is trusted.
+/// Former validators may sell their keys. A client whose latest block is older than its trust
+/// period therefore refuses to advance, and must be given a newer trusted block.
 #[derive(Clone, Debug)]
 pub struct LightClient {
     group: GroupId,
@@ -36,7 +36,7 @@ pub struct LightClient {
 }
 
 impl LightClient {
-    /// A client that trusts a group's beginning, and each block that it comes to for so long.
+    /// Creates a client that trusts a genesis, and each block it reaches, for the period `trust`.
     ///
     /// # Errors
     /// The genesis is out of bounds.
@@ -53,7 +53,7 @@ impl LightClient {
         })
     }
 
-    /// A client that trusts a block, and the validators of its epoch, because its user says so.
+    /// Creates a client from a block and its epoch's validators, both trusted by the caller.
     pub fn at(group: GroupId, header: &Header, validators: Validators, trust: Duration) -> Self {
         Self {
             group,
@@ -66,18 +66,19 @@ impl LightClient {
         }
     }
 
-    /// Whether an item is final, in a block of the client's epoch: the block. It moves nothing.
+    /// Verifies that an item is final in a block of the client's epoch, and returns that block's
+    /// header. Does not advance the client.
     ///
     /// # Errors
-    /// It isn't proved, or the newest block is older than the trust period; `now` is as for
+    /// The proof is invalid, or the latest block is older than the trust period. `now` is as for
     /// [`advance`](Self::advance).
     pub fn check<'a>(&self, now: u64, proof: &'a Proof) -> Result<&'a Header, LightError> {
-        self.trusts(now)?;
-        self.is_own(proof.verify(&self.group, &self.validators, &Strict)?)
+        self.check_trust_period(now)?;
+        self.check_epoch(proof.verify(&self.group, &self.validators, &Strict)?)
     }
 
-    /// Whether a row of the state is as the proof says: the block that names the state. It moves
-    /// nothing.
+    /// Verifies a row proof, and returns the header that commits to the state. Does not advance the
+    /// client.
     ///
     /// # Errors
     /// As for [`check`](Self::check).
@@ -87,18 +88,18 @@ impl LightClient {
         key: &[u8],
         proof: &'a RowProof,
     ) -> Result<&'a Header, LightError> {
-        self.trusts(now)?;
-        self.is_own(proof.verify(&self.group, &self.validators, &Strict, key)?)
+        self.check_trust_period(now)?;
+        self.check_epoch(proof.verify(&self.group, &self.validators, &Strict, key)?)
     }
 
-    fn is_own<'a>(&self, header: &'a Header) -> Result<&'a Header, LightError> {
+    fn check_epoch<'a>(&self, header: &'a Header) -> Result<&'a Header, LightError> {
         match header.epoch == self.epoch {
             true => Ok(header),
             false => Err(LightError::Epoch { epoch: header.epoch, expected: self.epoch }),
         }
     }
 
-    fn trusts(&self, now: u64) -> Result<(), LightError> {
+    fn check_trust_period(&self, now: u64) -> Result<(), LightError> {
         let trusted = u64::try_from(self.trust.as_millis()).unwrap_or(u64::MAX);
         if now.saturating_sub(self.time) > trusted {
             return Err(LightError::Expired { height: self.height });
@@ -106,31 +107,30 @@ impl LightClient {
         Ok(())
     }
 
-    /// Number and name of the newest block that is known to be final.
+    /// Returns the height and hash of the latest block known to be final.
     pub const fn newest(&self) -> (u64, &Hash) {
         (self.height, &self.block)
     }
 
-    /// The epoch whose validators have to sign what comes next.
+    /// Returns the epoch whose validators must sign the next block.
     pub const fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// Goes on to the next epoch; `now` is as for [`advance`](Self::advance).
+    /// Advances to the next epoch. `now` is as for [`advance`](Self::advance).
     ///
     /// # Errors
-    /// It isn't proved, and nothing is changed.
+    /// Verification fails. The client is unchanged.
     pub fn follow(&mut self, now: u64, handover: &Handover) -> Result<(), LightError> {
         let Handover { header, finalization, next } = handover;
         self.advance(now, header, finalization, Some(next))
     }
 
-    /// Whether a block is final; it becomes the newest one if it is. `now` is the time by the
-    /// user's clock, in milliseconds since 1970; `next` has to be given with the last block of an
-    /// epoch.
+    /// Verifies that a block is final, and makes it the latest block. `now` is the caller's clock,
+    /// in milliseconds since 1970. `next` is required with the last block of an epoch.
     ///
     /// # Errors
-    /// It isn't proved, and nothing is changed.
+    /// Verification fails. The client is unchanged.
     pub fn advance(
         &mut self,
         now: u64,
@@ -138,7 +138,7 @@ impl LightClient {
         finalization: &Certificate,
         next: Option<&Validators>,
     ) -> Result<(), LightError> {
-        self.trusts(now)?;
+        self.check_trust_period(now)?;
         if header.height <= self.height {
             return Err(LightError::Older { height: header.height, newest: self.height });
         }
@@ -163,42 +163,42 @@ impl LightClient {
     }
 }
 
-/// Why a block isn't proved to be final.
+/// The reason a light client rejected a block or a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LightError {
-    /// The newest block is older than the trust period.
+    /// The client's latest block is older than the trust period.
     #[error("block {height} is older than the trust period: start from a newer one that you trust")]
     Expired {
-        /// The newest block's number.
+        /// The height of the client's latest block.
         height: u64,
     },
-    /// A newer one is known.
+    /// The block is not newer than the client's latest.
     #[error("block {height} is not above block {newest}, which is known")]
     Older {
-        /// The block's number.
+        /// The block's height.
         height: u64,
-        /// The newest block's number.
+        /// The height of the client's latest block.
         newest: u64,
     },
-    /// Of another epoch: the last blocks of the epochs between come first.
+    /// The block is from another epoch. The last block of each epoch between must come first.
     #[error("the block is of epoch {epoch}, and what comes next is of epoch {expected}")]
     Epoch {
-        /// The header's.
+        /// The header's epoch.
         epoch: u64,
-        /// The client's.
+        /// The client's epoch.
         expected: u64,
     },
-    /// The certificate finalizes something else.
+    /// The certificate does not finalize this block.
     #[error("the certificate does not finalize this block")]
     Other,
-    /// The header names validators of a next epoch that were not given.
+    /// The next validator set is missing or does not match the header.
     #[error("the next epoch's validators are not those that the header names")]
     Next,
-    /// The certificate proves nothing.
+    /// The certificate is invalid.
     #[error("the certificate proves nothing")]
     Certificate(#[from] CertificateError),
-    /// The proof of an item proves nothing.
+    /// The proof is invalid.
     #[error("the proof proves nothing")]
     Proof(#[from] ProofError),
 }

@@ -1,4 +1,4 @@
-//! Proof that a validator lied.
+//! Evidence of equivocation.
 
 use aether_core::wire::{Reader, WireError, Writer};
 
@@ -8,11 +8,11 @@ use crate::{
     vote::{SignedVote, Verify},
 };
 
-/// Two votes of one validator in one view that no honest validator signs both
+/// Two conflicting votes by one validator in one view, which an honest validator never signs
 /// ([`Choice::contradicts`](crate::Choice::contradicts)).
 ///
-/// It is two [`SignedVote`]s, the lower first, and holds for whoever knows the epoch's validators,
-/// without anything else.
+/// It consists of two [`SignedVote`]s, the lower first. Verifying it needs only the epoch's
+/// validator set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Evidence {
     first: SignedVote,
@@ -20,10 +20,10 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// The evidence of two votes, given in any order.
+    /// Creates evidence from two votes, given in any order.
     ///
     /// # Errors
-    /// An honest validator may have signed both. Signatures aren't looked at.
+    /// An honest validator could have signed both. Signatures are not verified.
     pub fn new(one: SignedVote, other: SignedVote) -> Result<Self, EvidenceError> {
         let (first, second) = if one < other { (one, other) } else { (other, one) };
         let same = |of: &SignedVote| (of.signer, of.vote.epoch, of.vote.view);
@@ -36,28 +36,28 @@ impl Evidence {
         Ok(Self { first, second })
     }
 
-    /// Whose it is: a place in the epoch's validators.
+    /// Returns the offender's index in the epoch's validator set.
     pub const fn offender(&self) -> u16 {
         self.first.signer
     }
 
-    /// In which epoch.
+    /// Returns the epoch of the votes.
     pub const fn epoch(&self) -> u64 {
         self.first.vote.epoch
     }
 
-    /// In which view.
+    /// Returns the view of the votes.
     pub const fn view(&self) -> u64 {
         self.first.vote.view
     }
 
-    /// Whether the offender signed both, for this group. `set` is that of
+    /// Whether the offender signed both votes for this group. `set` must be the validator set of
     /// [the epoch](Self::epoch).
     pub fn verify(&self, group: &GroupId, set: &Validators, scheme: &impl Verify) -> bool {
         self.first.verify(group, set, scheme) && self.second.verify(group, set, scheme)
     }
 
-    /// The two votes' bytes.
+    /// Encodes the two votes.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         self.first.write(&mut writer);
@@ -65,10 +65,10 @@ impl Evidence {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// Torn, out of order, or no evidence.
+    /// The input is malformed, or the votes are out of order or do not conflict.
     pub fn decode(bytes: &[u8]) -> Result<Self, EvidenceError> {
         let mut reader = Reader::new(bytes);
         let (first, second) = (SignedVote::read(&mut reader)?, SignedVote::read(&mut reader)?);
@@ -78,20 +78,20 @@ impl Evidence {
     }
 }
 
-/// Why two votes are no evidence.
+/// The reason two votes are not evidence of equivocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvidenceError {
-    /// Of two validators, epochs or views.
+    /// The votes differ in validator, epoch or view.
     #[error("the votes are not of one validator in one view")]
     Apart,
-    /// An honest validator may sign both.
+    /// The votes do not conflict.
     #[error("the votes don't contradict each other")]
     Harmless,
     /// The higher vote comes first.
     #[error("the votes are out of order")]
     Order,
-    /// Too short or too long.
+    /// The input is truncated or has trailing bytes.
     #[error("the evidence is torn")]
     Torn(#[from] WireError),
 }

@@ -1,4 +1,4 @@
-//! What a group begins with.
+//! The genesis and the id of a group.
 
 use std::fmt;
 
@@ -12,20 +12,20 @@ use crate::validators::{Validators, ValidatorsError};
 const GENESIS: Domain = Domain::new("aether 2026-11 consensus group id v1");
 const VERSION: u8 = 1;
 
-/// The hash of a group's genesis. It is part of all that the group's members sign, so nothing of
-/// one group, or of one mesh, is worth anything in another.
+/// The hash of a group's genesis. Every signature by a member covers it, so nothing can be replayed
+/// in another group or mesh.
 ///
 /// It is also the parent of the first block.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(Hash);
 
 impl GroupId {
-    /// Takes a hash for a group's id.
+    /// Creates a group id from a hash.
     pub const fn from_hash(hash: Hash) -> Self {
         Self(hash)
     }
 
-    /// The hash itself.
+    /// Returns the underlying hash.
     pub const fn as_hash(&self) -> &Hash {
         &self.0
     }
@@ -43,42 +43,42 @@ impl fmt::Debug for GroupId {
     }
 }
 
-/// What a group begins with, and what its members have to have in common to be one group.
+/// The initial configuration of a group, which all its members must share.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
 /// | 1 | version | 1 |
 /// | 32 | mesh | |
 /// | 2 + n | length of the name, and the name | 1 to 64 bytes of UTF-8 |
-/// | 8 | time of the beginning, in milliseconds since 1970 | |
+/// | 8 | start time, in milliseconds since 1970 | |
 /// | 2 + 40 each | the validators of epoch 0: see [`Validators`] | |
-/// | 2 + n | length of what the application begins with, and that | at most 16,384 bytes |
+/// | 2 + n | application data, length-prefixed | at most 16,384 bytes |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Genesis {
-    /// The mesh in which the group lives.
+    /// The mesh that the group runs in.
     pub mesh: MeshId,
-    /// A name for people.
+    /// A human-readable name.
     pub name: String,
-    /// When it began, in milliseconds since 1970. No block is older.
+    /// The start time, in milliseconds since 1970. No block has an earlier time.
     pub time: u64,
-    /// Who votes in epoch 0.
+    /// The validator set of epoch 0.
     pub validators: Validators,
-    /// What the application begins with. The group doesn't read it.
+    /// The application's initial data, which is opaque to the group.
     pub application: Vec<u8>,
 }
 
 impl Genesis {
-    /// Longest name, in bytes.
+    /// The maximum name length, in bytes.
     pub const MAX_NAME: usize = 64;
-    /// Most bytes that the application begins with.
+    /// The maximum length of the application data, in bytes.
     pub const MAX_APPLICATION: usize = 16_384;
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     ///
     /// # Errors
-    /// A name or what the application begins with is out of bounds.
+    /// The length of the name or of the application data is out of bounds.
     pub fn encode(&self) -> Result<Vec<u8>, GenesisError> {
         if self.name.is_empty() || self.name.len() > Self::MAX_NAME {
             return Err(GenesisError::Name { len: self.name.len() });
@@ -94,10 +94,10 @@ impl Genesis {
         Ok(writer.finish())
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// Torn, of a newer release, or a rule of the table is broken.
+    /// The input is malformed, comes from a newer release, or violates a rule in the table.
     pub fn decode(bytes: &[u8]) -> Result<Self, GenesisError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
@@ -115,7 +115,7 @@ impl Genesis {
         Ok(Self { mesh, name, time, validators, application })
     }
 
-    /// The group's name among all groups.
+    /// Returns the group's globally unique id.
     ///
     /// # Errors
     /// As [`encode`](Self::encode).
@@ -124,32 +124,32 @@ impl Genesis {
     }
 }
 
-/// Why there is no such genesis.
+/// An error encoding or decoding a genesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GenesisError {
-    /// A newer release wrote it.
+    /// The genesis was written by a newer release.
     #[error("the genesis has format {version}, this release reads 1: upgrade")]
     Version {
-        /// Its version.
+        /// The format version.
         version: u8,
     },
-    /// Empty, too long or not UTF-8.
+    /// The name is empty, too long or not UTF-8.
     #[error("a group's name has 1 to 64 bytes of UTF-8, not {len}")]
     Name {
         /// Length in bytes.
         len: usize,
     },
-    /// Too much for the application.
+    /// The application data is too long.
     #[error("an application begins with at most 16,384 bytes, not {len}")]
     Application {
         /// Length in bytes.
         len: usize,
     },
-    /// Its validators are no set.
+    /// The validator set is invalid.
     #[error("the genesis has no set of validators")]
     Validators(#[from] ValidatorsError),
-    /// Too short, too long, or a length out of bounds.
+    /// The input is truncated, has trailing bytes, or has a length out of bounds.
     #[error("the genesis is torn")]
     Torn(#[from] WireError),
 }

@@ -1,4 +1,4 @@
-//! From the validators of one epoch to those of the next.
+//! Proofs of validator set changes between epochs.
 
 use aether_core::wire::{Reader, Writer};
 
@@ -11,29 +11,29 @@ use crate::{
     vote::Verify,
 };
 
-/// Shows who votes in an epoch to whoever knows the validators of the one before: its last block,
-/// which they finalized, names them.
+/// A proof of the next epoch's validator set, verifiable with the previous set: the previous
+/// epoch's last block commits to the new set, and was finalized by the old one.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 214 | [`Header`] | it names the next validators |
-/// | 19 and more | [`Certificate`] | a finalization of it |
-/// | 42 and more | [`Validators`] | those that it names |
+/// | 214 | [`Header`] | commits to the next validator set |
+/// | 19 and more | [`Certificate`] | finalizes the header |
+/// | 42 and more | [`Validators`] | matches the header |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handover {
     /// The last block of an epoch.
     pub header: Header,
-    /// That it is final.
+    /// The certificate that finalizes the block.
     pub finalization: Certificate,
-    /// Who votes in the next epoch.
+    /// The validator set of the next epoch.
     pub next: Validators,
 }
 
 impl Handover {
-    /// Whether it holds, for an epoch and its validators.
+    /// Verifies the handover against an epoch and its validator set.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         group: &GroupId,
@@ -49,17 +49,17 @@ impl Handover {
         Ok(())
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     pub fn write(&self, writer: &mut Writer) {
         self.header.write(writer);
         self.finalization.write(writer);
         self.next.write(writer);
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or validators that are none.
+    /// The input is malformed, or the validator set is invalid.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, ProofError> {
         let (header, finalization) = (Header::read(reader)?, Certificate::read(reader)?);
         Ok(Self { header, finalization, next: Validators::read(reader)? })

@@ -1,4 +1,4 @@
-//! Blocks without their payload.
+//! Block headers.
 
 use aether_core::{
     Domain, Hash, merkle,
@@ -9,15 +9,15 @@ use crate::group::GroupId;
 
 const HEADER: Domain = Domain::new("aether 2026-11 consensus header v1");
 
-/// The state that a block's proposer had when it proposed, which everybody else checks before it
-/// votes: the newest that was final and applied there.
+/// The latest finalized state that a block's proposer had applied. The other validators check it
+/// before they vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Applied {
-    /// After the block of this height; 0 for the beginning.
+    /// The height of the last applied block, or 0 for the genesis state.
     pub height: u64,
-    /// The application's root after it.
+    /// The state root after that block.
     pub root: Hash,
-    /// What names the snapshot that was taken last, at this height or below.
+    /// The hash of the latest snapshot, taken at or below this height.
     pub snapshot: Hash,
 }
 
@@ -25,50 +25,50 @@ pub struct Applied {
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 8 | height | the parent's and 1 |
+/// | 8 | height | the parent's plus 1 |
 /// | 8 | epoch | |
 /// | 8 | view in which it was first proposed | |
-/// | 8 | view in which its parent was notarized | below its own; 0 for the epoch's beginning |
+/// | 8 | view in which its parent was notarized | below its own; 0 at the start of an epoch |
 /// | 32 | parent | the group's id for the first block |
 /// | 2 | proposer | the view's leader |
 /// | 8 | agreed time, in milliseconds since 1970 | not before the parent's |
-/// | 4 | how many items its payload has | |
+/// | 4 | number of payload items | |
 /// | 32 | root over the payload's items | |
 /// | 8 + 32 + 32 | the state that was applied | height below its own, not below the parent's |
-/// | 1 or 33 | 1 and the validators of the next epoch, if this is the last block of its epoch; else 0 | |
+/// | 1 or 33 | 1 and the next validator set's hash in an epoch's last block; else 0 | |
 ///
-/// Integers are big endian. A block's name is the hash of the group's id and these bytes.
+/// Integers are big endian. The block hash covers the group id and these bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Header {
-    /// Its number in the chain, from 1.
+    /// The block height, starting at 1.
     pub height: u64,
-    /// Whose validators agree on it.
+    /// The epoch whose validators vote on the block.
     pub epoch: u64,
-    /// The view in which it was first proposed.
+    /// The view in which the block was first proposed.
     pub view: u64,
     /// The view in which its parent was notarized, or last finalized.
     pub parent_view: u64,
-    /// The block before it.
+    /// The hash of the parent block.
     pub parent: Hash,
-    /// Who proposed it: a place in the epoch's validators.
+    /// The proposer's index in the epoch's validator set.
     pub proposer: u16,
     /// Milliseconds since 1970, by the proposer's clock.
     pub time: u64,
-    /// How many items its payload has.
+    /// The number of items in the payload.
     pub items: u32,
-    /// Root over the payload's items (RFC 9162): see [`Inclusion`].
+    /// The Merkle root of the payload's items (RFC 9162): see [`Inclusion`].
     pub payload: Hash,
-    /// What its proposer had applied.
+    /// The state that the proposer had applied.
     pub applied: Applied,
     /// The hash of the next epoch's validators, if this is the last block of its epoch.
     pub next: Option<Hash>,
 }
 
 impl Header {
-    /// Longest encoding, in bytes.
+    /// The maximum encoded length, in bytes.
     pub const MAX_LEN: usize = 32 + 32 + 2 + 8 + 4 + 32 + 72 + 33;
 
-    /// The block's name.
+    /// Returns the block hash.
     pub fn hash(&self, group: &GroupId) -> Hash {
         let mut writer = Writer::with_capacity(32 + Self::MAX_LEN);
         writer.array(group.as_hash().as_bytes());
@@ -76,7 +76,7 @@ impl Header {
         HEADER.hash(&writer.finish())
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     pub fn write(&self, writer: &mut Writer) {
         writer.u64(self.height).u64(self.epoch).u64(self.view).u64(self.parent_view);
         writer.array(self.parent.as_bytes()).u16(self.proposer).u64(self.time);
@@ -89,10 +89,10 @@ impl Header {
         };
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or a mark that is neither 0 nor 1.
+    /// The input is malformed, or the next-epoch flag is neither 0 nor 1.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, HeaderError> {
         Ok(Self {
             height: reader.u64()?,
@@ -117,17 +117,17 @@ impl Header {
         })
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(Self::MAX_LEN);
         self.write(&mut writer);
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// Torn, or a mark that is neither 0 nor 1.
+    /// The input is malformed, or the next-epoch flag is neither 0 nor 1.
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
         let mut reader = Reader::new(bytes);
         let header = Self::read(&mut reader)?;
@@ -136,34 +136,34 @@ impl Header {
     }
 }
 
-/// Shows that an item stands at a place of a block's payload.
+/// A Merkle proof that an item is at a given index of a block's payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inclusion {
-    /// Its place, from 0.
+    /// The item's index, starting at 0.
     pub index: u32,
-    /// The siblings on its way up.
+    /// The sibling hashes on the path to the root.
     pub proof: merkle::Proof,
 }
 
 impl Inclusion {
-    /// Whether these bytes of an item stand there.
+    /// Whether `item` is at this index of the header's payload.
     pub fn verify(&self, header: &Header, item: &[u8]) -> bool {
         let leaf = merkle::leaf_hash(item);
         self.proof.verify(&header.payload, header.items.into(), self.index.into(), &leaf)
     }
 }
 
-/// Why bytes are no header.
+/// An error decoding a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HeaderError {
-    /// Neither with nor without a next epoch.
+    /// The next-epoch flag is neither 0 nor 1.
     #[error("a header marks a next epoch with 0 or 1, not {mark}")]
     Mark {
         /// The byte found.
         mark: u8,
     },
-    /// Too short or too long.
+    /// The input is truncated or has trailing bytes.
     #[error("the header is torn")]
     Torn(#[from] WireError),
 }

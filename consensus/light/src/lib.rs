@@ -1,27 +1,27 @@
-//! What proves that a group agreed, and a light client that checks it from bytes alone.
+//! Consensus proofs, and a light client that verifies them from bytes alone.
 //!
-//! The crate has no node, no task and no clock: it fits into a wallet or a web page. It promises
-//! that whoever starts from the right [`Genesis`] and is shown a chain of headers and certificates
-//! accepts no block that the group's validators didn't finalize, as long as validators with more
-//! than a third of the stake of no epoch lie together.
+//! The crate needs no node, task or clock, so it fits into a wallet or a web page. It guarantees
+//! that a client that starts from the correct [`Genesis`] and follows a chain of headers and
+//! certificates accepts only blocks that the group's validators finalized, provided that Byzantine
+//! validators never hold more than a third of an epoch's stake.
 //!
 //! In reading order:
 //!
-//! - [`Genesis`] and [`GroupId`]: what makes two groups different.
-//! - [`Validators`]: who votes in an epoch, with what stake, and what a quorum is.
-//! - [`Vote`], [`Choice`], [`SignedVote`]: what a validator says of a view.
-//! - [`Certificate`]: a quorum that says the same.
-//! - [`Header`], [`Applied`] and [`Inclusion`]: a block without its payload, and a proof that
-//!   something is in it.
-//! - [`Proof`]: that an item of a block is final, as bytes alone.
-//! - [`RowProof`], [`StateRoot`] and [`sparse`]: what the state holds after a block, and what it
-//!   doesn't.
-//! - [`Handover`]: who votes in the next epoch.
-//! - [`Evidence`]: two votes that no honest validator signs both.
+//! - [`Genesis`] and [`GroupId`]: the identity of a group.
+//! - [`Validators`]: an epoch's validators, their stakes, and the quorum size.
+//! - [`Vote`], [`Choice`], [`SignedVote`]: a validator's vote in a view.
+//! - [`Certificate`]: a vote signed by a quorum.
+//! - [`Header`], [`Applied`] and [`Inclusion`]: a block without its payload, and a proof that the
+//!   payload contains an item.
+//! - [`Proof`]: a self-contained proof that an item is final.
+//! - [`RowProof`], [`StateRoot`] and [`sparse`]: proofs of a row's value, or absence, after a
+//!   block.
+//! - [`Handover`]: a proof of the next epoch's validator set.
+//! - [`Evidence`]: two conflicting votes by one validator.
 //! - [`LightClient`]: follows certificates from epoch to epoch.
 //!
-//! All encodings are fixed, versioned by the domains they are hashed in, and have one form: a
-//! change of any byte is refused or makes another hash.
+//! All encodings are stable, canonical, and versioned by their hash domains: changing any byte
+//! either fails decoding or changes the hash.
 
 mod certificate;
 mod client;

@@ -1,4 +1,4 @@
-//! What shows, as bytes alone, that something is final.
+//! Self-contained proofs of finality.
 
 use aether_core::{
     merkle,
@@ -13,32 +13,32 @@ use crate::{
     vote::{Choice, Verify},
 };
 
-/// Shows that a block is final: the headers from it to one that a quorum finalized, and that
-/// certificate.
+/// A proof that a block is final: the headers from that block to one that a quorum finalized, and
+/// the certificate.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 2 | how many headers | 1 to 8,192 |
+/// | 2 | number of headers | 1 to 8,192 |
 /// | each | [`Header`] | each the parent of the next |
 /// | 19 and more | [`Certificate`] | a finalization of the last |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finality {
-    /// From the block to the one of the certificate.
+    /// The headers from the proved block to the certified block.
     pub headers: Vec<Header>,
-    /// That the last of them is final.
+    /// The certificate that finalizes the last header.
     pub finalization: Certificate,
 }
 
 impl Finality {
-    /// Most headers.
+    /// The maximum number of headers.
     pub const MAX_HEADERS: usize = 8192;
 
-    /// Whether it holds, for the validators of its epoch: the block that is final.
+    /// Verifies the proof against its epoch's validators, and returns the proved block's header.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         group: &GroupId,
@@ -62,10 +62,10 @@ impl Finality {
         Ok(first)
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     ///
     /// # Panics
-    /// Of more headers than the table has room for.
+    /// If there are more headers than the table allows.
     pub fn write(&self, writer: &mut Writer) {
         assert!(self.headers.len() <= Self::MAX_HEADERS, "at most 8,192 headers");
         writer.u16(u16::try_from(self.headers.len()).expect("it was just checked"));
@@ -73,10 +73,10 @@ impl Finality {
         self.finalization.write(writer);
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, ProofError> {
         let count = usize::from(reader.u16()?);
         if count > Self::MAX_HEADERS {
@@ -87,35 +87,35 @@ impl Finality {
     }
 }
 
-/// Shows that an item of a block is final, and its way up to the payload's root.
+/// A proof that an item is final: its block's finality, and its path to the payload root.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
 /// | 21 and more | [`Finality`] of the block | |
-/// | 4 | the item's place | |
-/// | 1 | how many siblings | at most 32 |
-/// | 32 each | siblings on the way up, lowest first | |
+/// | 4 | the item's index | |
+/// | 1 | number of siblings | at most 32 |
+/// | 32 each | siblings, from the leaf to the root | |
 /// | rest | the item | |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// That the item's block is final.
+    /// The proof that the item's block is final.
     pub finality: Finality,
-    /// The item's place in the block's payload.
+    /// The proof that the item is in the block's payload.
     pub inclusion: Inclusion,
     /// The item.
     pub item: Vec<u8>,
 }
 
 impl Proof {
-    /// Most siblings on the way up.
+    /// The maximum length of the Merkle path.
     const MAX_SIBLINGS: usize = 32;
 
-    /// Whether it holds, for the validators of its epoch: the block in which the item is final.
+    /// Verifies the proof against its epoch's validators, and returns the item's block header.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         group: &GroupId,
@@ -126,10 +126,10 @@ impl Proof {
         if self.inclusion.verify(header, &self.item) { Ok(header) } else { Err(ProofError::Item) }
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     ///
     /// # Panics
-    /// Of more headers or siblings than the table has room for.
+    /// If there are more headers or siblings than the table allows.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         self.finality.write(&mut writer);
@@ -144,10 +144,10 @@ impl Proof {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProofError> {
         let mut reader = Reader::new(bytes);
         let finality = Finality::read(&mut reader)?;
@@ -162,35 +162,35 @@ impl Proof {
     }
 }
 
-/// Why a proof proves nothing.
+/// The reason a proof is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProofError {
-    /// None, too many, or not each the parent of the next.
+    /// The headers are missing, too many, or do not form a chain.
     #[error("the headers of the proof don't follow on each other")]
     Headers,
-    /// The certificate finalizes something else.
+    /// The certificate does not finalize this block.
     #[error("the certificate does not finalize the last of the headers")]
     Other,
-    /// The certificate proves nothing.
+    /// The certificate is invalid.
     #[error("the certificate proves nothing")]
     Certificate(#[from] CertificateError),
-    /// The item doesn't stand there.
+    /// The item is not at the claimed index.
     #[error("the item is not where the proof says")]
     Item,
-    /// The state that the block names has another row.
+    /// The row does not match the block's state root.
     #[error("the row is not as the proof says")]
     Row,
-    /// The header names other validators, or none, or is of another epoch.
+    /// The header does not commit to these validators, or is from another epoch.
     #[error("the block does not hand over to these validators")]
     Next,
-    /// No validators.
+    /// The validator set is malformed.
     #[error("the next validators can't be read")]
     Validators(#[from] ValidatorsError),
-    /// A header can't be read.
+    /// A header is malformed.
     #[error("a header can't be read")]
     Header(#[from] HeaderError),
-    /// Too short, or a length out of bounds.
+    /// The input is truncated, or a length is out of bounds.
     #[error("the proof is torn")]
     Torn(#[from] WireError),
 }

@@ -1,12 +1,12 @@
-//! Sparse Merkle trees: one hash for a whole map, and proofs of what it holds and what it doesn't.
+//! Sparse Merkle trees: a single hash for a map, with membership and non-membership proofs.
 //!
-//! A key's place among 2²⁵⁶ leaves is its first byte, and then its hash but for the first. So rows
-//! of a kind that has few, and changes them often, are a small part of the tree, whatever else it
-//! holds. A part of the tree without entries hashes to zeros; one with a single entry to that
-//! entry, however high it is; any other to the hash of its halves. So the root depends on the
-//! entries and not on the order in which they came, and a proof among `n` has some log₂ `n` hashes.
-//! (Dahlberg, Pulls and Peeters, "Efficient Sparse Merkle Trees", 2016, with the short cut for
-//! single entries of Jellyfish Merkle trees: Gao, Hu and Wu, 2021.)
+//! A key's path among the 2²⁵⁶ leaves is its hash, with the first byte replaced by the key's first
+//! byte. A small, frequently changed kind of row thus stays in a small subtree, whatever else the
+//! tree holds. An empty subtree hashes to zeros, a subtree with one entry to that entry's hash
+//! regardless of height, and any other to the hash of its children. The root is therefore
+//! independent of insertion order, and a proof among `n` entries has about log₂ `n` hashes.
+//! (Dahlberg, Pulls and Peeters, "Efficient Sparse Merkle Trees", 2016, with the single-entry
+//! shortcut of Jellyfish Merkle trees: Gao, Hu and Wu, 2021.)
 
 use aether_core::{
     Domain, Hash,
@@ -18,13 +18,13 @@ const VALUE: Domain = Domain::new("aether 2026-12 sparse value v1");
 const ENTRY: Domain = Domain::new("aether 2026-12 sparse entry v1");
 const NODE: Domain = Domain::new("aether 2026-12 sparse node v1");
 
-/// The hash of what has no entries.
+/// The hash of an empty subtree.
 pub const EMPTY: Hash = Hash::from_bytes([0; 32]);
 
-/// Most hashes of a proof: the bits of a place.
+/// The maximum number of hashes in a proof: one per bit of a path.
 const MAX_SIBLINGS: usize = 256;
 
-/// A key and its value, as the tree knows them.
+/// A leaf of the tree: a hashed key and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The hash of the key.
@@ -34,13 +34,13 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entry of a key with this value.
+    /// Creates the entry for a key and its value.
     pub fn new(key: &[u8], value: &[u8]) -> Self {
         Self { place: place(key), value: VALUE.hash(value) }
     }
 }
 
-/// Where a key has its place: at its hash, but for the first byte, which is the key's own.
+/// Returns a key's path: its hash, with the first byte replaced by the key's first byte.
 pub fn place(key: &[u8]) -> Hash {
     let mut place = *KEY.hash(key).as_bytes();
     if let Some(first) = key.first() {
@@ -49,99 +49,98 @@ pub fn place(key: &[u8]) -> Hash {
     Hash::from_bytes(place)
 }
 
-/// The bit of a place that says whether it is in the second half of a part of the tree; the whole
-/// has depth 0.
+/// Whether a path descends to the right child at `depth`. The root has depth 0.
 ///
 /// # Panics
-/// Below the last bit.
+/// If `depth` is beyond the last bit.
 pub fn is_right(place: &Hash, depth: usize) -> bool {
     place.as_bytes()[depth / 8] >> (7 - depth % 8) & 1 == 1
 }
 
-/// The hash of two. A [`Hasher`](aether_core::Hasher) takes three times as long for so few bytes,
-/// and a tree has many of them.
-fn pair(domain: Domain, left: &Hash, right: &Hash) -> Hash {
+/// Hashes two hashes. A [`Hasher`](aether_core::Hasher) takes three times as long on so few bytes,
+/// and a tree has many nodes.
+fn hash_pair(domain: Domain, left: &Hash, right: &Hash) -> Hash {
     let mut both = [0; 2 * Hash::LEN];
     both[..Hash::LEN].copy_from_slice(left.as_bytes());
     both[Hash::LEN..].copy_from_slice(right.as_bytes());
     domain.hash(&both)
 }
 
-/// A part of the tree: all places that begin with some bits.
+/// A subtree: all paths that share a bit prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Part {
-    /// Without entries.
+pub enum Subtree {
+    /// No entries.
     #[default]
     Empty,
-    /// With one.
+    /// A single entry.
     One(Entry),
-    /// With more, and what their halves hash to.
+    /// Several entries, with the hash of the two children.
     More(Hash),
 }
 
-impl Part {
-    /// What two halves make.
+impl Subtree {
+    /// Combines two siblings into their parent.
     #[must_use]
     pub fn join(self, right: Self) -> Self {
         match (self, right) {
             (one, Self::Empty) if !matches!(one, Self::More(_)) => one,
             (Self::Empty, Self::One(entry)) => Self::One(entry),
-            (left, right) => Self::More(pair(NODE, &left.hash(), &right.hash())),
+            (left, right) => Self::More(hash_pair(NODE, &left.hash(), &right.hash())),
         }
     }
 
-    /// Its hash.
+    /// Returns the subtree's hash.
     pub fn hash(&self) -> Hash {
         match self {
             Self::Empty => EMPTY,
-            Self::One(Entry { place, value }) => pair(ENTRY, place, value),
+            Self::One(Entry { place, value }) => hash_pair(ENTRY, place, value),
             Self::More(hash) => *hash,
         }
     }
 }
 
-/// Shows what a map holds under a key, or that it holds nothing there.
+/// A proof of a key's value in a map, or of its absence.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 2 | how many siblings | at most 256 |
-/// | 32 each | siblings on the way down | |
-/// | 1 or 65 | 1, place and value of the entry; else 0 | |
+/// | 2 | number of siblings | at most 256 |
+/// | 32 each | siblings, from the root down | |
+/// | 1 or 65 | 1, then the entry's path and value; else 0 | |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Presence {
-    /// The hashes of the halves that the key isn't in, the largest first.
+pub struct SparseProof {
+    /// The sibling hashes along the key's path, from the root down.
     pub siblings: Vec<Hash>,
-    /// The only entry of what remains, whose key may be another.
+    /// The only entry in the subtree where the path ends. It may belong to another key.
     pub entry: Option<Entry>,
 }
 
-impl Presence {
-    /// The root of the map, if it has this value under the key, or none; `None` if this shows
-    /// something else. It is the map's own root that makes a proof of it.
+impl SparseProof {
+    /// Returns the root implied by `key` having `value`, or being absent; `None` if the proof shows
+    /// otherwise. The caller must compare the result with the map's actual root.
     pub fn root(&self, key: &[u8], value: Option<&[u8]>) -> Option<Hash> {
         let place = place(key);
-        let is_told = match value {
+        let is_match = match value {
             Some(value) => self.entry == Some(Entry::new(key, value)),
             None => self.entry.is_none_or(|entry| entry.place != place),
         };
-        if !is_told || self.siblings.len() > MAX_SIBLINGS {
+        if !is_match || self.siblings.len() > MAX_SIBLINGS {
             return None;
         }
-        let mut hash = self.entry.map_or(Part::Empty, Part::One).hash();
+        let mut hash = self.entry.map_or(Subtree::Empty, Subtree::One).hash();
         for (depth, sibling) in self.siblings.iter().enumerate().rev() {
             let (left, right) =
                 if is_right(&place, depth) { (sibling, &hash) } else { (&hash, sibling) };
-            hash = pair(NODE, left, right);
+            hash = hash_pair(NODE, left, right);
         }
         Some(hash)
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     ///
     /// # Panics
-    /// Of more siblings than a place has bits.
+    /// If there are more siblings than a path has bits.
     pub fn write(&self, writer: &mut Writer) {
         assert!(self.siblings.len() <= MAX_SIBLINGS, "a place has 256 bits");
         writer.u16(u16::try_from(self.siblings.len()).expect("it was just checked"));
@@ -154,10 +153,10 @@ impl Presence {
         };
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let len = usize::from(reader.u16()?);
         if len > MAX_SIBLINGS {
@@ -171,9 +170,17 @@ impl Presence {
                 place: Hash::from_bytes(reader.array()?),
                 value: Hash::from_bytes(reader.array()?),
             }),
-            // There is no length that fits.
+            // An unknown tag has no valid length.
             _ => return Err(WireError::TooShort),
         };
         Ok(Self { siblings, entry })
     }
 }
+
+#[deprecated = "renamed to `Subtree`"]
+#[doc(hidden)]
+pub type Part = Subtree;
+
+#[deprecated = "renamed to `SparseProof`"]
+#[doc(hidden)]
+pub type Presence = SparseProof;

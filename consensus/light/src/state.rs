@@ -1,4 +1,4 @@
-//! What the root in a header says of the state, and proofs of its rows.
+//! State roots and row proofs.
 
 use aether_core::{
     Domain, Hash,
@@ -9,32 +9,32 @@ use crate::{
     group::GroupId,
     header::Header,
     proof::{Finality, ProofError},
-    sparse::{EMPTY, Presence},
+    sparse::{EMPTY, SparseProof},
     validators::Validators,
     vote::Verify,
 };
 
 const ROOT: Domain = Domain::new("aether 2026-12 consensus state root v2");
 
-/// What the root of a state is the hash of.
+/// The two hashes that make up a state root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StateRoot {
-    /// Of all that blocks have changed, one after the other.
+    /// The hash chain over the changes of all blocks.
     pub history: Hash,
-    /// Of the rows that can be [proved](RowProof): the root of a [sparse tree](crate::sparse).
+    /// The root of the [sparse tree](crate::sparse) over the [provable](RowProof) rows.
     pub rows: Hash,
 }
 
 impl StateRoot {
-    /// Length of its encoding, in bytes.
+    /// The encoded length, in bytes.
     pub const LEN: usize = 64;
 
-    /// The state before a group's first block.
+    /// Returns the state root before a group's first block.
     pub fn first(group: &GroupId) -> Self {
         Self { history: ROOT.hash(group.as_hash().as_ref()), rows: EMPTY }
     }
 
-    /// The root, as headers name it.
+    /// Returns the combined hash, as it appears in headers.
     pub fn hash(&self) -> Hash {
         ROOT.hasher().update(self.history.as_ref()).update(self.rows.as_ref()).finish()
     }
@@ -44,47 +44,46 @@ impl StateRoot {
         writer.array(self.history.as_bytes()).array(self.rows.as_bytes());
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn.
+    /// The input is truncated or malformed.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let (history, rows) = (reader.array()?, reader.array()?);
         Ok(Self { history: Hash::from_bytes(history), rows: Hash::from_bytes(rows) })
     }
 }
 
-/// Shows what a row of a group's state is, or that there is no such row, after a block that a
-/// quorum agreed on.
+/// A proof of a state row's value, or absence, after a finalized block.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 21 and more | [`Finality`] of a block that names the state | |
+/// | 21 and more | [`Finality`] of a block that commits to the state | |
 /// | 32 | history of the state's [root](StateRoot) | |
-/// | 3 and more | [`Presence`] of the key among the rows | |
-/// | 1 | whether there is a row | 0 or 1 |
-/// | rest | the row's value | nothing if there is none |
+/// | 3 and more | [`SparseProof`] for the key | |
+/// | 1 | whether the row exists | 0 or 1 |
+/// | rest | the row's value | empty if there is no row |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowProof {
-    /// That the block is final which names the state.
+    /// The finality proof of the block that commits to the state.
     pub finality: Finality,
     /// See [`StateRoot::history`].
     pub history: Hash,
-    /// What the rows hold under the key.
-    pub presence: Presence,
+    /// The Merkle proof for the key.
+    pub presence: SparseProof,
     /// The row's value.
     pub value: Option<Vec<u8>>,
 }
 
 impl RowProof {
-    /// Whether the row of this key is as the proof says, for the validators of its epoch. The
-    /// answer is the block that names the state: the row was like that after the block
-    /// [`applied`](Header::applied) there, and may have changed since.
+    /// Verifies the proof for `key` against its epoch's validators, and returns the header that
+    /// commits to the state. The row had this value at that header's [`applied`](Header::applied)
+    /// height, and may have changed since.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// Returns the first check that fails.
     pub fn verify(
         &self,
         group: &GroupId,
@@ -98,10 +97,10 @@ impl RowProof {
         if root.hash() == header.applied.root { Ok(header) } else { Err(ProofError::Row) }
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     ///
     /// # Panics
-    /// Of more headers or siblings than the tables have room for.
+    /// If there are more headers or siblings than the tables allow.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         self.finality.write(&mut writer);
@@ -111,15 +110,15 @@ impl RowProof {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// Torn, or a length out of bounds.
+    /// The input is malformed, or a length is out of bounds.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProofError> {
         let mut reader = Reader::new(bytes);
         let finality = Finality::read(&mut reader)?;
         let history = Hash::from_bytes(reader.array()?);
-        let presence = Presence::read(&mut reader)?;
+        let presence = SparseProof::read(&mut reader)?;
         let value = match (reader.u8()?, reader.rest()) {
             (0, []) => None,
             (1, value) => Some(value.to_vec()),

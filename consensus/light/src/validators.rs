@@ -1,4 +1,4 @@
-//! Who votes in an epoch.
+//! Validator sets.
 
 use aether_core::{
     Domain, Hash, PublicKey,
@@ -10,17 +10,17 @@ const SET: Domain = Domain::new("aether 2026-11 consensus validators v1");
 /// A member that votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Validator {
-    /// The key that it signs votes with, and the identity of its node.
+    /// The key that signs the validator's votes and identifies its node.
     pub key: PublicKey,
-    /// What its vote weighs, from 1 to 2^48.
+    /// The voting weight, from 1 to 2^48.
     pub stake: u64,
 }
 
-/// The validators of an epoch, ascending by key; votes name them by their place, from 0.
+/// The validators of an epoch, sorted by key. Votes refer to them by index, starting at 0.
 ///
 /// | bytes | field | rule |
 /// |---|---|---|
-/// | 2 | how many | 1 to 256 |
+/// | 2 | number of validators | 1 to 256 |
 /// | 40 each | key (32), stake (8) | keys strictly ascending; stakes from 1 to 2^48 |
 ///
 /// Integers are big endian.
@@ -31,34 +31,34 @@ pub struct Validators {
 }
 
 impl Validators {
-    /// Most validators of an epoch. A certificate of so many has 11 KiB.
+    /// The maximum number of validators per epoch. A certificate then takes 11 KiB.
     pub const MAX: usize = 256;
-    /// Most stake of one validator.
+    /// The maximum stake of one validator.
     pub const MAX_STAKE: u64 = 1 << 48;
 
-    /// The set of these validators, given in any order.
+    /// Creates a set from validators given in any order.
     ///
     /// # Errors
-    /// None or too many, a key twice or unusable, a stake out of bounds.
+    /// The set is empty or too large, a key is repeated or invalid, or a stake is out of range.
     pub fn new(validators: impl IntoIterator<Item = Validator>) -> Result<Self, ValidatorsError> {
         let mut list = Vec::from_iter(validators);
         list.sort_unstable_by_key(|validator| validator.key);
         for validator in &list {
             validator.key.check().map_err(|_| ValidatorsError::Key { key: validator.key })?;
         }
-        Self::ordered(list)
+        Self::from_sorted(list)
     }
 
-    /// A set whose keys may be no points of the curve, for schemes of a simulation.
+    /// Creates a set without checking that keys are curve points, for mock signature schemes.
     ///
     /// # Errors
-    /// As [`new`](Self::new), but for unusable keys.
+    /// As for [`new`](Self::new), except that invalid keys are accepted.
     pub fn unchecked(mut list: Vec<Validator>) -> Result<Self, ValidatorsError> {
         list.sort_unstable_by_key(|validator| validator.key);
-        Self::ordered(list)
+        Self::from_sorted(list)
     }
 
-    fn ordered(list: Vec<Validator>) -> Result<Self, ValidatorsError> {
+    fn from_sorted(list: Vec<Validator>) -> Result<Self, ValidatorsError> {
         if list.is_empty() || list.len() > Self::MAX {
             return Err(ValidatorsError::Count { count: list.len() });
         }
@@ -72,54 +72,54 @@ impl Validators {
         Ok(Self { list, total })
     }
 
-    /// How many.
+    /// Returns the number of validators.
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Never: a set has a validator.
+    /// Always returns `false`: a set has at least one validator.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// All of them, ascending by key.
+    /// Iterates over the validators in key order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Validator> {
         self.list.iter()
     }
 
-    /// The validator at a place.
+    /// Returns the validator at `index`.
     pub fn get(&self, index: u16) -> Option<&Validator> {
         self.list.get(usize::from(index))
     }
 
-    /// The place of a key.
+    /// Returns the index of a key.
     pub fn index(&self, key: &PublicKey) -> Option<u16> {
         let at = self.list.binary_search_by_key(key, |validator| validator.key).ok()?;
         u16::try_from(at).ok()
     }
 
-    /// The stake at a place; nothing where there is nobody.
+    /// Returns the stake at `index`, or 0 if there is no such validator.
     pub fn stake(&self, index: u16) -> u64 {
         self.get(index).map_or(0, |validator| validator.stake)
     }
 
-    /// All stake.
+    /// Returns the total stake.
     pub const fn total(&self) -> u64 {
         self.total
     }
 
-    /// The least stake of a quorum: more than two thirds of all. Any two quorums share more than
-    /// a third.
+    /// Returns the minimum stake of a quorum: more than two thirds of the total. Any two quorums
+    /// overlap in more than a third.
     pub const fn quorum(&self) -> u64 {
         self.total / 3 * 2 + (self.total % 3) * 2 / 3 + 1
     }
 
-    /// The most stake that may lie, or crash, while a quorum remains without it.
+    /// Returns the maximum stake that may be Byzantine or crashed while a quorum remains.
     pub const fn faulty(&self) -> u64 {
         self.total - self.quorum()
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(2 + self.list.len() * 40);
         self.write(&mut writer);
@@ -133,10 +133,10 @@ impl Validators {
         }
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors
-    /// Torn, or a rule of the table is broken.
+    /// The input is malformed, or violates a rule in the table.
     pub fn decode(bytes: &[u8]) -> Result<Self, ValidatorsError> {
         let mut reader = Reader::new(bytes);
         let set = Self::read(&mut reader)?;
@@ -154,41 +154,41 @@ impl Validators {
             let key = PublicKey::from_bytes(reader.array()?);
             list.push(Validator { key, stake: reader.u64()? });
         }
-        Self::ordered(list)
+        Self::from_sorted(list)
     }
 
-    /// What names the set in headers.
+    /// Returns the hash that identifies the set in headers.
     pub fn hash(&self) -> Hash {
         SET.hash(&self.encode())
     }
 }
 
-/// Why there is no such set.
+/// An error creating or decoding a validator set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ValidatorsError {
-    /// None, or too many.
+    /// The set is empty or too large.
     #[error("a group has 1 to 256 validators, not {count}")]
     Count {
-        /// How many.
+        /// The number of validators.
         count: usize,
     },
-    /// A key twice, or out of order in an encoding.
+    /// A key is repeated, or out of order in an encoding.
     #[error("validators' keys are strictly ascending")]
     Order,
-    /// A stake out of bounds.
+    /// A stake is out of range.
     #[error("a validator's stake is from 1 to 2^48, not {stake}")]
     Stake {
         /// The stake.
         stake: u64,
     },
-    /// No signature of this key could be verified.
+    /// A key is invalid, so none of its signatures could be verified.
     #[error("{key} is not an Ed25519 public key that can sign")]
     Key {
         /// The key.
         key: PublicKey,
     },
-    /// Too short or too long.
+    /// The input is truncated or has trailing bytes.
     #[error("the set of validators is torn")]
     Torn(#[from] WireError),
 }

@@ -1,4 +1,4 @@
-//! What a validator says of a view.
+//! Votes and their signatures.
 
 use aether_core::{
     Domain, Hash, PublicKey, Signature,
@@ -9,20 +9,20 @@ use crate::{group::GroupId, validators::Validators};
 
 const VOTE: Domain = Domain::new("aether 2026-11 consensus vote v1");
 
-/// What is said of a view (Simplex, Chan and Pass 2023, section 2.1).
+/// The kind of a vote (Simplex, Chan and Pass 2023, section 2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Choice {
-    /// This block, of the view's leader, is valid. An honest validator says it of one block a view.
+    /// The leader's block is valid. An honest validator notarizes at most one block per view.
     Notarize(Hash),
-    /// The view took too long. Then the voter never says `Finalize` in the view.
+    /// The view timed out. The voter never votes `Finalize` in the same view.
     Nullify,
-    /// A quorum notarized this block, and the voter holds it. Then it never says `Nullify` in the
-    /// view.
+    /// A quorum notarized this block, and the voter has it. The voter never votes `Nullify` in the
+    /// same view.
     Finalize(Hash),
 }
 
 impl Choice {
-    /// The block of which it is said.
+    /// Returns the block voted for, if any.
     pub const fn block(&self) -> Option<&Hash> {
         match self {
             Self::Notarize(block) | Self::Finalize(block) => Some(block),
@@ -30,7 +30,7 @@ impl Choice {
         }
     }
 
-    /// Whether no honest validator says both in one view.
+    /// Whether casting both votes in one view is equivocation.
     pub fn contradicts(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Notarize(one), Self::Notarize(other))
@@ -50,19 +50,19 @@ impl Choice {
 /// | 8 | view | |
 /// | 32 | block | only with 1 and 3 |
 ///
-/// Integers are big endian. What is signed is the hash of the group's id and these bytes.
+/// Integers are big endian. The signature covers the hash of the group id and these bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Vote {
-    /// Whose validators vote.
+    /// The epoch, which determines the validator set.
     pub epoch: u64,
-    /// Counted from 1 in each epoch.
+    /// The view, starting at 1 in each epoch.
     pub view: u64,
-    /// What is said.
+    /// The kind of vote, and its block.
     pub choice: Choice,
 }
 
 impl Vote {
-    /// What is signed.
+    /// Returns the digest that is signed.
     pub fn digest(&self, group: &GroupId) -> Hash {
         let mut writer = Writer::with_capacity(96);
         writer.array(group.as_hash().as_bytes());
@@ -70,7 +70,7 @@ impl Vote {
         VOTE.hash(&writer.finish())
     }
 
-    /// Writes the bytes of the table above.
+    /// Writes the encoding described in the table above.
     pub fn write(&self, writer: &mut Writer) {
         writer.u8(match self.choice {
             Choice::Notarize(_) => 1,
@@ -83,10 +83,10 @@ impl Vote {
         }
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or no such choice.
+    /// The input is truncated, or the choice is unknown.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let choice = reader.u8()?;
         let (epoch, view) = (reader.u64()?, reader.u64()?);
@@ -94,26 +94,26 @@ impl Vote {
             1 => Choice::Notarize(Hash::from_bytes(reader.array()?)),
             2 => Choice::Nullify,
             3 => Choice::Finalize(Hash::from_bytes(reader.array()?)),
-            // There is no length that fits.
+            // An unknown tag has no valid length.
             _ => return Err(WireError::TooShort),
         };
         Ok(Self { epoch, view, choice })
     }
 }
 
-/// A vote and its signature. That it verifies isn't known of one that was read.
+/// A vote and its signature. Decoding does not verify the signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SignedVote {
-    /// What is said.
+    /// The vote.
     pub vote: Vote,
-    /// By whom: a place in [`Validators`].
+    /// The signer's index in [`Validators`].
     pub signer: u16,
-    /// Over [`Vote::digest`].
+    /// The signature over [`Vote::digest`].
     pub signature: Signature,
 }
 
 impl SignedVote {
-    /// Whether the signer is a validator of the set and signed this.
+    /// Whether the signer is in `set` and the signature is valid.
     pub fn verify(&self, group: &GroupId, set: &Validators, scheme: &impl Verify) -> bool {
         let Some(signer) = set.get(self.signer) else { return false };
         scheme.verify(&signer.key, &self.vote.digest(group), &self.signature)
@@ -125,23 +125,23 @@ impl SignedVote {
         writer.u16(self.signer).array(self.signature.as_bytes());
     }
 
-    /// Reads what [`write`](Self::write) wrote.
+    /// Reads a value written by [`write`](Self::write).
     ///
     /// # Errors
-    /// Torn, or no such choice.
+    /// The input is truncated, or the choice is unknown.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
         let (vote, signer) = (Vote::read(reader)?, reader.u16()?);
         Ok(Self { vote, signer, signature: Signature::from_bytes(reader.array()?) })
     }
 }
 
-/// How signatures are checked. [`Strict`], but for simulations and model checking.
+/// A signature verifier. Use [`Strict`], except in simulations and model checking.
 pub trait Verify {
-    /// Whether `key` signed `digest`. Every validator has to judge every signature alike.
+    /// Whether `key` signed `digest`. All validators must agree on every signature.
     fn verify(&self, key: &PublicKey, digest: &Hash, signature: &Signature) -> bool;
 }
 
-/// Strict Ed25519, one by one: a batch may judge a crafted signature otherwise.
+/// Strict Ed25519 without batching, which could judge a crafted signature differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Strict;
 

@@ -1,4 +1,4 @@
-//! Validators that change.
+//! Validator set changes.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::{Mesh, soon};
 
-/// Keeps notes, and has vote whom anybody names; an earlier program can't read that.
+/// Stores notes and sets the validators on request. An earlier release can't read such requests.
 struct Council {
     is_earlier: bool,
 }
@@ -65,7 +65,7 @@ async fn note(group: &Group<Council>, number: u64, len: usize) -> u64 {
     soon("a note", group.submit(&motion)).await.unwrap().reply
 }
 
-/// Has these nodes vote, and waits until a group's member is in that epoch.
+/// Makes these nodes the validators, and waits until `group` is in the new epoch.
 async fn elect(mesh: &Mesh, group: &Group<Council>, nodes: &[usize]) {
     let key = |index: &usize| *mesh.node(*index).secret_key().public().as_bytes();
     let before = group.status().await.unwrap().epoch;
@@ -90,13 +90,13 @@ async fn a_follower_begins_to_vote_and_a_validator_becomes_a_follower() {
     for (number, group) in (1..).zip(&groups) {
         assert_eq!(note(group, number, 1).await, 1);
     }
-    // Of the four one may be away, as ever: the one that has left isn't needed, nor is another.
+    // One of the four may still be offline, in addition to the validator that left.
     groups.remove(0).shutdown().await;
     groups.remove(0).shutdown().await;
     mesh.stop(0).await;
     mesh.stop(1).await;
     assert_eq!(note(&groups[0], 6, 1).await, 1);
-    // All that is left restarts, and the group goes on where it was.
+    // All remaining nodes restart, and the group resumes.
     for group in groups.drain(..) {
         group.shutdown().await;
     }
@@ -108,7 +108,7 @@ async fn a_follower_begins_to_vote_and_a_validator_becomes_a_follower() {
     let _others = [open(&mesh, 3, &genesis).await, open(&mesh, 4, &genesis).await];
     assert_eq!(note(&again, 7, 1).await, 1);
     assert_eq!(soon("a question", again.query(notes)).await.unwrap(), 8);
-    // A light client comes from the genesis to those who vote now.
+    // A light client follows the handovers from the genesis to the current validators.
     let applied = soon("a note", again.submit(&Motion::Note(8, String::new()))).await.unwrap();
     let proof = loop {
         match again.prove(applied.height, applied.index).await.unwrap() {
@@ -134,7 +134,7 @@ async fn an_epoch_ends_though_a_leader_is_dead() {
     }
     note(&groups[4], 0, 1).await;
     groups.remove(0).shutdown().await;
-    // Nothing else is said, and each time another one would lead next: some time it is the dead.
+    // With no other traffic, the next leader differs each time, and is eventually the dead node.
     for others in [[0, 1, 2, 4], [0, 1, 3, 4], [0, 2, 3, 4], [0, 1, 2, 3], [0, 1, 2, 4]] {
         elect(&mesh, &groups[0], &others).await;
     }
@@ -156,7 +156,7 @@ async fn who_comes_after_several_epochs_begins_with_a_snapshot() {
     until(&groups[1], "a checkpoint", |status| status.checkpoint > 0).await;
     elect(&mesh, &groups[2], &[1, 2]).await;
     note(&groups[2], 90, 1).await;
-    // The one validator that the genesis names isn't there any more.
+    // The only validator in the genesis is gone.
     groups.remove(0).shutdown().await;
     mesh.stop(0).await;
     let late = open(&mesh, 3, &genesis).await;
@@ -166,7 +166,7 @@ async fn who_comes_after_several_epochs_begins_with_a_snapshot() {
     assert_eq!(soon("a question", late.query(notes)).await.unwrap(), 91);
     let expected = groups[0].handovers().await.unwrap();
     assert_eq!((expected.len(), late.handovers().await.unwrap()), (3, expected));
-    // And it may be elected itself.
+    // The late joiner can be elected too.
     elect(&mesh, &late, &[3]).await;
     groups.drain(..);
     note(&late, 91, 1).await;
@@ -184,7 +184,7 @@ async fn who_missed_an_election_by_an_earlier_program_begins_anew() {
     let earlier = Group::open(mesh.node(3), &genesis, earlier, Options::default()).await.unwrap();
     assert_eq!(note(&earlier, 0, 1).await, 0);
     elect(&mesh, &groups[0], &[0, 1, 2, 4]).await;
-    // It goes behind the others, and stops none of them.
+    // The outdated member falls behind without stopping the others.
     until(&earlier, "the next epoch", |status| status.epoch == 1).await;
     assert_eq!(note(&groups[1], 1, 1).await, 1);
     earlier.shutdown().await;

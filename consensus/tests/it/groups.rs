@@ -14,10 +14,10 @@ use aether_core::SecretKey;
 use aether_light::{LightClient, Proof};
 use aether_mesh::{Node, Preset};
 
-/// Generous: a shared machine may be slow.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// A generous timeout, since a shared machine may be slow.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Adds numbers up; refuses zero.
+/// A state machine that sums numbers and refuses zero.
 pub(crate) struct Counter;
 
 impl StateMachine for Counter {
@@ -79,7 +79,7 @@ impl Mesh {
         self.nodes[index].as_ref().unwrap()
     }
 
-    /// A group of the first nodes.
+    /// Returns a genesis with the first nodes as validators.
     pub(crate) fn genesis(&self, validators: usize) -> Genesis {
         let key = |index| self.node(index).secret_key().public();
         let set = (0..validators).map(|index| Validator { key: key(index), stake: 1 });
@@ -98,7 +98,7 @@ impl Mesh {
 }
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(PATIENCE, future).await;
+    let came = tokio::time::timeout(TIMEOUT, future).await;
     came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
 }
 
@@ -114,7 +114,7 @@ async fn one_validator_alone_counts_and_remembers() {
     let refused = group.submit(&0).await;
     assert!(matches!(refused, Err(SubmitError::Refused { .. })), "{refused:?}");
     assert_eq!(soon("a question", group.query(total)).await.unwrap(), 12);
-    // Whoever has the genesis sees that a command is final, from bytes.
+    // A light client with only the genesis can verify that a command is final.
     let applied = soon("a command", group.submit(&1)).await.unwrap();
     let prove = async || group.prove(applied.height, applied.index).await.unwrap();
     let proof = loop {
@@ -176,7 +176,7 @@ async fn four_validators_and_a_follower_agree_and_one_may_die() {
     for group in &groups {
         assert_eq!(soon("a question", group.query(total)).await.unwrap(), 50);
     }
-    // One dies; the others go on, and it catches up.
+    // One node stops, the others continue, and it catches up later.
     groups.remove(3).shutdown().await;
     mesh.stop(3).await;
     for _ in 0..20 {
@@ -230,7 +230,7 @@ async fn commands_become_final_in_the_order_in_which_they_are_handed_over() {
     assert_eq!(one.max(other), 10_001);
 }
 
-/// So it is when all clocks are set back, by some hours or by decades.
+/// This happens when all clocks are set back, by hours or by decades.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_newest_block_is_ahead_of_all_clocks_goes_on() {
     let mesh = Mesh::new("ahead", 4).await;
@@ -267,7 +267,7 @@ async fn without_a_quorum_nothing_is_agreed_and_that_is_said() {
     assert!(matches!(lost, Err(SubmitError::Expired)), "{lost:?}");
 }
 
-/// Adds numbers up, and on some nodes takes none from others.
+/// A counter that, on some nodes, refuses commands from peers.
 struct Picky(bool);
 
 impl StateMachine for Picky {
@@ -292,7 +292,7 @@ async fn who_lacks_a_proposals_commands_asks_for_them() {
     let mut set: Vec<Validator> = mesh.genesis(3).validators.iter().copied().collect();
     set.push(Validator { key: absent, stake: 1 });
     let genesis = Genesis { validators: Validators::new(set).unwrap(), ..mesh.genesis(3) };
-    // All three are needed, and the last one drops the commands that it is told.
+    // All three validators are needed, and the last one drops the commands that it receives.
     let open = async |index: usize| {
         let picky = Picky(index == 2);
         Group::open(mesh.node(index), &genesis, picky, Options::default()).await.unwrap()
@@ -304,10 +304,10 @@ async fn who_lacks_a_proposals_commands_asks_for_them() {
     }
 }
 
-/// Remembers what it was shown of others' commands.
-struct Curious(Arc<Mutex<Vec<u64>>>);
+/// A state machine that records the commands passed to its prepare hook.
+struct Recorder(Arc<Mutex<Vec<u64>>>);
 
-impl StateMachine for Curious {
+impl StateMachine for Recorder {
     type Command = u64;
     type Reply = bool;
 
@@ -328,7 +328,7 @@ async fn commands_of_others_are_prepared_for() {
     let seen = [(), ()].map(|()| Arc::new(Mutex::new(Vec::new())));
     let mut groups = Vec::new();
     for (index, seen) in seen.iter().enumerate() {
-        let machine = Curious(Arc::clone(seen));
+        let machine = Recorder(Arc::clone(seen));
         let group = Group::open(mesh.node(index), &genesis, machine, Options::default());
         groups.push(group.await.unwrap());
     }

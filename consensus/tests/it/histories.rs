@@ -1,5 +1,4 @@
-//! What clients saw of a group, given to a checker of linearizability (Wing and Gong 1993, Lowe
-//! 2017).
+//! Checks client histories for linearizability (Wing and Gong 1993, Lowe 2017).
 
 use std::{
     sync::{Arc, Mutex},
@@ -15,56 +14,56 @@ use todc_utils::{
     specifications::Specification,
 };
 
-use crate::groups::{Counter, Mesh, PATIENCE, total};
+use crate::groups::{Counter, Mesh, TIMEOUT, total};
 
-/// What a client did, and what it saw; nothing, if it was told of an error.
+/// A client operation and its result, which is `None` after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Done {
+enum Op {
     Added(u64, Option<u64>),
     Read(u64),
 }
 
-struct Counting;
+struct CounterSpec;
 
-impl Specification for Counting {
+impl Specification for CounterSpec {
     type State = u64;
-    type Operation = Done;
+    type Operation = Op;
 
     fn init() -> u64 {
         0
     }
 
-    fn apply(done: &Done, total: &u64) -> (bool, u64) {
+    fn apply(done: &Op, total: &u64) -> (bool, u64) {
         match done {
-            Done::Added(number, seen) => {
+            Op::Added(number, seen) => {
                 let sum = total + number;
                 (seen.is_none_or(|seen| seen == sum), sum)
             }
-            Done::Read(seen) => (seen == total, *total),
+            Op::Read(seen) => (seen == total, *total),
         }
     }
 }
 
-/// Calls and answers in the order in which they were; each operation is a process of its own.
+/// Calls and responses in real-time order. Each operation is its own process.
 #[derive(Clone, Debug, Default)]
-struct Seen {
+struct Trace {
     actions: Vec<(usize, bool)>,
-    done: Vec<Option<Done>>,
+    done: Vec<Option<Op>>,
 }
 
-impl Seen {
+impl Trace {
     fn call(&mut self) -> usize {
         self.done.push(None);
         self.actions.push((self.done.len() - 1, false));
         self.done.len() - 1
     }
 
-    fn answer(&mut self, operation: usize, done: Done) {
+    fn answer(&mut self, operation: usize, done: Op) {
         self.done[operation] = Some(done);
         self.actions.push((operation, true));
     }
 
-    /// What has no answer may take effect at any time after its call: its answer is at the end.
+    /// An operation without a response may take effect any time after its call, so it ends last.
     fn is_linearizable(&self) -> bool {
         let done = |operation: usize| self.done[operation];
         let known = self.actions.iter().filter_map(|(operation, is_answer)| {
@@ -72,30 +71,32 @@ impl Seen {
             Some((*operation, if *is_answer { Action::Response(done) } else { Action::Call(done) }))
         });
         let open = (0..self.done.len())
-            .filter(|operation| matches!(done(*operation), Some(Done::Added(_, None))));
+            .filter(|operation| matches!(done(*operation), Some(Op::Added(_, None))));
         let open =
             open.filter_map(|operation| Some((operation, Action::Response(done(operation)?))));
-        WGLChecker::<Counting>::is_linearizable(History::from_actions(known.chain(open).collect()))
+        WGLChecker::<CounterSpec>::is_linearizable(History::from_actions(
+            known.chain(open).collect(),
+        ))
     }
 }
 
-/// A client that adds and reads, at one member.
-async fn use_group(group: Group<Counter>, seen: Arc<Mutex<Seen>>, first: u64) {
+/// Runs a client that adds and reads through one member.
+async fn use_group(group: Group<Counter>, seen: Arc<Mutex<Trace>>, first: u64) {
     for number in first..first + 12 {
         let operation = seen.lock().unwrap().call();
         if number.is_multiple_of(3) {
             if let Ok(read) = group.query(total).await {
-                seen.lock().unwrap().answer(operation, Done::Read(read));
+                seen.lock().unwrap().answer(operation, Op::Read(read));
             }
             continue;
         }
         match group.submit(&number).await {
             Ok(applied) => {
-                let done = Done::Added(number, Some(applied.reply));
+                let done = Op::Added(number, Some(applied.reply));
                 seen.lock().unwrap().answer(operation, done);
             }
-            // It may have been applied, or be yet.
-            Err(_) => seen.lock().unwrap().done[operation] = Some(Done::Added(number, None)),
+            // The command may have been applied, or may still be.
+            Err(_) => seen.lock().unwrap().done[operation] = Some(Op::Added(number, None)),
         }
     }
 }
@@ -108,7 +109,7 @@ async fn what_clients_see_is_linearizable_while_members_come_and_go() {
     for index in 0..4 {
         groups.push(mesh.open(index, &genesis).await);
     }
-    let seen = Arc::new(Mutex::new(Seen::default()));
+    let seen = Arc::new(Mutex::new(Trace::default()));
     let mut clients = tokio::task::JoinSet::new();
     for (first, group) in [100, 200, 300, 400].into_iter().zip(&groups) {
         clients.spawn(use_group(group.clone(), Arc::clone(&seen), first));
@@ -121,17 +122,17 @@ async fn what_clients_see_is_linearizable_while_members_come_and_go() {
     let again = Group::open(mesh.node(3), &genesis, Counter, options).await.unwrap();
     clients.spawn(use_group(again, Arc::clone(&seen), 500));
     let ended = async { while clients.join_next().await.is_some() {} };
-    tokio::time::timeout(2 * PATIENCE, ended).await.unwrap();
+    tokio::time::timeout(2 * TIMEOUT, ended).await.unwrap();
 
     let seen = seen.lock().unwrap().clone();
     assert!(seen.is_linearizable(), "{seen:?}");
-    let reads = |(at, done): (usize, &Option<Done>)| match done {
-        Some(Done::Read(read)) if *read > 0 => Some((at, *read)),
+    let reads = |(at, done): (usize, &Option<Op>)| match done {
+        Some(Op::Read(read)) if *read > 0 => Some((at, *read)),
         _ => None,
     };
-    // One that answers what was true once is found.
+    // The checker detects a stale read.
     let (at, _) = seen.done.iter().enumerate().filter_map(reads).next_back().unwrap();
     let mut stale = seen;
-    stale.done[at] = Some(Done::Read(0));
+    stale.done[at] = Some(Op::Read(0));
     assert!(!stale.is_linearizable());
 }

@@ -1,4 +1,4 @@
-//! The crate as others use it.
+//! Integration tests of the public API.
 
 #![cfg(feature = "net")]
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
@@ -7,4 +7,5 @@ mod epochs;
 mod groups;
 mod histories;
 mod proofs;
+mod released;
 mod snapshots;

@@ -1,4 +1,4 @@
-//! Rows of the state are proved to those who have no node.
+//! Row proofs for light clients.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use aether_light::{LightClient, RowProof};
 
 use crate::groups::{Mesh, soon};
 
-/// What accounts have. Names that begin with a dot are nobody else's business.
+/// Account balances. Names that start with a dot are not provable.
 struct Accounts;
 
 impl StateMachine for Accounts {
@@ -34,8 +34,8 @@ async fn set(group: &Group<Accounts>, name: &str, has: Option<u64>) {
     soon("a command", group.submit(&(name.to_owned(), has))).await.unwrap();
 }
 
-/// What an account has, as whoever has the genesis alone is shown it.
-async fn shown(group: &Group<Accounts>, genesis: &Genesis, name: &str) -> Option<u64> {
+/// Returns an account's balance, as verified by a client that has only the genesis.
+async fn proved_balance(group: &Group<Accounts>, genesis: &Genesis, name: &str) -> Option<u64> {
     let proof = soon("a proof", group.prove_row(name.as_bytes())).await.unwrap();
     let client = LightClient::new(genesis, Duration::MAX).unwrap();
     client.check_row(0, name.as_bytes(), &proof).unwrap();
@@ -48,16 +48,16 @@ async fn a_row_is_proved_with_the_genesis_alone_and_so_is_that_there_is_none() {
     let genesis = mesh.genesis(1);
     let mut group = open(&mesh, 0, &genesis).await;
     set(&group, "alice", Some(5)).await;
-    assert_eq!(shown(&group, &genesis, "alice").await, Some(5));
-    assert_eq!(shown(&group, &genesis, "bob").await, None);
+    assert_eq!(proved_balance(&group, &genesis, "alice").await, Some(5));
+    assert_eq!(proved_balance(&group, &genesis, "bob").await, None);
     for n in 0..40 {
         set(&group, &format!("n{n}"), Some(n)).await;
     }
     set(&group, "alice", None).await;
     set(&group, ".alice", Some(7)).await;
     for _ in 0..2 {
-        assert_eq!(shown(&group, &genesis, "n17").await, Some(17));
-        assert_eq!(shown(&group, &genesis, "alice").await, None);
+        assert_eq!(proved_balance(&group, &genesis, "n17").await, Some(17));
+        assert_eq!(proved_balance(&group, &genesis, "alice").await, None);
         let own = group.prove_row(b".alice").await;
         assert!(matches!(own, Err(SubmitError::Unproved)), "{own:?}");
         group.shutdown().await;
@@ -93,7 +93,7 @@ async fn altering_any_byte_of_a_rows_proof_fails() {
     }
 }
 
-/// The state that is proved is some blocks old by then, and the members have changed it since.
+/// The proved state is a few blocks old, and the members have changed it since.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_are_proved_while_they_change() {
     let mesh = Mesh::new("changing", 4).await;
@@ -113,7 +113,7 @@ async fn rows_are_proved_while_they_change() {
     };
     let proving = async {
         for n in 0..60 {
-            shown(&groups[n % 4], &genesis, &format!("n{}", n % 9)).await;
+            proved_balance(&groups[n % 4], &genesis, &format!("n{}", n % 9)).await;
         }
     };
     soon("all of it", async { tokio::join!(changing, proving) }).await;

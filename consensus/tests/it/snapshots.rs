@@ -1,4 +1,4 @@
-//! Members that come late begin with a snapshot.
+//! Late joiners start from a snapshot.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use aether_light::LightClient;
 
 use crate::groups::{Mesh, soon};
 
-/// Keeps texts by name.
-struct Shelf;
+/// A state machine that stores texts by name.
+struct TextStore;
 
-impl StateMachine for Shelf {
+impl StateMachine for TextStore {
     type Command = (u64, String);
     type Reply = ();
 
@@ -23,22 +23,22 @@ impl StateMachine for Shelf {
     }
 }
 
-fn all(_: &Shelf, view: &View<'_>) -> Vec<(Vec<u8>, usize)> {
+fn all(_: &TextStore, view: &View<'_>) -> Vec<(Vec<u8>, usize)> {
     view.scan(b"").into_iter().map(|(key, value)| (key, value.len())).collect()
 }
 
-async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<Shelf> {
-    Group::open(mesh.node(index), genesis, Shelf, Options::default()).await.unwrap()
+async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<TextStore> {
+    Group::open(mesh.node(index), genesis, TextStore, Options::default()).await.unwrap()
 }
 
-async fn fill(group: &Group<Shelf>, names: std::ops::Range<u64>) {
+async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) {
     for name in names {
         let text = "x".repeat(60_000 + usize::try_from(name).unwrap());
         soon("a command", group.submit(&(name % 50, text))).await.unwrap();
     }
 }
 
-async fn until(group: &Group<Shelf>, what: &str, holds: impl Fn(&Status) -> bool) {
+async fn until(group: &Group<TextStore>, what: &str, holds: impl Fn(&Status) -> bool) {
     soon(what, async {
         while !holds(&group.status().await.unwrap()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -55,7 +55,7 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
     for index in 0..4 {
         groups.push(open(&mesh, index, &genesis).await);
     }
-    // Each block that follows on the first checkpoint needs three that made the same snapshot.
+    // Every block after the first checkpoint needs three validators with the same snapshot.
     fill(&groups[0], 0..90).await;
     until(&groups[1], "a checkpoint", |status| status.checkpoint > 0).await;
     fill(&groups[1], 90..100).await;
@@ -70,13 +70,13 @@ async fn a_member_that_comes_late_begins_with_a_snapshot_and_goes_on() {
     let proof = soon("a proof", groups[4].prove_row(&key)).await.unwrap();
     let client = LightClient::new(&genesis, Duration::MAX).unwrap();
     client.check_row(0, &key, &proof).unwrap();
-    // Its commands are applied once, and it has the blocks since, but none before.
+    // The joiner's commands are applied once, and it has only the blocks after the snapshot.
     fill(&groups[4], 100..110).await;
     let mut blocks = groups[4].subscribe(0);
     let first = soon("a block", blocks.next()).await.unwrap();
     assert_eq!(first.header().height, late.begins_after + 1);
     assert_eq!(groups[4].prove(1, 0).await.unwrap(), None);
-    // It goes on from there after a restart, too.
+    // It also resumes from there after a restart.
     groups.pop().unwrap().shutdown().await;
     mesh.stop(4).await;
     mesh.start(4).await;
@@ -95,7 +95,7 @@ async fn checkpoints_follow_on_each_other_over_restarts() {
     let mut checkpoints = Vec::new();
     while checkpoints.len() < 2 {
         let group = open(&mesh, 0, &genesis).await;
-        // It is left in the midst of all.
+        // Shut the group down while work is in progress.
         for _ in 0..20 {
             let name = names.next().unwrap();
             fill(&group, name..name + 1).await;
@@ -121,7 +121,7 @@ async fn who_keeps_no_archive_forgets_old_blocks_and_has_the_same_state() {
     let mut mesh = Mesh::new("forgetful", 3).await;
     let genesis = mesh.genesis(1);
     let options = Options { archives: false, ..Options::default() };
-    let group = Group::open(mesh.node(0), &genesis, Shelf, options).await.unwrap();
+    let group = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
     let archive = open(&mesh, 1, &genesis).await;
     let mut names = 0..;
     while group.status().await.unwrap().begins_after == 0 {
@@ -134,16 +134,16 @@ async fn who_keeps_no_archive_forgets_old_blocks_and_has_the_same_state() {
     let first = soon("a block", blocks.next()).await.unwrap();
     assert_eq!(first.header().height, status.begins_after + 1);
     assert_eq!(group.prove(1, 0).await.unwrap(), None);
-    // It goes on after a restart, and is enough for whoever comes late.
+    // The member resumes after a restart, and can still serve late joiners.
     group.shutdown().await;
     mesh.stop(0).await;
     mesh.start(0).await;
-    let group = Group::open(mesh.node(0), &genesis, Shelf, options).await.unwrap();
+    let group = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
     let late = open(&mesh, 2, &genesis).await;
     fill(&group, 1000..1001).await;
     for member in [&archive, &late] {
         soon("the same state", async {
-            let known = async |of: &Group<Shelf>| {
+            let known = async |of: &Group<TextStore>| {
                 let status = of.status().await.unwrap();
                 (status.height, status.root)
             };

@@ -1,63 +1,63 @@
-//! What a model is of, and what happens in it.
+//! The model's parameters and events.
 
 use aether_core::Hash;
 use aether_light::Vote;
 
-/// What may happen to a validator.
+/// An event at one validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Event {
-    /// All three stages of its patience are over.
-    Patience,
-    /// It hears its leader propose a block.
+    /// All three stages of the view timer fire.
+    Timeout,
+    /// The leader's proposal arrives.
     Proposal(Hash),
-    /// It gets a block, which it keeps if it misses it.
+    /// A block arrives, and is stored if it was missing.
     Block(Hash),
-    /// It hears what a quorum says: two honest ones and the liar.
+    /// A certificate arrives, signed by two honest validators and the Byzantine one.
     Certificate(Vote, [u16; 3]),
-    /// It hears what one says.
+    /// A single vote arrives.
     Vote(Vote, u16),
-    /// All that is final for it is on disk.
+    /// All of the validator's finalized blocks reach the disk.
     Stored,
-    /// It starts again from its log and its disk, which has all that was final, or only what was
-    /// said to be stored.
+    /// The validator restarts from its log and its disk, which has either all finalized blocks or
+    /// only those reported as stored.
     Restart { has_all: bool },
 }
 
-/// What no honest validator does.
+/// A behavior that an honest validator must never show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Wrong {
-    /// It said two things that contradict each other.
+pub(crate) enum Violation {
+    /// It cast two conflicting votes.
     Contradiction,
-    /// It notarized a block of a view that it had nullified.
+    /// It notarized a block in a view that it had nullified.
     NotarizedAfterNullified,
-    /// What is final doesn't follow on what was, or isn't what was final before a restart.
+    /// A finalized block does not extend its chain, or differs from the one before a restart.
     OtherChain,
-    /// It accuses an honest one.
+    /// It reported evidence against an honest validator.
     HonestAccused,
-    /// It would close its link to an honest one.
+    /// It penalized an honest peer.
     HonestPenalized,
-    /// Its log doesn't hold what it said, when it said it, or all that it remembers.
+    /// It sent a vote that was not logged, or its log does not match its in-memory state.
     Unlogged,
 }
 
-/// What validators hear, and when.
+/// The way in which messages are delivered to validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hearing {
-    /// What makes a difference, together with what makes the validator do something.
+pub(crate) enum Delivery {
+    /// Relevant messages are delivered together with the one that makes the validator act.
     Batches,
-    /// The same, one by one and at any time.
+    /// The same messages are delivered one by one, at any time.
     Each,
-    /// Single votes too, one by one and at any time, but nothing twice in a life.
+    /// Single votes are delivered too, one by one at any time, but once per incarnation at most.
     Votes,
 }
 
-/// What a model is of.
+/// The parameters of a model.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms {
-    /// The last view in which something is proposed, or takes too long.
+pub(crate) struct Params {
+    /// The last view with a proposal or a timeout.
     pub(crate) views: u64,
-    /// How often validators restart, all together.
+    /// The total number of restarts, over all validators.
     pub(crate) restarts: u8,
-    /// How they hear what is said.
-    pub(crate) hearing: Hearing,
+    /// The delivery mode.
+    pub(crate) delivery: Delivery,
 }

@@ -16,7 +16,7 @@ const SIGNATURE: Domain = Domain::new("aether test signature v1");
 
 pub(crate) const NODES: u16 = 4;
 
-/// Signs with a hash, so that the liar's signatures can be made up.
+/// A scheme that signs with a hash, so that the model can sign for the Byzantine validator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Mock(PublicKey);
 
@@ -61,14 +61,14 @@ pub(crate) fn signed(signer: u16, vote: Vote) -> SignedVote {
     SignedVote { vote, signer, signature: sign(&key(signer), &vote.digest(&group())) }
 }
 
-/// That somebody lied, in a view that nobody comes to.
+/// Returns evidence against a validator, in a view that is never reached.
 pub(crate) fn evidence(of: u16) -> Evidence {
     let choice = |byte| Choice::Finalize(Hash::from_bytes([byte; 32]));
     let [one, other] = [1, 2].map(|byte| signed(of, vote(u64::MAX, choice(byte))));
     Evidence::new(one, other).unwrap()
 }
 
-/// Without patience: it is over whenever the model says so.
+/// Returns a configuration with a zero timeout, which fires whenever the model chooses.
 pub(crate) fn config(me: u16) -> Config {
     let set = (0..NODES).map(|place| Validator { key: key(place), stake: 1 });
     Config {
@@ -81,7 +81,7 @@ pub(crate) fn config(me: u16) -> Config {
     }
 }
 
-/// The leader of a view, as stakes are equal.
+/// Returns the leader of a view, given equal stakes.
 pub(crate) fn leader(view: u64) -> u16 {
     u16::try_from((view - 1) % u64::from(NODES)).unwrap()
 }
@@ -101,8 +101,8 @@ pub(crate) fn payload(item: &[u8]) -> Payload {
     payload
 }
 
-/// What a liar that leads a view may propose on a block, or on the beginning: two good blocks, and
-/// such as say of the parent what isn't so.
+/// Returns the blocks that a Byzantine leader may propose on a parent or the genesis: two valid
+/// blocks, and blocks with false claims about the parent.
 pub(crate) fn proposals(view: u64, parent: Option<&Block>) -> Vec<Arc<Block>> {
     let (height, parent_view, parent) = match parent {
         None => (0, 0, begin().hash),

@@ -1,60 +1,63 @@
-//! All that can happen in two views, and some of what can in four: the protocol itself under a
-//! model checker.
+//! Model checking of the real protocol: exhaustive for two views, and sampled for four.
 //!
-//! `cargo test -p aether-consensus --test model -- --nocapture` says how many states there were;
-//! `AETHER_SECONDS` says how long to walk where they are too many, and `AETHER_SEED` where.
+//! `cargo test -p aether-consensus --test model -- --nocapture` prints the state counts. Where
+//! there are too many states, `AETHER_SECONDS` sets the duration of the random walks, and
+//! `AETHER_SEED` their seed.
 //!
-//! # What is modelled
+//! # The model
 //!
-//! Four validators with equal stakes. Three are honest, and each is a `Simplex` as it runs
-//! anywhere. The fourth lies, and needs no state: it says whatever it likes, at any time, to
-//! anybody. Signatures are abstract, so nobody signs for another.
+//! There are four validators with equal stakes. Three are honest, and run the production `Simplex`.
+//! The fourth is Byzantine and needs no state: it may send anything to anyone at any time.
+//! Signatures are abstract and cannot be forged.
 //!
-//! - **The network** is all that was ever said. Anybody may hear anything of it in any order, any
-//!   number of times, or never. Nothing has to be kept of it beside what each validator said.
-//! - **The liar** signs everything. So a quorum says what two honest validators say. It proposes,
-//!   in its view and on every block that there is, one of two blocks, or one that lies about when
-//!   its parent was notarized; to each validator another, if it likes.
-//! - **Time** doesn't pass: patience is zero, and over when the model says so, with all its stages
-//!   at once.
-//! - **The application** always has something to agree on, builds the same block whenever it is
-//!   asked in a view, and takes every block, at once.
-//! - **The store** is as slow as can be: nobody is told that anything is stored, but for walks. A
-//!   validator that restarts may find on its disk all that was final, or nothing.
-//! - **Bounds**: nothing is proposed after the last view, and nobody's patience is over. All that
-//!   was said until then may still be heard.
+//! - **The network** is the set of all messages ever sent. Each may be delivered to any validator
+//!   in any order, any number of times, or never. It needs no state beyond each validator's sent
+//!   messages.
+//! - **The Byzantine validator** signs everything, so two honest votes make a quorum. In its view
+//!   it may propose, on any existing block, one of two valid blocks or a block with a false parent
+//!   view, and may send each validator a different one.
+//! - **Time** does not pass. The timeout is zero, and fires all its stages at once whenever the
+//!   model chooses.
+//! - **The application** always has work, always builds the same block in a given view, and accepts
+//!   every block immediately.
+//! - **The store** is as slow as possible: except in walks, nothing is ever reported as stored. A
+//!   restarting validator finds either all finalized blocks on its disk, or none.
+//! - **Bounds**: there are no proposals or timeouts after the last view. Earlier messages may still
+//!   be delivered.
 //!
-//! # Why certificates stand for votes
+//! # Why certificates can replace votes
 //!
-//! A vote does one of four things. It completes a quorum, which acts as its certificate does, and
-//! that may be heard as soon as two honest validators said it. It makes a validator impatient, if
-//! it nullifies; but here everybody always may be. It shows a lie, which only the liar tells, and
-//! of which nothing depends but that it is told. Or it comes late, and is answered with what may
-//! be heard anyway. Walks hear single votes all the same.
+//! A vote has one of four effects. It may complete a quorum, which is equivalent to its
+//! certificate, and that is deliverable as soon as two honest validators have voted. A nullify vote
+//! may start a validator's timer, but here a timeout is always possible. It may reveal
+//! equivocation, which only the Byzantine validator commits, and which only causes a report. Or it
+//! arrives late, and the reply is a message that is deliverable anyway. Walks still deliver single
+//! votes.
 //!
-//! # Why not everything is heard alone
+//! # Why deliveries can be batched
 //!
-//! What a validator hears in silence, so that it says nothing and nothing is final for it, nobody
-//! else can tell; and nothing that was said is ever gone. So it may as well hear that just before
-//! it does something, and later if it would do the same without. A step is all that it hears until
-//! it does something, and a step in which something can wait is none. Proposals are heard in their
-//! view: one that comes before it waits, and one that comes after does what its block does. A test
-//! compares with hearing all at any time, one by one: what can be seen is the same.
+//! A delivery is silent if the validator neither sends nor finalizes anything. No other validator
+//! can observe it, and messages never disappear. It can therefore be postponed until just before
+//! the validator acts, or further if the action does not depend on it. A step consists of all
+//! deliveries up to an action, and is discarded if one of them could be postponed. Proposals are
+//! delivered in their own view: an early one would wait, and a late one has the same effect as its
+//! block. A test checks that delivering everything one by one, at any time, gives the same
+//! observable states.
 //!
-//! States are one if they differ in what nothing depends on: see `unsigned`. That the liar lies is
-//! known from the beginning, so that who finds it out makes no difference; walks find it out.
+//! States that differ only in irrelevant details are merged: see `unsigned`. The Byzantine
+//! validator is known from the start, so it does not matter who detects it; walks cover detection.
 //!
-//! # What is left out
+//! # Not modelled
 //!
-//! - Messages that ask and answer: what they ask for may be heard anyway. So are chunks, which do
-//!   what a finalization and its blocks do.
-//! - Blocks that aren't valid, and the time that it takes to judge one. Stakes that differ.
-//! - Logs that are lost, or restored: whoever restarts is let vote at once. A crash within a step.
-//! - Whether anything ever becomes final.
+//! - Requests and replies, since the requested data is deliverable anyway. Likewise chunks, which
+//!   are equivalent to a finalization and its blocks.
+//! - Invalid blocks, verification time, and unequal stakes.
+//! - Lost or restored logs: a restarted validator may vote immediately. Crashes within a step.
+//! - Liveness.
 //!
-//! # How much
+//! # State space size
 //!
-//! | the liar leads | states | restarts |
+//! | the Byzantine validator leads | states | restarts |
 //! |---|---|---|
 //! | view 1 of two | 269,624 | none |
 //! | view 2 of two | 634,807 | none |
@@ -62,9 +65,9 @@
 //! | neither of two | 924,046 | one |
 //! | the only view | 10,348 | one |
 //!
-//! That takes some 40 seconds in all; walks see some 15,000 states a second. More was seen once,
-//! and held: three views of which the liar leads none have 12,062,586 states, which took seven
-//! minutes, and two of which it leads the first, with one restart, 4,708,361, which took 80 s.
+//! These take about 40 seconds in total, and walks visit about 15,000 states per second. Two larger
+//! models were checked once and passed: three views with honest leaders (12,062,586 states, seven
+//! minutes), and two views with a Byzantine first leader and one restart (4,708,361 states, 80 s).
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -84,20 +87,20 @@ use std::{
 use stateright::{Checker, CheckerBuilder, HasDiscoveries, Model};
 
 use self::{
-    event::{Hearing, Terms},
+    event::{Delivery, Params},
     space::Space,
     walk::Walker,
 };
 
-const TWO_VIEWS: Terms = Terms { views: 2, restarts: 0, hearing: Hearing::Batches };
-const ONE_VIEW: Terms = Terms { views: 1, ..TWO_VIEWS };
+const TWO_VIEWS: Params = Params { views: 2, restarts: 0, delivery: Delivery::Batches };
+const ONE_VIEW: Params = Params { views: 1, ..TWO_VIEWS };
 
-#[expect(clippy::disallowed_methods, reason = "how long it took is told, and nothing else")]
+#[expect(clippy::disallowed_methods, reason = "the elapsed time is only printed")]
 fn now() -> Instant {
     Instant::now()
 }
 
-/// A number from the environment.
+/// Reads a number from an environment variable.
 fn number(name: &str, usual: u64) -> u64 {
     let text = std::env::var(name).ok();
     text.map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name}: {text}")))
@@ -107,10 +110,10 @@ fn checker(space: Space) -> CheckerBuilder<Space> {
     space.checker().finish_when(HasDiscoveries::AnyFailures)
 }
 
-/// Sees all states. What has to hold does, and what has to come about does somewhere.
-fn exhaust(what: &str, terms: Terms, liar: u16) {
+/// Explores all states, checking that every invariant holds and every goal state is reached.
+fn exhaust(what: &str, params: Params, liar: u16) {
     let began = now();
-    let checker = checker(Space::new(terms, &[liar])).spawn_bfs().join();
+    let checker = checker(Space::new(params, &[liar])).spawn_bfs().join();
     let (states, depth) = (checker.unique_state_count(), checker.max_depth());
     let (nodes, steps) = checker.model().table().len();
     let seconds = began.elapsed().as_secs_f64();
@@ -137,21 +140,21 @@ fn two_views_of_which_a_liar_leads_neither() {
 #[test]
 fn somebody_restarts() {
     let restarts = 1;
-    exhaust("one restarts, a liar leads", Terms { restarts, ..ONE_VIEW }, 0);
-    exhaust("one restarts, a liar leads neither view", Terms { restarts, ..TWO_VIEWS }, 3);
+    exhaust("one restarts, a liar leads", Params { restarts, ..ONE_VIEW }, 0);
+    exhaust("one restarts, a liar leads neither view", Params { restarts, ..TWO_VIEWS }, 3);
 }
 
 #[test]
 fn what_is_heard_in_silence_can_wait() {
-    let seen = |terms: Terms, liar: u16| -> (usize, BTreeSet<u64>) {
-        let checker = checker(Space::new(terms, &[liar]).keeping_seen()).spawn_bfs().join();
+    let seen = |params: Params, liar: u16| -> (usize, BTreeSet<u64>) {
+        let checker = checker(Space::new(params, &[liar]).keeping_seen()).spawn_bfs().join();
         checker.assert_properties();
         (checker.unique_state_count(), checker.model().seen())
     };
     for (liar, restarts) in [(0, 0), (1, 1)] {
-        let terms = Terms { restarts, ..ONE_VIEW };
-        let (few, batches) = seen(terms, liar);
-        let (many, each) = seen(Terms { hearing: Hearing::Each, ..terms }, liar);
+        let params = Params { restarts, ..ONE_VIEW };
+        let (few, batches) = seen(params, liar);
+        let (many, each) = seen(Params { delivery: Delivery::Each, ..params }, liar);
         println!("{few} states for {many}, of which {} can be told apart", each.len());
         assert!(batches == each, "a liar in place {liar}");
     }
@@ -160,9 +163,9 @@ fn what_is_heard_in_silence_can_wait() {
 #[test]
 fn walks_through_four_views() {
     let began = now();
-    let terms = Terms { views: 4, restarts: 2, hearing: Hearing::Votes };
+    let params = Params { views: 4, restarts: 2, delivery: Delivery::Votes };
     let time = Duration::from_secs(number("AETHER_SECONDS", 5));
-    let checker = checker(Space::new(terms, &[0, 1, 2, 3])).timeout(time);
+    let checker = checker(Space::new(params, &[0, 1, 2, 3])).timeout(time);
     let checker = checker.spawn_simulation(number("AETHER_SEED", 0), Walker).join();
     let (states, depth) = (checker.state_count(), checker.max_depth());
     let seconds = began.elapsed().as_secs_f64();

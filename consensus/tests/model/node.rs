@@ -1,4 +1,4 @@
-//! An honest validator: the protocol itself, and all that is known of what it did.
+//! An honest validator: the real protocol, and a record of its behavior.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,135 +10,135 @@ use std::{
 use aether_consensus::proto::{
     block::Block,
     message::Message,
-    record::{Memory, Record},
+    record::{LogState, Record},
     simplex::{Draft, Input, Output, Peer, Simplex, Tip},
 };
 use aether_core::{Hash, Protocol, Time};
 use aether_light::{Certificate, Choice, Vote};
 
 use crate::{
-    event::{Event, Hearing, Terms, Wrong},
+    event::{Delivery, Event, Params, Violation},
     group::{Mock, NODES, applied, begin, config, evidence, payload, signed, vote},
-    unsigned::Unsigned,
+    unsigned::StateHasher,
 };
 
-/// An honest validator. Two are equal if nothing that may happen tells them apart.
+/// An honest validator. Two are equal if no sequence of events can distinguish them.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) place: u16,
     pub(crate) liar: u16,
     pub(crate) simplex: Simplex<Mock>,
-    /// What it said, in all lives.
-    pub(crate) said: BTreeSet<Vote>,
+    /// The votes sent, over all incarnations.
+    pub(crate) sent: BTreeSet<Vote>,
     pub(crate) proposed: Vec<Arc<Block>>,
-    /// What was final for it, in all lives.
+    /// The blocks finalized, over all incarnations.
     pub(crate) chain: Vec<Arc<Block>>,
-    pub(crate) wrong: BTreeSet<Wrong>,
-    /// How much it had said when it restarted last.
+    pub(crate) violations: BTreeSet<Violation>,
+    /// The number of votes sent before the last restart.
     pub(crate) before: usize,
-    terms: Terms,
-    /// The newest block that is final in this life, and the newest that is surely on its disk.
+    params: Params,
+    /// The latest block finalized in this incarnation, and the latest known to be on disk.
     newest: (Tip, Option<Certificate>),
     stored: (Tip, Option<Certificate>),
-    /// What this life heard, if nothing is heard twice.
-    heard: BTreeSet<Event>,
+    /// The events received in this incarnation, if duplicates are suppressed.
+    received: BTreeSet<Event>,
     log: Vec<Record>,
-    print: u64,
+    fingerprint: u64,
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { place, said, wrong, .. } = self;
+        let Self { place, sent, violations, .. } = self;
         let chain: Vec<&Hash> = self.chain.iter().map(|block| block.hash()).collect();
-        write!(f, "{place} in view {}: said {said:?}, final {chain:?}", self.simplex.view())?;
-        if wrong.is_empty() { Ok(()) } else { write!(f, ", WRONG {wrong:?}") }
+        write!(f, "{place} in view {}: said {sent:?}, final {chain:?}", self.simplex.view())?;
+        if violations.is_empty() { Ok(()) } else { write!(f, ", WRONG {violations:?}") }
     }
 }
 
 impl std::hash::Hash for Node {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        hasher.write_u64(self.print);
+        hasher.write_u64(self.fingerprint);
     }
 }
 
 impl PartialEq for Node {
     fn eq(&self, other: &Self) -> bool {
-        self.print == other.print
+        self.fingerprint == other.fingerprint
     }
 }
 
 impl Node {
-    /// One that votes, and has something to agree on.
-    pub(crate) fn new(terms: Terms, place: u16, liar: u16) -> Self {
-        let (memory, newest) = (Memory::replay(0, &[]), (begin(), None));
+    /// Creates a validator that may vote and has work.
+    pub(crate) fn new(params: Params, place: u16, liar: u16) -> Self {
+        let (memory, newest) = (LogState::replay(0, &[]), (begin(), None));
         let simplex = Simplex::new(config(place), Mock::of(place), memory, newest.clone(), [7; 16]);
         let mut node = Self {
             place,
             liar,
             simplex,
-            said: BTreeSet::new(),
+            sent: BTreeSet::new(),
             proposed: Vec::new(),
             chain: Vec::new(),
-            wrong: BTreeSet::new(),
+            violations: BTreeSet::new(),
             before: 0,
-            terms,
+            params,
             stored: newest.clone(),
             newest,
-            heard: BTreeSet::new(),
+            received: BTreeSet::new(),
             log: Vec::new(),
-            print: 0,
+            fingerprint: 0,
         };
-        node.begin();
+        node.start();
         node.seal();
         node
     }
 
-    /// What tells it from others that don't equal it.
-    pub(crate) const fn print(&self) -> u64 {
-        self.print
+    /// Returns a hash that distinguishes unequal validators.
+    pub(crate) const fn fingerprint(&self) -> u64 {
+        self.fingerprint
     }
 
-    /// How often it started.
-    pub(crate) fn lives(&self) -> u64 {
+    /// Returns the number of starts.
+    pub(crate) fn incarnations(&self) -> u64 {
         self.simplex.life().0
     }
 
-    /// What others can tell of it: the rest it only knows.
-    pub(crate) fn seen(&self) -> impl PartialEq + std::hash::Hash {
-        (self.lives(), &self.said, &self.proposed, &self.chain, &self.wrong)
+    /// Returns the part of the state that other validators can observe.
+    pub(crate) fn observable(&self) -> impl PartialEq + std::hash::Hash {
+        (self.incarnations(), &self.sent, &self.proposed, &self.chain, &self.violations)
     }
 
-    /// Whether an event may happen to it: nothing takes it beyond the view after the last one.
-    pub(crate) fn may(&self, event: &Event, blocks: &BTreeMap<Hash, Arc<Block>>) -> bool {
+    /// Whether an event is enabled. None may advance beyond the view after the last one.
+    pub(crate) fn is_enabled(&self, event: &Event, blocks: &BTreeMap<Hash, Arc<Block>>) -> bool {
         let view = self.simplex.view();
         let of = |hash| blocks[hash].header();
-        if self.heard.contains(event) {
+        if self.received.contains(event) {
             return false;
         }
         match event {
-            Event::Patience => {
-                view <= self.terms.views && !self.said.contains(&vote(view, Choice::Nullify))
+            Event::Timeout => {
+                view <= self.params.views && !self.sent.contains(&vote(view, Choice::Nullify))
             }
             Event::Proposal(hash) => {
-                let is_timely = of(hash).view == view || self.terms.hearing != Hearing::Batches;
+                let is_timely = of(hash).view == view || self.params.delivery != Delivery::Batches;
                 is_timely && of(hash).proposer != self.place
             }
             Event::Block(hash) => of(hash).view < view,
             Event::Certificate(..) => true,
             Event::Vote(_, from) => *from != self.place,
             Event::Stored | Event::Restart { has_all: true } => self.newest != self.stored,
-            Event::Restart { has_all: false } => !self.said.is_empty(),
+            Event::Restart { has_all: false } => !self.sent.is_empty(),
         }
     }
 
-    /// What becomes of it; `None` if nothing does.
+    /// Returns the state after an event, or `None` if it is unchanged.
     pub(crate) fn after(&self, event: &Event, blocks: &BTreeMap<Hash, Arc<Block>>) -> Option<Self> {
         let mut next = self.clone();
-        if self.terms.hearing == Hearing::Votes {
-            next.heard.insert(*event);
+        if self.params.delivery == Delivery::Votes {
+            next.received.insert(*event);
         }
         match event {
-            Event::Patience => (0..3).for_each(|_| next.give(Input::Timeout)),
+            Event::Timeout => (0..3).for_each(|_| next.step(Input::Timeout)),
             Event::Proposal(hash) => {
                 let block = Arc::clone(&blocks[hash]);
                 let (from, view) = (block.header().proposer, block.header().view);
@@ -153,7 +153,7 @@ impl Node {
             Event::Vote(vote, from) => next.hear(*from, Message::Vote(signed(*from, *vote))),
             Event::Stored => {
                 next.stored = next.newest.clone();
-                next.give(Input::Stored { epoch: 0, view: self.newest.0.view });
+                next.step(Input::Stored { epoch: 0, view: self.newest.0.view });
             }
             Event::Restart { has_all } => next.restart(*has_all),
         }
@@ -165,20 +165,20 @@ impl Node {
     }
 
     fn restart(&mut self, has_all: bool) {
-        let memory = Memory::replay(0, &self.simplex.memory().records());
+        let memory = LogState::replay(0, &self.simplex.memory().records());
         match has_all {
             true => self.stored = self.newest.clone(),
             false => self.newest = self.stored.clone(),
         }
         let (config, scheme) = (config(self.place), Mock::of(self.place));
         self.simplex = Simplex::new(config, scheme, memory, self.stored.clone(), [7; 16]);
-        self.before = self.said.len();
-        self.heard.clear();
-        self.begin();
+        self.before = self.sent.len();
+        self.received.clear();
+        self.start();
     }
 
-    /// A quorum lets it vote, and there is always something to agree on.
-    fn begin(&mut self) {
+    /// Grants the validator permission to vote, and gives it permanent work.
+    fn start(&mut self) {
         self.drain();
         let (number, _) = self.simplex.life();
         let place = self.place;
@@ -187,46 +187,46 @@ impl Node {
             self.hear(from, Message::Welcome { epoch: 0, number, start, known, latest });
         }
         assert!(self.simplex.is_voting());
-        self.give(Input::Work(true));
-        if self.terms.hearing == Hearing::Batches {
-            // Who finds the liar out, and when, is nothing to tell states apart by.
+        self.step(Input::Work(true));
+        if self.params.delivery == Delivery::Batches {
+            // States must not differ by which validator detects the equivocation, or when.
             self.hear(self.liar, Message::Evidence(evidence(self.liar)));
         }
     }
 
-    /// All that may tell it from others. What its log holds is what the protocol remembers.
+    /// Returns all distinguishing state. The log is left out, since the protocol mirrors it.
     fn parts(&self) -> impl PartialEq + std::hash::Hash {
-        let did = (&self.said, &self.proposed, &self.chain, &self.wrong, self.before);
-        (self.liar, &self.simplex, did, (&self.newest, &self.stored, &self.heard))
+        let did = (&self.sent, &self.proposed, &self.chain, &self.violations, self.before);
+        (self.liar, &self.simplex, did, (&self.newest, &self.stored, &self.received))
     }
 
-    /// What it is now is looked at.
+    /// Checks the validator's current state.
     fn seal(&mut self) {
-        if Memory::replay(0, &self.log) != *self.simplex.memory() {
-            self.wrong.insert(Wrong::Unlogged);
+        if LogState::replay(0, &self.log) != *self.simplex.memory() {
+            self.violations.insert(Violation::Unlogged);
         }
-        let hasher = BuildHasherDefault::<Unsigned>::default();
-        self.print = hasher.hash_one(self.parts());
+        let hasher = BuildHasherDefault::<StateHasher>::default();
+        self.fingerprint = hasher.hash_one(self.parts());
     }
 
     fn hear(&mut self, from: u16, message: Message) {
-        self.give(Input::Message { from: Peer::validator(from), message });
+        self.step(Input::Message { from: Peer::validator(from), message });
     }
 
-    /// Time never passes.
-    fn give(&mut self, input: Input) {
+    /// Passes an input to the protocol. Time never advances.
+    fn step(&mut self, input: Input) {
         self.simplex.handle(Time::ZERO, input);
         self.drain();
     }
 
     fn drain(&mut self) {
         while let Some(output) = self.simplex.poll_output() {
-            self.act(output);
+            self.on_output(output);
         }
     }
 
-    /// Does what it wants at once: its application takes every block.
-    fn act(&mut self, output: Output) {
+    /// Carries out an output immediately. The application accepts every block.
+    fn on_output(&mut self, output: Output) {
         match output {
             Output::Persist(record) => self.log.push(record),
             Output::Send { message: Message::Vote(signed), .. } => self.say(signed.vote),
@@ -236,42 +236,42 @@ impl Node {
                     self.proposed.push(block);
                 }
             }
-            // What a quorum said may be heard anyway; of lies, and who asks what, nothing depends.
+            // Certificates are deliverable anyway, and evidence and requests affect nothing.
             Output::Send { .. } | Output::Serve { .. } => {}
             Output::Build { view, .. } => {
                 let (applied, payload) = (applied(), payload(b"honest"));
                 let draft = Draft { time: 0, applied, payload, next: None };
-                let draft = (view <= self.terms.views).then_some(draft);
-                self.give(Input::Draft { view, draft });
+                let draft = (view <= self.params.views).then_some(draft);
+                self.step(Input::Draft { view, draft });
             }
             Output::Verify { block, .. } => {
-                self.give(Input::Verdict { block: *block.hash(), is_valid: true });
+                self.step(Input::Verdict { block: *block.hash(), is_valid: true });
             }
             Output::Finalized { block, finalization } => self.finalized(block, finalization),
             Output::Evidence(evidence) if evidence.offender() != self.liar => {
-                self.wrong.insert(Wrong::HonestAccused);
+                self.violations.insert(Violation::HonestAccused);
             }
             Output::Penalize { peer, .. } if peer != Peer::validator(self.liar) => {
-                self.wrong.insert(Wrong::HonestPenalized);
+                self.violations.insert(Violation::HonestPenalized);
             }
             Output::Evidence(_) | Output::Penalize { .. } => {}
         }
     }
 
     fn say(&mut self, vote: Vote) {
-        if !self.said.insert(vote) {
+        if !self.sent.insert(vote) {
             return;
         }
         if !self.log.contains(&Record::Vote(vote)) {
-            self.wrong.insert(Wrong::Unlogged);
+            self.violations.insert(Violation::Unlogged);
         }
         let of_view = |other: &&Vote| other.view == vote.view;
-        let before: Vec<Choice> = self.said.iter().filter(of_view).map(|it| it.choice).collect();
+        let before: Vec<Choice> = self.sent.iter().filter(of_view).map(|it| it.choice).collect();
         if before.iter().any(|other| other.contradicts(&vote.choice)) {
-            self.wrong.insert(Wrong::Contradiction);
+            self.violations.insert(Violation::Contradiction);
         }
         if matches!(vote.choice, Choice::Notarize(_)) && before.contains(&Choice::Nullify) {
-            self.wrong.insert(Wrong::NotarizedAfterNullified);
+            self.violations.insert(Violation::NotarizedAfterNullified);
         }
     }
 
@@ -284,7 +284,7 @@ impl Node {
         let follows = (header.parent, header.height) == (before.hash, before.height + 1);
         let at = usize::try_from(before.height).unwrap();
         if !follows || self.chain.get(at).is_some_and(|known| *known != block) {
-            self.wrong.insert(Wrong::OtherChain);
+            self.violations.insert(Violation::OtherChain);
         }
         if at == self.chain.len() {
             self.chain.push(block);

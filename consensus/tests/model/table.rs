@@ -1,4 +1,4 @@
-//! What becomes of a validator is worked out once.
+//! Memoization of validator state transitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,13 +15,13 @@ use crate::{
     node::Node,
 };
 
-/// Most validators that are remembered: then all are forgotten. Each takes some 10 kB.
-const MOST: usize = 1 << 18;
+/// The number of cached validator states at which the cache is cleared. Each takes about 10 kB.
+const MAX_NODES: usize = 1 << 18;
 
-/// What a validator hears until it does something, and what it is then.
+/// The events delivered to a validator until it acts, and its resulting state.
 pub(crate) type Batch = (Vec<Event>, Arc<Node>);
 
-/// Validators by their prints, and how they follow on each other.
+/// Validator states by fingerprint, and the transitions between them.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     blocks: BTreeMap<Hash, Arc<Block>>,
@@ -32,17 +32,17 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Blocks that there ever were, in any state.
+    /// Returns all blocks seen in any state.
     pub(crate) const fn blocks(&self) -> &BTreeMap<Hash, Arc<Block>> {
         &self.blocks
     }
 
-    /// How many validators there ever were, and steps between them.
+    /// Returns the number of validator states and of transitions.
     pub(crate) fn len(&self) -> (usize, usize) {
         (self.nodes.len(), self.steps.len())
     }
 
-    /// The blocks that the liar may propose in a view that it leads.
+    /// Returns the blocks that the Byzantine validator may propose in a view that it leads.
     pub(crate) fn proposals(&mut self, view: u64, parent: Option<&Block>) -> Arc<[Arc<Block>]> {
         let on = parent.map_or(begin().hash, |block| *block.hash());
         if let Some(blocks) = self.proposals.get(&(view, on)) {
@@ -54,53 +54,53 @@ impl Table {
         blocks
     }
 
-    /// Blocks that these proposed.
+    /// Records the blocks that these validators proposed.
     pub(crate) fn learn(&mut self, nodes: &[Arc<Node>]) {
         for block in nodes.iter().flat_map(|node| &node.proposed) {
             self.blocks.entry(*block.hash()).or_insert_with(|| Arc::clone(block));
         }
     }
 
-    /// What becomes of a validator; `None` if it stays what it is.
+    /// Returns a validator's state after an event, or `None` if it is unchanged.
     pub(crate) fn after(&mut self, node: &Node, event: &Event) -> Option<Arc<Node>> {
-        if let Some(next) = self.steps.get(&(node.print(), *event)) {
+        if let Some(next) = self.steps.get(&(node.fingerprint(), *event)) {
             return next.clone();
         }
-        if self.nodes.len() >= MOST {
+        if self.nodes.len() >= MAX_NODES {
             self.nodes.clear();
             self.steps.clear();
             self.batches.clear();
         }
         let next = node.after(event, &self.blocks).map(|next| {
-            let known = self.nodes.entry(next.print()).or_insert_with(|| Arc::new(next));
+            let known = self.nodes.entry(next.fingerprint()).or_insert_with(|| Arc::new(next));
             Arc::clone(known)
         });
         self.learn(next.as_slice());
-        self.steps.insert((node.print(), *event), next.clone());
+        self.steps.insert((node.fingerprint(), *event), next.clone());
         next
     }
 
-    /// All ways in which a validator comes to do something, by what it hears until then.
+    /// Returns all event sequences that lead a validator to act.
     pub(crate) fn batches(&mut self, node: &Arc<Node>, events: &[Event]) -> Arc<[Batch]> {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let key = (node.print(), hasher.hash_one(events));
+        let key = (node.fingerprint(), hasher.hash_one(events));
         if let Some(batches) = self.batches.get(&key) {
             return Arc::clone(batches);
         }
         let mut batches = Vec::new();
-        let mut known = BTreeSet::from([node.print()]);
+        let mut known = BTreeSet::from([node.fingerprint()]);
         let mut silent = VecDeque::from([(Vec::new(), Arc::clone(node))]);
         while let Some((heard, last)) = silent.pop_front() {
             for event in events {
-                if !last.may(event, &self.blocks) {
+                if !last.is_enabled(event, &self.blocks) {
                     continue;
                 }
                 let Some(next) = self.after(&last, event) else { continue };
-                if !known.insert(next.print()) {
+                if !known.insert(next.fingerprint()) {
                     continue;
                 }
                 let heard = [&heard[..], &[*event]].concat();
-                if next.seen() == last.seen() {
+                if next.observable() == last.observable() {
                     silent.push_back((heard, next));
                 } else if !self.can_wait(node, &heard, &next) {
                     batches.push((heard, next));
@@ -112,20 +112,19 @@ impl Table {
         batches
     }
 
-    /// Whether one of these may as well be heard after the last, which is what makes it do
-    /// something.
+    /// Whether a silent event could be postponed until after the last, which triggers the action.
     fn can_wait(&mut self, node: &Arc<Node>, heard: &[Event], end: &Arc<Node>) -> bool {
         let (last, silent) = heard.split_last().expect("something happened");
         (0..silent.len()).any(|late| {
             let mut before = Arc::clone(node);
             for (_, event) in silent.iter().enumerate().filter(|(at, _)| *at != late) {
                 match self.after(&before, event) {
-                    Some(next) if next.seen() == before.seen() => before = next,
+                    Some(next) if next.observable() == before.observable() => before = next,
                     _ => return false,
                 }
             }
             let Some(done) = self.after(&before, last) else { return false };
-            end.seen() == done.seen()
+            end.observable() == done.observable()
                 && self.after(&done, &silent[late]).is_some_and(|next| next == *end)
         })
     }

@@ -1,27 +1,27 @@
-//! When two states are one.
+//! State equivalence.
 
 use std::hash::{DefaultHasher, Hasher};
 
-/// A hasher that leaves out of a validator what nothing depends on that it says.
+/// A hasher that ignores the parts of a validator's state that cannot affect its votes.
 ///
-/// - **Who signed a certificate**: a signer's place, if a signature follows it. A quorum says what
-///   it says whoever is in it; its signers only matter for whom a question goes to, and for who is
-///   found to contradict it, which only the liar does.
-/// - **Numbers of 32 bits**: how many views failed in a row and how often patience was over make
-///   only the time longer until it is over again, and no time passes here.
+/// - **A certificate's signers**: a signer index followed by a signature. A certificate means the
+///   same whoever signed it. Signers only determine where requests go, and who is caught
+///   equivocating, which only the Byzantine validator does.
+/// - **32-bit numbers**: the counts of consecutive failed views and of timer stages only lengthen
+///   the next timeout, and no time passes in the model.
 #[derive(Clone, Default)]
-pub(crate) struct Unsigned {
+pub(crate) struct StateHasher {
     hasher: DefaultHasher,
-    /// What a signature may follow: a place, and the length of a signature.
+    /// Buffered values that may precede a signature: a signer index and a signature length.
     place: Option<u16>,
     length: Option<usize>,
 }
 
 const SIGNATURE: usize = 64;
 
-impl Unsigned {
-    /// No signature follows.
-    fn settle(&mut self) {
+impl StateHasher {
+    /// Hashes the buffered values, since no signature follows.
+    fn flush(&mut self) {
         if let Some(place) = self.place.take() {
             self.hasher.write_u16(place);
         }
@@ -31,24 +31,24 @@ impl Unsigned {
     }
 }
 
-impl Hasher for Unsigned {
+impl Hasher for StateHasher {
     fn write(&mut self, bytes: &[u8]) {
         let is_signature = self.length == Some(SIGNATURE) && bytes.len() == SIGNATURE;
         if is_signature && self.place.is_some() {
             (self.place, self.length) = (None, None);
             return;
         }
-        self.settle();
+        self.flush();
         self.hasher.write(bytes);
     }
 
     fn write_u16(&mut self, number: u16) {
-        self.settle();
+        self.flush();
         self.place = Some(number);
     }
 
     fn write_u32(&mut self, _: u32) {
-        self.settle();
+        self.flush();
     }
 
     fn write_usize(&mut self, number: usize) {
@@ -56,13 +56,13 @@ impl Hasher for Unsigned {
             self.length = Some(number);
             return;
         }
-        self.settle();
+        self.flush();
         self.hasher.write_usize(number);
     }
 
     fn finish(&self) -> u64 {
         let mut whole = self.clone();
-        whole.settle();
+        whole.flush();
         whole.hasher.finish()
     }
 }

@@ -1,4 +1,4 @@
-//! Walks at random, where there are too many states to see them all.
+//! Random walks, for state spaces too large to explore exhaustively.
 
 use aether_sim::Draw;
 use stateright::Chooser;
@@ -8,10 +8,10 @@ use crate::{
     space::{Action, Space, State},
 };
 
-/// How often patience is over, or somebody restarts, before all was heard that may be.
-const RARELY: f64 = 0.02;
+/// The probability of a timeout or restart while messages are still deliverable.
+const FAULT_RATE: f64 = 0.02;
 
-/// Chooses what happens next.
+/// The strategy that chooses the next event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Walker;
 
@@ -29,10 +29,10 @@ impl Chooser<Space> for Walker {
     fn choose_action(&self, draw: &mut Draw, _: &State, actions: &[Action]) -> usize {
         let is_rare = |at: &usize| {
             let event = actions[*at].heard.first();
-            matches!(event, Some(Event::Patience | Event::Restart { .. }))
+            matches!(event, Some(Event::Timeout | Event::Restart { .. }))
         };
         let (rare, usual): (Vec<usize>, Vec<usize>) = (0..actions.len()).partition(is_rare);
-        let is_rare = usual.is_empty() || draw.chance(RARELY);
+        let is_rare = usual.is_empty() || draw.chance(FAULT_RATE);
         let some = if is_rare && !rare.is_empty() { rare } else { usual };
         *draw.pick(&some).expect("there is an action")
     }

@@ -1,4 +1,4 @@
-//! What must never be, and what must come.
+//! Safety and liveness checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,30 +6,30 @@ use aether_core::Hash;
 use aether_light::{Choice, Vote};
 use aether_sim::{At, Boot, NodeId, World};
 
-use crate::group::{Event, Guests};
+use crate::group::{Cluster, Event};
 
-/// What was seen of all nodes.
+/// The observed history of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
-    /// Messages of honest nodes.
-    pub(crate) said: u64,
-    /// Records that were written, anywhere.
+    /// The number of messages sent by honest nodes.
+    pub(crate) sent: u64,
+    /// The number of log records written by all nodes.
     pub(crate) records: u64,
     submitted: BTreeMap<u64, NodeId>,
-    /// The one chain, by height.
+    /// The agreed chain, by height.
     chain: BTreeMap<u64, Hash>,
     done: BTreeMap<u64, u64>,
-    /// How high each node's chain was.
+    /// The height of each node's chain.
     heights: BTreeMap<NodeId, u64>,
-    /// By node, epoch and view.
+    /// The votes cast, by node, epoch and view.
     votes: BTreeMap<(NodeId, u64, u64), BTreeSet<Choice>>,
-    /// By epoch and view.
+    /// The certified choices, by epoch and view.
     certified: BTreeMap<(u64, u64), BTreeSet<Choice>>,
 }
 
 impl Model {
     pub(crate) fn started(&mut self, node: NodeId, boot: &Boot<'_>) {
-        // What is on its disk is what it begins with; whatever it says again has to be the same.
+        // The node restarts from its disk. Anything it reports again must match.
         let _ = boot;
         self.heights.remove(&node);
     }
@@ -38,24 +38,24 @@ impl Model {
         self.submitted.insert(command, at.node);
     }
 
-    fn see(&mut self, node: NodeId, event: &Event, guests: &Guests) -> Result<(), String> {
+    fn see(&mut self, node: NodeId, event: &Event, cluster: &Cluster) -> Result<(), String> {
         match event {
             Event::Final { height, hash, commands } => self.on_final(node, *height, hash, commands),
-            Event::Said(vote) => self.on_said(node, vote),
+            Event::Said(vote) => self.on_vote(node, vote),
             Event::Certified(vote) => self.on_certified(vote),
             Event::Evidence(offender, evidence) => {
                 let offender = NodeId(*offender);
-                let lies = guests.liars.contains_key(&offender);
+                let lies = cluster.liars.contains_key(&offender);
                 lies.then_some(()).ok_or(format!("{node} accuses {offender}: {evidence:?}"))
             }
             Event::Penalized(peer, fault) => {
-                let lies = guests.liars.contains_key(&NodeId(*peer));
+                let lies = cluster.liars.contains_key(&NodeId(*peer));
                 lies.then_some(()).ok_or(format!("{node} penalizes n{peer}: {fault:?}"))
             }
         }
     }
 
-    /// Rules 6 to 8: one chain, without a gap, of what was submitted, each command once.
+    /// Rules 6 to 8: a single chain without gaps, containing only submitted commands, each once.
     fn on_final(
         &mut self,
         node: NodeId,
@@ -81,8 +81,8 @@ impl Model {
         Ok(())
     }
 
-    /// Rule 1, over all lives.
-    fn on_said(&mut self, node: NodeId, vote: &Vote) -> Result<(), String> {
+    /// Rule 1, across all incarnations.
+    fn on_vote(&mut self, node: NodeId, vote: &Vote) -> Result<(), String> {
         let said = self.votes.entry((node, vote.epoch, vote.view)).or_default();
         said.insert(vote.choice);
         let lies = said.iter().find(|other| other.contradicts(&vote.choice));
@@ -92,7 +92,7 @@ impl Model {
         }
     }
 
-    /// Rule 5: what quorums said of a view fits together.
+    /// Rule 5: the certificates of a view are consistent.
     fn on_certified(&mut self, vote: &Vote) -> Result<(), String> {
         let certified = self.certified.entry((vote.epoch, vote.view)).or_default();
         certified.insert(vote.choice);
@@ -105,9 +105,9 @@ impl Model {
     }
 }
 
-/// Checks every event of honest nodes, and what they hold.
-pub(crate) fn watch(world: &mut World<Guests>, guests: &Guests) {
-    let own = guests.clone();
+/// Checks every event of the honest nodes, and the state that they hold.
+pub(crate) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
+    let own = cluster.clone();
     world.invariant("what honest nodes say and have fits together", move |world| {
         let mut model = own.model.borrow_mut();
         let honest = |node: &NodeId| !own.liars.contains_key(node);
@@ -129,11 +129,11 @@ pub(crate) fn watch(world: &mut World<Guests>, guests: &Guests) {
     });
 }
 
-/// Whether all honest nodes have one chain with all that was submitted to one of them and not lost
-/// in a crash.
-pub(crate) fn all_have_all(world: &World<Guests>, guests: &Guests) -> bool {
+/// Whether all honest nodes have the same chain, with every command that was submitted to one of
+/// them and not lost in a crash.
+pub(crate) fn has_converged(world: &World<Cluster>, cluster: &Cluster) -> bool {
     let nodes: Vec<_> = world.nodes().filter_map(|(id, node)| Some((id, node.honest()?))).collect();
-    let honest = guests.validators + guests.followers - guests.liars.len();
+    let honest = cluster.validators + cluster.followers - cluster.liars.len();
     let Some((_, first)) = nodes.first() else { return false };
     nodes.len() == honest
         && nodes.iter().all(|(_, member)| {

@@ -13,11 +13,11 @@ use aether_sim::{At, Boot, Effects, Mixed, NodeId, Subject};
 
 use crate::{
     checks::Model,
-    liar::{Kind, Liar},
+    liar::{Byzantine, Kind},
     member::{In, Member, Out, Packet, Stored, key, validators},
 };
 
-/// Where records of the log lie on a disk.
+/// The disk location of the log records.
 const LOG: &[u8] = b"log";
 const CHAIN: &[u8] = b"chain";
 
@@ -30,20 +30,20 @@ pub(crate) enum Event {
     },
     Said(Vote),
     Certified(Vote),
-    /// A node lied.
+    /// A node equivocated.
     Evidence(usize, Evidence),
     Penalized(usize, Fault),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Guests {
+pub(crate) struct Cluster {
     pub(crate) validators: usize,
     pub(crate) followers: usize,
     pub(crate) liars: BTreeMap<NodeId, Kind>,
     pub(crate) model: Rc<RefCell<Model>>,
 }
 
-impl Guests {
+impl Cluster {
     pub(crate) fn new(validators: usize, followers: usize) -> Self {
         Self { validators, followers, liars: BTreeMap::new(), model: Rc::default() }
     }
@@ -52,9 +52,9 @@ impl Guests {
         self.liars.insert(node, kind);
     }
 
-    /// How many messages honest nodes have sent.
-    pub(crate) fn said(&self) -> u64 {
-        self.model.borrow().said
+    /// Returns the number of messages sent by honest nodes.
+    pub(crate) fn sent(&self) -> u64 {
+        self.model.borrow().sent
     }
 
     fn config(&self, node: NodeId) -> Config {
@@ -88,8 +88,8 @@ impl Guests {
     }
 }
 
-impl Subject for Guests {
-    type Node = Mixed<Member, Liar>;
+impl Subject for Cluster {
+    type Node = Mixed<Member, Byzantine>;
     type Command = u64;
     type Event = Event;
 
@@ -99,7 +99,7 @@ impl Subject for Guests {
         match self.liars.get(&node) {
             Some(kind) => {
                 let twins = [self.member(&boot), self.member(&boot)];
-                Mixed::Liar(Box::new(Liar::new(*kind, twins, key(node.0), &boot)))
+                Mixed::Liar(Box::new(Byzantine::new(*kind, twins, key(node.0), &boot)))
             }
             None => {
                 let mut member = self.member(&boot);
@@ -146,7 +146,7 @@ impl Subject for Guests {
             }
             Out::Send(to, packet) => {
                 if !self.liars.contains_key(&at.node) {
-                    self.model.borrow_mut().said += 1;
+                    self.model.borrow_mut().sent += 1;
                 }
                 effects.send(NodeId(to), packet.encode());
             }

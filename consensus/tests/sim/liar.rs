@@ -1,4 +1,4 @@
-//! Validators that lie, each in one way.
+//! Byzantine validators, each with one strategy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,61 +12,61 @@ use aether_sim::{Boot, Draw};
 
 use crate::member::{In, Member, Mock, Out, Packet, node_of};
 
-/// How a validator lies.
+/// The strategy of a Byzantine validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It says nothing.
+    /// Sends nothing.
     Silent,
-    /// Two nodes have its key, and each talks to some of the others.
+    /// Runs two nodes with one key, each connected to some of the peers.
     Twins,
-    /// It says everything that contradicts what it says.
-    Contrary,
-    /// It signs for others, and makes certificates of nothing.
+    /// Sends every vote that conflicts with its own.
+    Equivocator,
+    /// Forges other validators' votes, and certificates.
     Forger,
-    /// It says again what it heard, from whomever.
+    /// Replays messages received from any peer.
     Replayer,
-    /// It says all much later.
+    /// Sends everything with a long delay.
     Delayer,
-    /// It says things to few, and answers nobody's questions.
+    /// Sends to only a few peers, and ignores requests.
     Withholder,
-    /// It lies about what was: others' lives, and the chain.
-    Historian,
-    /// It is honest until it dies.
-    Mortal,
+    /// Misreports other validators' incarnations, and the chain.
+    FalseHistory,
+    /// Behaves honestly until it crashes permanently.
+    CrashStop,
 }
 
 impl Kind {
     pub(crate) const ALL: [Self; 9] = [
         Self::Silent,
         Self::Twins,
-        Self::Contrary,
+        Self::Equivocator,
         Self::Forger,
         Self::Replayer,
         Self::Delayer,
         Self::Withholder,
-        Self::Historian,
-        Self::Mortal,
+        Self::FalseHistory,
+        Self::CrashStop,
     ];
 }
 
-/// How long a mortal lives.
-const DEATH: Time = Time::from_millis(8_000);
+/// The time at which a crash-stop validator fails.
+const CRASH_AT: Time = Time::from_millis(8_000);
 
 #[derive(Debug)]
-pub(crate) struct Liar {
+pub(crate) struct Byzantine {
     kind: Kind,
     twins: [Member; 2],
     scheme: Mock,
     draw: Draw,
-    /// To whom the second twin talks.
+    /// The peers of the second twin.
     second: BTreeSet<usize>,
-    heard: Vec<Packet>,
+    received: Vec<Packet>,
     late: BTreeMap<(Time, u64), (usize, Packet)>,
     count: u64,
     outputs: VecDeque<Out>,
 }
 
-impl Liar {
+impl Byzantine {
     pub(crate) fn new(kind: Kind, twins: [Member; 2], key: PublicKey, boot: &Boot<'_>) -> Self {
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
         let mut draw = Draw::new(seed);
@@ -77,22 +77,22 @@ impl Liar {
             scheme: Mock(key),
             draw,
             second,
-            heard: Vec::new(),
+            received: Vec::new(),
             late: BTreeMap::new(),
             count: 0,
             outputs: VecDeque::new(),
         };
-        liar.be_accepted(boot.at.now);
+        liar.force_permit(boot.at.now);
         liar
     }
 
-    /// The terms of the epoch that it is in.
+    /// Returns the configuration of the current epoch.
     const fn config(&self) -> &Config {
         &self.twins[0].config
     }
 
-    /// It votes, whatever anybody knows of its lives.
-    fn be_accepted(&mut self, now: Time) {
+    /// Grants itself permission to vote, regardless of the incarnations that peers know.
+    fn force_permit(&mut self, now: Time) {
         for (index, twin) in self.twins.iter_mut().enumerate() {
             twin.drain(now);
             let mut hello = None;
@@ -119,8 +119,8 @@ impl Liar {
     fn say(&mut self, now: Time, to: usize, packet: Packet) {
         match self.kind {
             Kind::Silent => {}
-            Kind::Mortal if now > DEATH => {}
-            Kind::Mortal | Kind::Twins => self.outputs.push_back(Out::Send(to, packet)),
+            Kind::CrashStop if now > CRASH_AT => {}
+            Kind::CrashStop | Kind::Twins => self.outputs.push_back(Out::Send(to, packet)),
             Kind::Delayer => {
                 self.count += 1;
                 let late = self
@@ -139,8 +139,8 @@ impl Liar {
                     self.outputs.push_back(Out::Send(to, packet));
                 }
             }
-            Kind::Contrary => {
-                for packet in self.contrary(&packet) {
+            Kind::Equivocator => {
+                for packet in self.conflicting(&packet) {
                     self.outputs.push_back(Out::Send(to, packet));
                 }
                 self.outputs.push_back(Out::Send(to, packet));
@@ -151,12 +151,12 @@ impl Liar {
                 self.outputs.push_back(Out::Send(to, packet));
             }
             Kind::Replayer => {
-                if let Some(old) = self.draw.pick(&self.heard).cloned() {
+                if let Some(old) = self.draw.pick(&self.received).cloned() {
                     self.outputs.push_back(Out::Send(to, old));
                 }
                 self.outputs.push_back(Out::Send(to, packet));
             }
-            Kind::Historian => {
+            Kind::FalseHistory => {
                 let lie = self.history(&packet);
                 self.outputs.push_back(Out::Send(to, lie.unwrap_or(packet)));
             }
@@ -164,14 +164,14 @@ impl Liar {
     }
 
     fn signed(&self, vote: Vote) -> SignedVote {
-        // One that doesn't vote any more signs for another.
+        // A node that is no longer a validator impersonates one.
         let signer = self.config().me.unwrap_or(0);
         let signature = self.scheme.sign(&vote.digest(&self.config().group));
         SignedVote { vote, signer, signature }
     }
 
-    /// What contradicts a vote.
-    fn contrary(&mut self, packet: &Packet) -> Vec<Packet> {
+    /// Returns messages that conflict with a vote.
+    fn conflicting(&mut self, packet: &Packet) -> Vec<Packet> {
         let (Packet::Simplex(Message::Vote(signed))
         | Packet::Simplex(Message::Proposal { vote: signed, .. })) = packet
         else {
@@ -197,7 +197,7 @@ impl Liar {
         votes
     }
 
-    /// Something that others did not sign.
+    /// Returns a message with forged signatures.
     fn forged(&mut self, packet: &Packet) -> Option<Packet> {
         let Packet::Simplex(Message::Vote(signed)) = packet else { return None };
         let own = self.signed(signed.vote);
@@ -232,7 +232,7 @@ impl Liar {
         }))
     }
 
-    /// A lie about what was.
+    /// Returns a message that misreports the past.
     fn history(&mut self, packet: &Packet) -> Option<Packet> {
         Some(Packet::Simplex(match packet {
             Packet::Simplex(Message::Welcome { epoch, number, start, .. }) => Message::Welcome {
@@ -259,9 +259,9 @@ impl Liar {
     fn remember(&mut self, input: &In) {
         if let In::Packet(_, packet) = input
             && self.kind == Kind::Replayer
-            && self.heard.len() < 1000
+            && self.received.len() < 1000
         {
-            self.heard.push(packet.clone());
+            self.received.push(packet.clone());
         }
     }
 
@@ -289,7 +289,7 @@ impl Liar {
     }
 }
 
-impl Protocol for Liar {
+impl Protocol for Byzantine {
     type Input = In;
     type Output = Out;
 

@@ -11,7 +11,7 @@ use aether_consensus::proto::{
     block::{Block, Payload},
     elections::Elections,
     message::{Chunk, Message},
-    record::{Memory, Record},
+    record::{LogState, Record},
     simplex::{Config, Draft, Epoch, Fault, Input, Output, Peer, Scheme, Simplex, Tip, To},
 };
 use aether_core::{Domain, Hash, Protocol, PublicKey, SecretKey, Signature, Time};
@@ -19,36 +19,36 @@ use aether_light::{Applied, Certificate, Evidence, GroupId, Validator, Validator
 
 const ROOT: Domain = Domain::new("aether test state root v1");
 const SIGNATURE: Domain = Domain::new("aether test signature v1");
-/// How often commands that aren't final are told again.
-const TELL: Duration = Duration::from_secs(1);
-/// Most commands of a block.
-const BLOCK: usize = 4;
-/// Blocks of a chunk, and more until one has a certificate.
+/// The interval at which unfinalized commands are resent.
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of commands per block.
+const MAX_COMMANDS: usize = 4;
+/// The target number of blocks per chunk. A chunk extends to the next certificate.
 const CHUNK: usize = 3;
-/// Most final blocks that are only in memory. The log of votes has to bring them back.
-const UNWRITTEN: u8 = 32;
-/// For how long they are, at most.
-const LAZY: Duration = Duration::from_secs(2);
+/// The maximum number of finalized blocks held only in memory. The vote log must recover them.
+const MAX_UNWRITTEN: u8 = 32;
+/// The maximum time for which finalized blocks stay unwritten.
+const MAX_WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// Commands from here on ask for validators: a bit for each node, above them a number of its own.
+/// The first command that requests a validator set: one bit per node, below a unique number.
 const ELECT: u64 = 1 << 32;
 
-/// Commands from here on are votes: who votes, who is lost, and who is to vote in its place.
+/// The first command that is a ballot: it encodes the voter, the lost node and its replacement.
 const VOTE: u64 = 1 << 48;
 
-/// The vote of a node to have another take the place of a lost one.
+/// Returns a node's ballot for replacing a lost validator.
 pub(crate) fn replace(number: u64, voter: usize, (lost, new): (usize, usize)) -> u64 {
     [voter, lost, new].into_iter().fold(VOTE / 4096 + number, |command, node| {
         command * 16 + u64::try_from(node).expect("few nodes")
     })
 }
 
-/// A command that asks for these nodes to vote.
+/// Returns a command that makes these nodes the validators.
 pub(crate) fn elect(number: u64, nodes: impl IntoIterator<Item = usize>) -> u64 {
     nodes.into_iter().fold(ELECT + (number << 16), |command, node| command | 1 << node)
 }
 
-/// The keys of all nodes, ascending: a node's number is its place.
+/// The keys of all nodes, sorted, so that a node's number is its index.
 static KEYS: LazyLock<Vec<(PublicKey, SecretKey)>> = LazyLock::new(|| {
     let keys = (1..=16).map(|seed| SecretKey::from_bytes([seed; 32]));
     let mut keys: Vec<_> = keys.map(|key| (key.public(), key)).collect();
@@ -56,24 +56,24 @@ static KEYS: LazyLock<Vec<(PublicKey, SecretKey)>> = LazyLock::new(|| {
     keys
 });
 
-/// The key of a node.
+/// Returns the key of a node.
 pub(crate) fn key(node: usize) -> PublicKey {
     KEYS[node].0
 }
 
-/// A set in which all weigh the same.
+/// Returns a validator set with equal stakes.
 pub(crate) fn validators(nodes: impl IntoIterator<Item = usize>) -> Validators {
     let validator = |node| Validator { key: key(node), stake: 1 };
     Validators::unchecked(nodes.into_iter().map(validator).collect()).expect("few and distinct")
 }
 
-/// The node of a place in a set.
+/// Returns the node at an index of a validator set.
 pub(crate) fn node_of(set: &Validators, place: u16) -> Option<usize> {
     let key = set.get(place)?.key;
     KEYS.iter().position(|(public, _)| *public == key)
 }
 
-/// Signs with a hash: whoever knows the name can forge, and only a liar of the simulation would.
+/// A scheme that signs with a hash. Anyone could forge it, but only Byzantine nodes would.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Mock(pub(crate) PublicKey);
 
@@ -96,7 +96,7 @@ impl Scheme for Mock {
     }
 }
 
-/// What two nodes say to each other.
+/// A message between two nodes.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "few are held at once")]
 pub(crate) enum Packet {
@@ -132,7 +132,7 @@ pub(crate) enum In {
     Packet(usize, Packet),
     Submit(u64),
     Timeout,
-    /// Through which view of which epoch.
+    /// The epoch and view up to which blocks are stored.
     Stored(u64, u64),
     Connected(usize),
 }
@@ -153,13 +153,13 @@ pub(crate) enum Out {
     },
     Said(Vote),
     Certified(Vote),
-    /// A node lied.
+    /// A node equivocated.
     Evidence(usize, Evidence),
     Penalized(usize, Fault),
     Sometimes(&'static str),
 }
 
-/// A final block as it is stored: the view that made it final, its certificate, and it.
+/// A finalized block as it is stored, with its finalizing view and its certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
     pub(crate) view: u64,
@@ -191,21 +191,21 @@ pub(crate) fn commands(block: &Block) -> Vec<u64> {
     block.items().map(read).collect()
 }
 
-/// Who votes, and what validators say of that.
+/// The validator sets, and the ballots on changing them.
 #[derive(Debug)]
-struct Council {
+struct Membership {
     group: GroupId,
     elections: Elections,
     election: Election,
 }
 
-impl Council {
+impl Membership {
     fn new(config: &Config) -> Self {
         let elections = Elections::new(config.epoch, config.validators.clone());
         Self { group: config.group, elections, election: Election::default() }
     }
 
-    /// Notes who is asked for by a block that is final; whether an epoch ends with it.
+    /// Records a finalized block's validator requests. Returns whether it ends the epoch.
     fn advance(&mut self, block: &Block) -> bool {
         let header = block.header();
         for command in commands(block).into_iter().filter(|command| *command >= ELECT) {
@@ -233,13 +233,13 @@ impl Council {
     }
 }
 
-/// The terms of the epoch in which the next block is.
+/// Returns the configuration for the epoch of the next block.
 fn config_of(config: &Config, elections: &Elections, key: &PublicKey) -> Config {
     let validators = elections.validators().clone();
     Config { epoch: elections.epoch(), me: validators.index(key), validators, ..config.clone() }
 }
 
-/// The newest final block, and what made it final.
+/// Returns the latest finalized block and its certificate.
 fn newest(config: &Config, chain: &[Stored]) -> (Tip, Option<Certificate>) {
     let Some(Stored { view, block, finalization }) = chain.last() else {
         let hash = *config.group.as_hash();
@@ -257,21 +257,21 @@ pub(crate) struct Member {
     pub(crate) config: Config,
     key: PublicKey,
     nodes: usize,
-    council: Council,
+    council: Membership,
     pub(crate) chain: Vec<Stored>,
-    /// Final blocks of which none has a certificate yet.
+    /// Finalized blocks that are waiting for the descendant with the certificate.
     fresh: Vec<Stored>,
     roots: Vec<Hash>,
     pub(crate) done: BTreeSet<u64>,
     pub(crate) pool: BTreeSet<u64>,
-    /// Blocks of which the state isn't applied here yet.
+    /// Blocks that refer to a state that this member has not applied yet.
     early: Vec<(Arc<Block>, Vec<Arc<Block>>)>,
-    tell: Option<Time>,
-    /// Final blocks that are written together, once there are so many or the time has come.
+    resend_at: Option<Time>,
+    /// Finalized blocks to be written together, once the count or time limit is reached.
     unwritten: Vec<Out>,
     most_unwritten: usize,
     write: Option<Time>,
-    life: u32,
+    incarnation: u32,
     outputs: VecDeque<Out>,
 }
 
@@ -283,19 +283,19 @@ impl Member {
         records: &[Record],
         stored: BTreeMap<u64, Stored>,
         nonce: [u8; 16],
-        life: u32,
+        incarnation: u32,
     ) -> Self {
-        // What follows the last certificate isn't known to be final.
+        // Blocks after the last certificate are not known to be final.
         let mut chain: Vec<Stored> = stored.into_values().collect();
         while chain.last().is_some_and(|last| last.finalization.is_none()) {
             chain.pop();
         }
-        let (first, mut council) = (Council::new(&config), Council::new(&config));
+        let (first, mut council) = (Membership::new(&config), Membership::new(&config));
         for stored in &chain {
             council.advance(&stored.block);
         }
         let config = config_of(&config, &council.elections, &key);
-        let memory = Memory::replay(config.epoch, records);
+        let memory = LogState::replay(config.epoch, records);
         let newest = newest(&config, &chain);
         let simplex = Simplex::new(config.clone(), Mock(key), memory, newest, nonce);
         let mut member = Self {
@@ -310,11 +310,11 @@ impl Member {
             done: BTreeSet::new(),
             pool: BTreeSet::new(),
             early: Vec::new(),
-            tell: None,
+            resend_at: None,
             unwritten: Vec::new(),
-            most_unwritten: usize::from(nonce[0] % UNWRITTEN) * usize::from(nonce[1] % 2),
+            most_unwritten: usize::from(nonce[0] % MAX_UNWRITTEN) * usize::from(nonce[1] % 2),
             write: None,
-            life,
+            incarnation,
             outputs: VecDeque::new(),
         };
         for stored in chain {
@@ -346,7 +346,9 @@ impl Member {
     fn draft(&self, ancestors: &[Arc<Block>], even_empty: bool) -> Option<Draft> {
         let above: BTreeSet<u64> = ancestors.iter().flat_map(|block| commands(block)).collect();
         let mut payload = Payload::default();
-        for command in self.pool.iter().filter(|command| !above.contains(command)).take(BLOCK) {
+        for command in
+            self.pool.iter().filter(|command| !above.contains(command)).take(MAX_COMMANDS)
+        {
             assert!(payload.push(&command.to_be_bytes()));
         }
         let applied = self.applied();
@@ -355,14 +357,14 @@ impl Member {
             return None;
         }
         let parent = ancestors.last().map_or(applied.height, |block| block.header().height);
-        // Too many blocks wait for their state: an empty one brings it.
+        // If too many blocks await agreement on their state, propose an empty one.
         if parent + 1 - applied.height > aether_consensus::proto::simplex::MAX_BACKLOG {
             payload = Payload::default();
         }
         Some(Draft { time: 0, applied, payload, next })
     }
 
-    /// Whether a block is valid; `None` if that can't be said yet.
+    /// Returns whether a block is valid, or `None` if that cannot be decided yet.
     fn verdict(&self, block: &Block, ancestors: &[Arc<Block>]) -> Option<bool> {
         let Applied { height, root, .. } = block.header().applied;
         let own = self.roots.get(usize::try_from(height).unwrap())?;
@@ -387,7 +389,7 @@ impl Member {
         }
     }
 
-    /// Gives the protocol an input and does what it wants.
+    /// Passes an input to the protocol and carries out its outputs.
     fn run(&mut self, now: Time, input: Input) {
         self.simplex.handle(now, input);
         self.drain(now);
@@ -435,7 +437,7 @@ impl Member {
         match &message {
             Message::Vote(signed) | Message::Proposal { vote: signed, .. } => {
                 self.outputs.push_back(Out::Said(signed.vote));
-                if self.life > 1 {
+                if self.incarnation > 1 {
                     self.outputs.push_back(Out::Sometimes("voted after a crash"));
                 }
             }
@@ -482,7 +484,7 @@ impl Member {
             self.unwritten.push(Out::Store { height, through, bytes: stored.encode() });
             self.apply(stored);
         }
-        self.write = self.write.or(Some(now + LAZY));
+        self.write = self.write.or(Some(now + MAX_WRITE_DELAY));
         if self.unwritten.len() > self.most_unwritten || self.council.elections.epoch() != epoch {
             self.write();
         }
@@ -502,7 +504,7 @@ impl Member {
         let mut blocks = Vec::new();
         for stored in self.chain.iter().skip(after) {
             blocks.push(Arc::clone(&stored.block));
-            // Other validators finalized what comes after an epoch's last block.
+            // Blocks after an epoch's last were finalized by a different validator set.
             if (blocks.len() >= CHUNK || stored.block.header().next.is_some())
                 && let Some(finalization) = stored.finalization.clone()
             {
@@ -523,8 +525,8 @@ impl Member {
         self.run(now, Input::Work(has_work));
     }
 
-    /// What was final is on disk: if that was all of an epoch, the next one begins.
-    fn stored(&mut self, now: Time, (epoch, view): (u64, u64)) {
+    /// Handles finalized blocks reaching the disk. Starts the next epoch if one is complete.
+    fn on_stored(&mut self, now: Time, (epoch, view): (u64, u64)) {
         self.run(now, Input::Stored { epoch, view });
         if self.council.elections.epoch() == self.config.epoch {
             return;
@@ -543,7 +545,7 @@ impl Member {
         for peer in (0..self.nodes).filter(|node| key(*node) != self.key) {
             self.outputs.push_back(Out::Send(peer, Packet::Commands(commands.clone())));
         }
-        self.tell = Some(now + TELL);
+        self.resend_at = Some(now + RESEND_INTERVAL);
     }
 }
 
@@ -560,7 +562,7 @@ impl Protocol for Member {
             In::Packet(_, Packet::Commands(commands)) => {
                 let new = commands.into_iter().filter(|command| !self.done.contains(command));
                 self.pool.extend(new);
-                self.tell = self.tell.or(Some(now + TELL));
+                self.resend_at = self.resend_at.or(Some(now + RESEND_INTERVAL));
                 self.work(now);
             }
             In::Submit(command) => {
@@ -569,8 +571,8 @@ impl Protocol for Member {
                 self.work(now);
             }
             In::Timeout => {
-                if self.tell.is_some_and(|at| now >= at) {
-                    self.tell = None;
+                if self.resend_at.is_some_and(|at| now >= at) {
+                    self.resend_at = None;
                     if !self.pool.is_empty() {
                         self.tell(now);
                     }
@@ -580,7 +582,7 @@ impl Protocol for Member {
                 }
                 self.run(now, Input::Timeout);
             }
-            In::Stored(epoch, view) => self.stored(now, (epoch, view)),
+            In::Stored(epoch, view) => self.on_stored(now, (epoch, view)),
             In::Connected(peer) => self.run(now, Input::Connected(self.peer(peer))),
         }
     }
@@ -590,6 +592,6 @@ impl Protocol for Member {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
-        [self.simplex.poll_timeout(), self.tell, self.write].into_iter().flatten().min()
+        [self.simplex.poll_timeout(), self.resend_at, self.write].into_iter().flatten().min()
     }
 }

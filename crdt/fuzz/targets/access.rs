@@ -1,4 +1,4 @@
-//! An operation on access is its own bytes.
+//! A decoded access operation re-encodes to the same bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! An archive of a space: read in pieces, it gives what it gives in one, and its own bytes again.
+//! An archive decodes the same in chunks as in one piece, and re-encodes to the same bytes.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! A change of a document: one that is taken can be applied, and what it makes can be saved and
-//! loaded. The fuzzer makes the part behind the header; a right one is put before it.
+//! An accepted document change can be applied, and the result can be saved and loaded. The fuzzer
+//! generates the part after the header; a valid header is prepended.
 
 #![no_main]
 
@@ -27,7 +27,7 @@ fn length(mut length: usize, into: &mut Vec<u8>) {
     }
 }
 
-/// A chunk with this body, which begins with no dependencies and the author.
+/// Builds a chunk whose body is an empty dependency list, the author, and `data`.
 fn chunk(data: &[u8]) -> Vec<u8> {
     let body = [&[0, 16][..], &ACTOR.0, data].concat();
     let mut hashed = vec![CHANGE];

@@ -1,4 +1,4 @@
-//! A genesis is its own bytes.
+//! A decoded genesis re-encodes to the same bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A header is its own bytes.
+//! A decoded header re-encodes to the same bytes.
 
 #![no_main]
 

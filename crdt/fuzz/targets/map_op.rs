@@ -1,4 +1,4 @@
-//! An operation on a map is its own bytes.
+//! A decoded map operation re-encodes to the same bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What peers say of a space: read again, it is the same.
+//! A decoded sync message is unchanged by encoding and decoding it again.
 
 #![no_main]
 

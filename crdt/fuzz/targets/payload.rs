@@ -1,4 +1,4 @@
-//! A payload is its own bytes.
+//! A decoded payload retains its exact bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A message of presence is its own bytes.
+//! A decoded presence message re-encodes to the same bytes.
 
 #![no_main]
 

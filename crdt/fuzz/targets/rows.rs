@@ -1,4 +1,4 @@
-//! What peers say that they hold is its own bytes.
+//! Decoded sync rows re-encode to the same bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Archives on real nodes: a backup, a move, a torn file.
+//! Archives on real nodes: a backup, a move, a truncated file.
 
 use std::{
     fs::File,
@@ -12,13 +12,13 @@ use aether_crdt::{
 };
 use aether_mesh::{Node, Preset};
 
-use crate::spaces::{again, node, until};
+use crate::spaces::{node, node_on_disk, until};
 
 async fn export(space: &Space, path: &Path) -> Contents {
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let told = seen.clone();
+    let recorded = seen.clone();
     let exported = space.export(File::create(path).unwrap(), move |progress| {
-        told.lock().unwrap().push((progress.done, progress.of));
+        recorded.lock().unwrap().push((progress.done, progress.of));
     });
     let contents = exported.await.unwrap();
     assert_eq!(contents.bytes, std::fs::metadata(path).unwrap().len());
@@ -36,7 +36,7 @@ fn file(folder: &tempfile::TempDir, name: &str) -> PathBuf {
     folder.path().join(name)
 }
 
-/// A space with some of everything, in more entries than are given to the driver at once.
+/// A space with every kind of data, in more entries than fit into one import batch.
 async fn filled(spaces: &Spaces) -> Space {
     let space = spaces.create("guests").await.unwrap();
     let ages = space.map::<u32, u32>("ages");
@@ -76,7 +76,7 @@ async fn an_archive_makes_an_equal_space_on_another_node() {
     assert_eq!(again, Imported { known: contents.entries, bytes, ..Imported::default() });
     assert_eq!(state(&same).await, state(&space).await, "twice does no harm");
 
-    // What the copy exports makes the same, and goes on by itself.
+    // The copy exports an identical archive, and continues independently.
     let second = file(&folder, "again.space");
     assert_eq!(export(&copy, &second).await.bytes, bytes);
     assert_eq!(std::fs::read(&second).unwrap(), std::fs::read(&path).unwrap());
@@ -100,7 +100,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     ages.put(&"ada".to_owned(), &36).await.unwrap();
     export(&space, &path).await;
     let at_witness = kept.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
-    // The author goes on, and is lost.
+    // The author writes more, and is then lost.
     ages.put(&"ada".to_owned(), &37).await.unwrap();
     ages.put(&"bob".to_owned(), &20).await.unwrap();
     let same = async |one: &Space, other: &Space| {
@@ -110,7 +110,7 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     author.shutdown().await;
     drop((space, ages, author));
 
-    // A new node with the author's key and the backup writes before it meets anybody.
+    // A new node with the author's key and the backup writes before it connects to any peer.
     let restored = Node::builder(Preset::Local).mesh("restored").data(&new).key(key);
     let restored = restored.spawn().await.unwrap();
     let spaces = Spaces::open(&restored).await.unwrap();
@@ -135,8 +135,8 @@ async fn a_backup_that_is_brought_back_does_not_fork_its_author() {
     restored.shutdown().await;
     drop((copy, spaces, restored));
 
-    // And the old folder, should it be found again, goes on without harm.
-    let author = again("restored", &old).await;
+    // The old folder can still continue safely if it is found again.
+    let author = node_on_disk("restored", &old).await;
     let space = Spaces::open(&author).await.unwrap().get("guests").await.unwrap();
     space.map::<String, u32>("ages").put(&"eve".to_owned(), &51).await.unwrap();
     for seed in witness.addresses().await.unwrap() {
@@ -180,7 +180,7 @@ async fn of_an_archive_that_is_not_whole_comes_what_stands_before_the_damage() {
     assert!(matches!(why, ImportError::Archive { source: ArchiveError::Other, .. }), "{why:?}");
     assert!(others.import(std::io::empty()).await.is_err());
 
-    // A whole one is imported over what came.
+    // A complete archive is imported over the partial one.
     let (copy, imported) = others.import(std::io::Cursor::new(bytes)).await.unwrap();
     assert_eq!((imported.taken + imported.known, imported.left), (contents.entries, 0));
     assert_eq!(state(&copy).await, state(&space).await);

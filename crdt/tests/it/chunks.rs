@@ -1,4 +1,4 @@
-//! Chunks built by hand: every part can be given as it should never be.
+//! A chunk builder in which every part can be made invalid.
 
 use sha2::{Digest, Sha256};
 
@@ -26,7 +26,7 @@ pub(crate) fn signed(mut value: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`unsigned`] writes, from the front.
+/// Consumes one value written by [`unsigned`].
 fn take_unsigned(bytes: &mut &[u8]) -> u64 {
     let end = bytes.iter().position(|byte| byte & 0x80 == 0).unwrap();
     let value = (0..=end).map(|place| u64::from(bytes[place] & 0x7f) << (7 * place)).sum();
@@ -40,7 +40,7 @@ fn take<'a>(bytes: &mut &'a [u8], len: u64) -> &'a [u8] {
     head
 }
 
-/// Run-length encodes values, of which each writes itself by `write`.
+/// Run-length encodes values, using `write` for each.
 fn rle<T: PartialEq>(values: &[Option<T>], write: impl Fn(&T, &mut Vec<u8>)) -> Vec<u8> {
     let (mut out, mut literal) = (Vec::new(), Vec::new());
     let flush = |literal: &mut Vec<&T>, out: &mut Vec<u8>| {
@@ -163,7 +163,7 @@ impl Op {
     }
 }
 
-/// A change, part by part. Columns have the numbers of the format.
+/// A change, part by part. Columns are identified by their number in the format.
 #[derive(Clone, Debug)]
 pub(crate) struct Parts {
     pub(crate) kind: u8,
@@ -178,11 +178,11 @@ pub(crate) struct Parts {
     pub(crate) extra: Vec<u8>,
 }
 
-/// Who writes the changes that are built here.
+/// The actor of the changes built here.
 pub(crate) const AUTHOR: [u8; 16] = [7; 16];
 
 impl Parts {
-    /// The first change of [`AUTHOR`], of these operations.
+    /// Builds the first change of [`AUTHOR`] from these operations.
     pub(crate) fn of(ops: &[Op]) -> Self {
         let preds = || ops.iter().flat_map(|op| &op.preds);
         let element = |op: &Op| match op.key {
@@ -229,7 +229,7 @@ impl Parts {
         }
     }
 
-    /// Takes a change apart that is in order.
+    /// Parses a valid change into its parts.
     pub(crate) fn parse(bytes: &[u8]) -> Self {
         let mut rest = &bytes[9..];
         let bytes = &mut rest;
@@ -257,12 +257,12 @@ impl Parts {
         Self { kind: 1, deps, actor, seq, start_op, time, message, others, columns, extra }
     }
 
-    /// The bytes of a column, to be changed.
+    /// Returns a column's bytes for modification.
     pub(crate) fn column(&mut self, spec: u64) -> &mut Vec<u8> {
         &mut self.columns.iter_mut().find(|column| column.0 == spec).unwrap().1
     }
 
-    /// Everything but the header.
+    /// Encodes everything but the header.
     pub(crate) fn body(&self) -> Vec<u8> {
         let mut out = Vec::new();
         unsigned(self.deps.len() as u64, &mut out);
@@ -289,13 +289,13 @@ impl Parts {
         out
     }
 
-    /// The chunk, with the right length and checksum.
+    /// Encodes the chunk with a correct length and checksum.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         seal(self.kind, &self.body())
     }
 }
 
-/// A chunk of a type around a body, with the right length and checksum.
+/// Wraps a body in a chunk of the given type, with a correct length and checksum.
 pub(crate) fn seal(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut hashed = vec![kind];
     unsigned(body.len() as u64, &mut hashed);

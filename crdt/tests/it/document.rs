@@ -1,4 +1,4 @@
-//! Documents that are edited by several at once: what each is shown, and what all agree on.
+//! Concurrently edited documents: each author's view, and convergence.
 
 mod authors;
 mod copy;

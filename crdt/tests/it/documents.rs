@@ -18,7 +18,7 @@ use aether_crdt::{
 use aether_store::{Batch, Durability, Options, Store};
 use automerge::transaction::Transactable as _;
 
-use crate::spaces::{again, node, until};
+use crate::spaces::{node, node_on_disk, until};
 
 fn text_of(view: &View<'_>) -> ObjId {
     view.get(ObjId::Root, TEXT).unwrap().unwrap().object().unwrap()
@@ -45,11 +45,11 @@ async fn what_is_durable_is_there_after_a_restart_and_can_be_edited_on() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     for round in 0..3 {
-        let node = again("documents", &data).await;
+        let node = node_on_disk("documents", &data).await;
         let spaces = Spaces::open(&node).await.unwrap();
         let space = match round {
-            0 => spaces.create("desk").await.unwrap(),
-            _ => spaces.get("desk").await.unwrap(),
+            0 => spaces.create("office").await.unwrap(),
+            _ => spaces.get("office").await.unwrap(),
         };
         let document = notes(&space);
         assert_eq!(read(&document).await.len(), 6 * round);
@@ -66,11 +66,11 @@ async fn a_file_holds_what_was_there_and_later_entries_come_on_top() {
     let data = folder.path().join("data");
     let long: String = "0123456789".repeat(9_000);
     for round in 1..=3 {
-        let node = again("files", &data).await;
+        let node = node_on_disk("files", &data).await;
         let spaces = Spaces::open(&node).await.unwrap();
         let space = match round {
-            1 => spaces.create("desk").await.unwrap(),
-            _ => spaces.get("desk").await.unwrap(),
+            1 => spaces.create("office").await.unwrap(),
+            _ => spaces.get("office").await.unwrap(),
         };
         let document = notes(&space);
         let insert = if round == 1 { long.clone() } else { "x".to_owned() };
@@ -81,7 +81,7 @@ async fn a_file_holds_what_was_there_and_later_entries_come_on_top() {
         document.commit(edit).await.unwrap();
         assert_eq!(read(&document).await.len(), long.len() + round - 1);
         drop(document);
-        // Letting go of it has its file written, which the next one opens.
+        // Dropping the handle writes a snapshot, which the next handle opens.
         let document = notes(&space);
         assert_eq!(read(&document).await.len(), long.len() + round - 1);
         let history = document.history().await.unwrap();
@@ -91,8 +91,8 @@ async fn a_file_holds_what_was_there_and_later_entries_come_on_top() {
     }
 }
 
-/// Puts another document into a document's stored file, one that no node would have written.
-fn spoil(data: &Path) {
+/// Replaces the document in a stored snapshot with one that no node would have written.
+fn corrupt(data: &Path) {
     let mut strange = automerge::Automerge::new().with_actor([1, 2, 3].into());
     let mut tx = strange.transaction();
     tx.put_object(automerge::ROOT, TEXT, automerge::ObjType::Text).unwrap();
@@ -103,7 +103,7 @@ fn spoil(data: &Path) {
     for row in rows.range::<&[u8]>(..) {
         let (key, value) = row.unwrap();
         let begins = value.windows(4).position(|four| four == [0x85, 0x6f, 0x4a, 0x83]);
-        // Behind the number of the space, files begin with 11.
+        // After the space's number, snapshot keys start with 11.
         if let Some(begins) = begins.filter(|_| key[4] == 11) {
             batch.put(&rows, &key[..], &[&value[..begins], &strange.save()[..]].concat());
         }
@@ -117,9 +117,9 @@ async fn what_no_node_has_written_is_found_in_a_file_and_the_document_made_of_en
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let long: String = "0123456789".repeat(9_000);
-    let node = again("spoilt", &data).await;
+    let node = node_on_disk("spoilt", &data).await;
     let spaces = Spaces::open(&node).await.unwrap();
-    let document = notes(&spaces.create("desk").await.unwrap());
+    let document = notes(&spaces.create("office").await.unwrap());
     let text = long.clone();
     let edit = move |edit: &mut Edit<'_>| {
         let to = text_of(&edit.view()?);
@@ -133,11 +133,11 @@ async fn what_no_node_has_written_is_found_in_a_file_and_the_document_made_of_en
     let wait = move || ending.wait(Duration::from_secs(60));
     assert!(tokio::task::spawn_blocking(wait).await.unwrap(), "the store ends");
 
-    spoil(&data);
-    let node = again("spoilt", &data).await;
+    corrupt(&data);
+    let node = node_on_disk("spoilt", &data).await;
     let spaces = Spaces::open(&node).await.unwrap();
-    let document = notes(&spaces.get("desk").await.unwrap());
-    // Who asks when it is found is told so, and asks again.
+    let document = notes(&spaces.get("office").await.unwrap());
+    // A read at the moment of detection fails, and is retried.
     let shown = async || document.view(|view| view.text(text_of(view)).unwrap()).await;
     until("the text", async || shown().await.is_ok_and(|text| text == long)).await;
     splice(&document, 0, 1, "x").await;
@@ -150,10 +150,10 @@ async fn what_no_node_has_written_is_found_in_a_file_and_the_document_made_of_en
 async fn two_type_into_one_text_apart_and_together() {
     let (first, second) = (node("typing", None).await, node("typing", None).await);
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("desk").await.unwrap();
+    let space = one.create("office").await.unwrap();
     let ticket = space.ticket().await.unwrap().to_string();
     let (here, there) = (notes(&space), notes(&other.join(&ticket).await.unwrap()));
-    // Both begin apart.
+    // Both start disconnected.
     splice(&here, 0, 0, "hello").await;
     splice(&there, 0, 0, "world").await;
     for address in first.addresses().await.unwrap() {
@@ -165,7 +165,7 @@ async fn two_type_into_one_text_apart_and_together() {
     })
     .await;
     assert_eq!(here.version().await.unwrap(), there.version().await.unwrap());
-    // And go on together.
+    // Then they continue connected.
     let mut patches = there.patches().await.unwrap();
     splice(&here, 0, 0, "> ").await;
     let event = patches.next().await.unwrap().unwrap();
@@ -180,7 +180,7 @@ async fn two_type_into_one_text_apart_and_together() {
 #[tokio::test]
 async fn undo_takes_back_what_was_edited_here() {
     let node = node("undo", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let document = space.document("list");
     let put = |key: &'static str, value: &'static str| {
         move |edit: &mut Edit<'_>| edit.put(ObjId::Root, key, value).map(drop)
@@ -201,7 +201,7 @@ async fn undo_takes_back_what_was_edited_here() {
     assert_eq!(title(document.content().await.unwrap()), new);
     let then = document.view_at(version, |view| view.content(ObjId::Root).unwrap()).await;
     assert_eq!(title(then.unwrap()), old);
-    // An edit that fails leaves nothing, and one that panics is its caller's loss alone.
+    // A failed edit leaves no trace, and a panicking edit only affects its caller.
     let failed = document
         .change(|edit| {
             edit.put(ObjId::Root, "title", "half")?;
@@ -218,7 +218,7 @@ async fn undo_takes_back_what_was_edited_here() {
 #[tokio::test]
 async fn all_handles_of_a_document_share_it_and_names_tell_documents_apart() {
     let node = node("handles", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let handles: Vec<Document> = (0..4).map(|_| space.document("shared")).collect();
     for (n, document) in handles.iter().enumerate() {
         let key = format!("key {n}");
@@ -232,12 +232,12 @@ async fn all_handles_of_a_document_share_it_and_names_tell_documents_apart() {
     assert!(keys(&space.document("other")).await.is_empty());
     let list = Template::new(|edit| edit.put_object(ObjId::Root, "items", Kind::List).map(drop));
     assert_eq!(keys(&space.document_from("shared", &list.unwrap())).await, ["items"]);
-    // One that comes when the last was let go of finds what that wrote.
+    // A handle opened after the last one was dropped sees that one's writes.
     drop(handles);
     assert_eq!(keys(&space.document("shared")).await.len(), 4);
 }
 
-/// A program's own type, as it stands in a document.
+/// An application type stored in a document.
 #[derive(Debug, Default, PartialEq, autosurgeon::Hydrate, autosurgeon::Reconcile)]
 struct List {
     title: String,
@@ -254,7 +254,7 @@ struct Item {
 #[tokio::test]
 async fn a_document_is_a_value_of_the_programs_type() {
     let node = node("typed", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let list = space.document_from("list", &Template::of(&List::default()).unwrap());
     let add = |id: u64, text: &'static str| {
         move |list: &mut List| {
@@ -286,7 +286,7 @@ async fn a_draft_is_merged_with_what_others_wrote_meanwhile() {
     let first = node("drafts", None).await;
     let second = node("drafts", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("desk").await.unwrap();
+    let space = one.create("office").await.unwrap();
     let ticket = space.ticket().await.unwrap().to_string();
     let (here, there) = (notes(&space), notes(&other.join(&ticket).await.unwrap()));
     splice(&here, 0, 0, "the quick fox").await;
@@ -308,7 +308,7 @@ async fn a_draft_is_merged_with_what_others_wrote_meanwhile() {
     until("it is there", async || read(&there).await == "the slow brown fox jumps").await;
     assert!(here.undo().await.unwrap());
     until("it is taken back", async || read(&there).await == "the quick brown fox jumps").await;
-    // The next draft, and what is edited after it, go on in lanes of their own.
+    // The next draft and the edits after it use separate actor slots.
     for _ in 0..3 {
         let draft = here.draft(None).await.unwrap();
         splice(&here, 0, 0, ">").await;
@@ -328,11 +328,11 @@ async fn merged_drafts_are_there_after_a_restart_and_more_can_be_begun() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     for round in 0..4 {
-        let node = again("redrafts", &data).await;
+        let node = node_on_disk("redrafts", &data).await;
         let spaces = Spaces::open(&node).await.unwrap();
         let space = match round {
-            0 => spaces.create("desk").await.unwrap(),
-            _ => spaces.get("desk").await.unwrap(),
+            0 => spaces.create("office").await.unwrap(),
+            _ => spaces.get("office").await.unwrap(),
         };
         let document = notes(&space);
         assert_eq!(read(&document).await.len(), 4 * round);
@@ -358,7 +358,7 @@ async fn merged_drafts_are_there_after_a_restart_and_more_can_be_begun() {
 #[tokio::test]
 async fn a_copy_begins_without_history_and_says_of_what_it_is_one() {
     let node = node("copies", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let document = notes(&space);
     for _ in 0..20 {
         splice(&document, 0, 0, "hello ").await;
@@ -384,7 +384,7 @@ async fn a_copy_begins_without_history_and_says_of_what_it_is_one() {
 #[tokio::test]
 async fn of_two_copies_that_are_begun_at_once_one_is_made() {
     let node = node("copies", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let notes = notes(&space);
     splice(&notes, 0, 0, "hello").await;
     let copies = tokio::join!(notes.copy_to("copy"), notes.copy_to("copy"));
@@ -402,7 +402,7 @@ async fn a_commit_says_what_became_of_its_own_edit() {
     let first = node("commits", None).await;
     let second = node("commits", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create_as("desk", Mode::Granted).await.unwrap();
+    let space = one.create_as("office", Mode::Granted).await.unwrap();
     let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
     let insert = |insert: &'static str| {
         move |edit: &mut Edit<'_>| {

@@ -1,5 +1,5 @@
-//! Changes that would take Automerge down, or make a file that never loads: each built by hand,
-//! each refused by its rule before Automerge sees it.
+//! Crafted changes that would crash Automerge or make a document unloadable. Each is rejected by
+//! its rule before it reaches Automerge.
 
 mod bombs;
 mod frame;

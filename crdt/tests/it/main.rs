@@ -1,4 +1,4 @@
-//! The crate as others use it.
+//! Integration tests of the public API.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -6,15 +6,11 @@
 mod archives;
 mod chunks;
 #[cfg(feature = "net")]
-mod compacting;
+mod compaction;
 mod document;
 #[cfg(feature = "net")]
 mod documents;
-#[cfg(feature = "net")]
-mod ending;
 mod hostile;
-#[cfg(feature = "net")]
-mod leaving;
 mod mutants;
 mod oracle;
 #[cfg(feature = "net")]
@@ -22,7 +18,12 @@ mod partitions;
 mod past;
 #[cfg(feature = "net")]
 mod presence;
+mod released;
+#[cfg(feature = "net")]
+mod removal;
 mod script;
+#[cfg(feature = "net")]
+mod shutdown;
 #[cfg(feature = "net")]
 mod spaces;
 mod trace;

@@ -1,7 +1,8 @@
-//! Honest changes, spoilt in one place, with a checksum that is right again.
+//! Valid changes mutated in one place, with the checksum fixed up.
 //!
-//! Each is refused by rules A; or Automerge reads it as we do and writes it again byte for byte.
-//! Then it is void by rules B, or applied to a document that is saved, loaded and read back.
+//! Each is either rejected by rules A, or decoded identically by Automerge and re-encoded byte for
+//! byte. It is then either void by rules B, or applied to a document that is saved, loaded and read
+//! back.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +14,11 @@ use rand_chacha::ChaCha12Rng;
 use crate::{
     chunks::{Parts, seal, signed},
     oracle::{actor_of, agree},
-    past::{Past, judge, keep},
+    past::{Past, assert_round_trip, judge},
     script::World,
 };
 
-/// What became of the mutants.
+/// The outcomes of the mutants.
 #[derive(Debug, Default)]
 struct Tally {
     refused: BTreeMap<Rule, usize>,
@@ -25,15 +26,15 @@ struct Tally {
     applied: usize,
 }
 
-/// All changes of a random history, each behind those it depends on.
+/// Returns all changes of a random history, in causal order.
 fn history(seed: u64) -> Vec<automerge::Change> {
     let mut world = World::new(seed);
     (0..24).for_each(|_| drop(world.step()));
     world.merged().get_changes(&[])
 }
 
-/// Spoils a byte, or a few, of `bytes`.
-fn spoil(rng: &mut ChaCha12Rng, bytes: &mut Vec<u8>) {
+/// Corrupts one or a few bytes.
+fn corrupt(rng: &mut ChaCha12Rng, bytes: &mut Vec<u8>) {
     let at = rng.random_range(0..=bytes.len());
     let there = at < bytes.len();
     match rng.random_range(0..8) {
@@ -42,7 +43,7 @@ fn spoil(rng: &mut ChaCha12Rng, bytes: &mut Vec<u8>) {
         2 if there => bytes[at] = bytes[at].wrapping_sub(1),
         3 if there => drop(bytes.remove(at)),
         4 if at + 1 < bytes.len() => bytes.swap(at, at + 1),
-        // An integer in a longer form.
+        // An overlong integer.
         5 if there && bytes[at] < 0x80 => {
             bytes[at] |= 0x80;
             bytes.insert(at + 1, 0);
@@ -55,7 +56,7 @@ fn spoil(rng: &mut ChaCha12Rng, bytes: &mut Vec<u8>) {
 /// Splits the first run of a column in two, or writes it as a literal.
 fn split(rng: &mut ChaCha12Rng, column: &mut Vec<u8>) {
     let Some([count @ 2..=0x3f, value @ 0..0x80]) = column.first_chunk::<2>().copied() else {
-        return spoil(rng, column);
+        return corrupt(rng, column);
     };
     let mut head = Vec::new();
     if rng.random() {
@@ -68,7 +69,7 @@ fn split(rng: &mut ChaCha12Rng, column: &mut Vec<u8>) {
     column.splice(..2, head);
 }
 
-/// Spoils one part of a change.
+/// Corrupts one part of a change.
 fn mutate(rng: &mut ChaCha12Rng, bytes: &[u8]) -> Vec<u8> {
     let mut parts = Parts::parse(bytes);
     let column = rng.random_range(0..parts.columns.len());
@@ -76,7 +77,7 @@ fn mutate(rng: &mut ChaCha12Rng, bytes: &[u8]) -> Vec<u8> {
         0 => parts.seq = rng.random::<u64>() >> rng.random_range(0..64),
         1 => parts.start_op = rng.random::<u64>() >> rng.random_range(0..64),
         2 => parts.time = (0..rng.random_range(0..12)).map(|_| rng.random()).collect(),
-        3 => spoil(rng, &mut parts.message),
+        3 => corrupt(rng, &mut parts.message),
         4 => parts.deps.push(rng.random()),
         5 => parts.deps.reverse(),
         6 => parts.others.push(vec![rng.random(); 16]),
@@ -91,16 +92,16 @@ fn mutate(rng: &mut ChaCha12Rng, bytes: &[u8]) -> Vec<u8> {
         15 => parts.deps.extend_from_within(..),
         16 => {
             let mut body = parts.body();
-            spoil(rng, &mut body);
+            corrupt(rng, &mut body);
             return seal(1, &body);
         }
-        _ => spoil(rng, &mut parts.columns[column].1),
+        _ => corrupt(rng, &mut parts.columns[column].1),
     }
     parts.bytes()
 }
 
 impl Tally {
-    /// Checks bytes that were made out of an honest change behind `past`.
+    /// Checks a mutant of an honest change that follows `past`.
     fn check(&mut self, past: &Past, honest: &automerge::Change, bytes: &[u8]) {
         let rule = match Change::decode(bytes, &actor_of(honest)) {
             Err(error) => error.rule(),
@@ -112,7 +113,7 @@ impl Tally {
                 match judge(&past.index, bytes) {
                     Err(why) => why.rule(),
                     Ok(_) => {
-                        keep(&past.document, bytes);
+                        assert_round_trip(&past.document, bytes);
                         self.applied += 1;
                         return;
                     }
@@ -146,8 +147,8 @@ fn a_spoilt_change_is_refused_or_is_just_what_automerge_writes() {
     }
 }
 
-/// Gives an operation another field, as a liar might whose encoder is right.
-fn lie(rng: &mut ChaCha12Rng, ops: &mut Vec<legacy::Op>) {
+/// Alters a field of an operation, like a malicious author with a correct encoder.
+fn mutate_op(rng: &mut ChaCha12Rng, ops: &mut Vec<legacy::Op>) {
     let other = ops.choose(rng).unwrap().clone();
     let at = rng.random_range(0..ops.len());
     let number = rng.random::<i64>() >> rng.random_range(0..64);
@@ -174,7 +175,7 @@ fn a_lie_in_the_right_encoding_is_never_refused_for_its_encoding() {
         for change in &history {
             for _ in 0..20 {
                 let mut expanded = change.decode();
-                lie(&mut rng, &mut expanded.operations);
+                mutate_op(&mut rng, &mut expanded.operations);
                 let lie = automerge::Change::from(expanded);
                 if let Err(error) = Change::decode(lie.raw_bytes(), &actor_of(change)) {
                     assert_ne!(error.rule(), Rule::A1, "{error}: {lie:?}");

@@ -1,4 +1,4 @@
-//! Automerge itself as the oracle: what it writes is accepted, and means the same.
+//! Automerge as the oracle: its output is accepted and decodes to the same operations.
 
 use aether_crdt::proto::document::{
     Action, ActorId, Change, DecodeError, Key, Kind, MAX_OPERATIONS, ObjectId, OpId, Row, Value,
@@ -36,7 +36,7 @@ fn scalar(value: Value<'_>) -> ScalarValue {
     }
 }
 
-/// A row in Automerge's terms.
+/// Converts a row to an Automerge operation.
 fn op(change: &Change<'_>, row: &Row<'_>) -> Op {
     let action = match row.action {
         Action::Make(Kind::Map) => OpType::Make(ObjType::Map),
@@ -63,12 +63,12 @@ fn op(change: &Change<'_>, row: &Row<'_>) -> Op {
     Op { action, obj, key, pred, insert: row.insert }
 }
 
-/// Asserts that both readers read the same out of the same bytes, and that Automerge writes these
-/// bytes for what was read.
+/// Asserts that both decoders agree on the same bytes, and that Automerge re-encodes the result to
+/// those bytes.
 pub(crate) fn agree(ours: &Change<'_>, theirs: &automerge::Change) {
     let expanded = theirs.decode();
     let ops: Vec<Op> = ours.rows.iter().map(|row| op(ours, row)).collect();
-    // As text: a float that is no number equals nothing.
+    // Compare as text, since NaN isn't equal to itself.
     assert_eq!(format!("{ops:?}"), format!("{:?}", expanded.operations));
     assert_eq!(&ours.hash.0, &theirs.hash().0);
     assert_eq!(&ours.actor().0[..], theirs.actor_id().to_bytes());
@@ -106,7 +106,7 @@ fn every_change_that_automerge_writes_is_accepted_and_means_the_same() {
     assert!(changes > 2_000, "only {changes}");
 }
 
-/// The change in which one actor writes a text of so many letters.
+/// Returns a change in which one actor types `letters` letters.
 fn typed(letters: usize) -> automerge::Change {
     let mut document = Automerge::new().with_actor(automerge::ActorId::from([7; 16]));
     let mut rng = ChaCha12Rng::seed_from_u64(3);

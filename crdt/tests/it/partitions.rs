@@ -1,11 +1,11 @@
-//! Partitioned maps on real nodes: members that come, go and are killed.
+//! Partitioned maps on real nodes, with members that join, leave and are killed.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use aether_crdt::{Level, PartitionError, PartitionStatus, PartitionedMap, Partitioning, Spaces};
 use aether_mesh::{Node, Preset};
 
-use crate::spaces::{again, node, until};
+use crate::spaces::{node, node_on_disk, until};
 
 type Ages = PartitionedMap<String, u32>;
 
@@ -24,8 +24,8 @@ async fn status(ages: &Ages) -> PartitionStatus {
     ages.status().await.unwrap()
 }
 
-/// Waits until all agree on the members, and hold what they own and nothing else. That may be
-/// nothing at all: keys are random, and of eight partitions a node may draw none.
+/// Waits until all nodes agree on the membership and hold exactly the partitions they own. That may
+/// be none: keys are random and there are only eight partitions.
 async fn settled(members: &[&Member]) {
     until("all hold what they own", async || {
         let mut views = Vec::new();
@@ -41,7 +41,7 @@ async fn settled(members: &[&Member]) {
     .await;
 }
 
-/// So many nodes in a mesh, all members of a map of eight partitions.
+/// Starts `count` nodes in a mesh, all members of a map with eight partitions.
 async fn members(mesh: &str, count: usize, replicas: u8) -> Vec<Member> {
     let first = node(mesh, None).await;
     let spaces = Spaces::open(&first).await.unwrap();
@@ -58,7 +58,7 @@ async fn members(mesh: &str, count: usize, replicas: u8) -> Vec<Member> {
     members
 }
 
-/// A node with the map that is no member.
+/// Starts a node that has the map but isn't a member.
 async fn client(mesh: &str, of: &Member) -> Member {
     let node = node(mesh, Some(&of.node)).await;
     let spaces = Spaces::open(&node).await.unwrap();
@@ -73,7 +73,7 @@ async fn put_all(ages: &Ages, range: std::ops::Range<u32>) {
     }
 }
 
-/// All keys, by a scan with small pages.
+/// Scans all keys, in small pages.
 async fn scanned(ages: &Ages) -> BTreeMap<String, u32> {
     let (mut all, mut from) = (BTreeMap::new(), None);
     loop {
@@ -108,7 +108,7 @@ async fn keys_are_written_and_read_from_everywhere() {
         assert_eq!(all.get(&key(7)).await.unwrap(), Some(7));
         let one = member.ages.clone().reading(Level::One);
         until("at one, sooner or later", async || one.get(&key(7)).await.unwrap() == Some(7)).await;
-        // The partitions aren't the user's spaces.
+        // Partitions aren't listed among the user's spaces.
         assert_eq!(member.spaces.list().await.unwrap().len(), 1);
     }
     client.ages.put(&key(7), &70).await.unwrap();
@@ -135,7 +135,7 @@ async fn with_one_of_five_killed_a_quorum_goes_on() {
     for member in &members {
         assert_eq!(scanned(&member.ages).await, expected(0..40));
     }
-    // All of them can't be had for every key.
+    // Level all can't be reached for every key.
     let all = members[0].ages.clone().writing(Level::All).deadline(Duration::from_secs(2));
     let mut unconfirmed = 0;
     for n in 0..20 {
@@ -146,7 +146,7 @@ async fn with_one_of_five_killed_a_quorum_goes_on() {
         }
     }
     assert!(unconfirmed > 0);
-    // Who won't come back is taken from the list, and the others own what it owned.
+    // The dead member is removed, and the others take over its partitions.
     let gone = members[0].ages.members().await.unwrap().into_iter();
     let left: Vec<_> = members.iter().map(|member| member.node.id()).collect();
     let gone = gone.map(|member| member.peer).find(|peer| !left.contains(peer)).unwrap();
@@ -157,7 +157,7 @@ async fn with_one_of_five_killed_a_quorum_goes_on() {
     assert_eq!(all.get(&key(0)).await.unwrap(), Some(100));
 }
 
-/// A node on a folder.
+/// Starts a node with a data folder.
 async fn on_disk(mesh: &str, data: &Path, seed: Option<&Node>) -> Node {
     let mut builder = Node::builder(Preset::Local).mesh(mesh).data(data);
     if let Some(seed) = seed {
@@ -192,7 +192,7 @@ async fn a_hint_is_handed_over_when_an_owner_is_back() {
     assert!(sloppy.remove(&key(1)).await.is_err(), "there is nothing to remove here");
     assert_eq!(status(&client.ages).await.parting, 1);
 
-    let owner = again("hints", &data).await;
+    let owner = node_on_disk("hints", &data).await;
     for address in client.node.addresses().await.unwrap() {
         owner.dial(address).await.unwrap();
     }
@@ -222,7 +222,7 @@ async fn who_joins_gets_its_share_and_who_leaves_loses_nothing() {
         }
         parted
     };
-    // Of what an owner was too slow to take, another member hands over a copy.
+    // If an owner was too slow to accept a write, another member hands off a copy.
     settled(&members.iter().collect::<Vec<_>>()).await;
     let before = parted(&members).await;
     let fourth = client("moving", &members[0]).await;
@@ -237,7 +237,7 @@ async fn who_joins_gets_its_share_and_who_leaves_loses_nothing() {
     let handed = usize::try_from(parted(&members).await - before).unwrap();
     assert_eq!(handed, share.owned, "one hands over for each it got");
 
-    // All who founded it go, one after the other, and it is written to meanwhile.
+    // All original members leave one by one, while writes continue.
     for n in 60..63 {
         let leaving = members.remove(0);
         let ages = leaving.ages.clone().deadline(Duration::from_secs(60));
@@ -266,7 +266,7 @@ async fn what_can_t_be_is_said_plainly() {
     let nobody = ages.put(&key(1), &1).await.unwrap_err();
     assert!(matches!(nobody, PartitionError::NoMembers), "{nobody:?}");
     assert!(matches!(ages.get(&key(1)).await, Err(PartitionError::NoMembers)));
-    // A space that isn't a map's.
+    // A space that isn't a partitioned map.
     spaces.create("guests").await.unwrap();
     let other = spaces.partitioned::<String, u32>("guests").await.unwrap_err();
     assert!(matches!(other, PartitionError::NotPartitioned { .. }), "{other:?}");
@@ -289,7 +289,7 @@ async fn what_can_t_be_is_said_plainly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_restarted_serves_without_being_told() {
+async fn a_member_that_was_restarted_serves_without_being_asked() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let owner = on_disk("restarted", &data, None).await;
@@ -304,11 +304,11 @@ async fn a_member_that_was_restarted_serves_without_being_told() {
     member.node.shutdown().await;
     drop(member);
 
-    let owner = again("restarted", &data).await;
+    let owner = node_on_disk("restarted", &data).await;
     for address in owner.addresses().await.unwrap() {
         client.node.dial(address).await.unwrap();
     }
-    // It opens its spaces, and nobody asks it for the map.
+    // The node opens its spaces, but never opens the map explicitly.
     let spaces = Spaces::open(&owner).await.unwrap();
     let patient = client.ages.clone().deadline(Duration::from_secs(60));
     for n in 0..10 {

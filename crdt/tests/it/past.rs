@@ -1,6 +1,6 @@
-//! Changes that name what isn't there, or what they may not touch: each built by hand behind an
-//! honest past, each void by its rule B. And their neighbours that are in order: accepted, applied,
-//! saved, loaded and read back byte for byte.
+//! Crafted changes on top of an honest past that reference something nonexistent or off limits,
+//! each void by its rule B. Their valid counterparts are accepted, applied, saved, loaded and read
+//! back byte for byte.
 
 mod limits;
 mod marks;
@@ -9,20 +9,20 @@ mod order;
 mod purity;
 
 use aether_crdt::proto::document::{
-    Accepted, ActorId, Change, ChangeHash, Index, Rule, Why, weight::DEFAULT_LIMIT,
+    Accepted, ActorId, Change, ChangeHash, Index, Rule, VoidReason, weight::DEFAULT_LIMIT,
 };
 use automerge::Automerge;
 
 use crate::chunks::{Id, Key, Op, Parts};
 
-/// Reads a change, whoever wrote it, and judges it.
-pub(crate) fn judge(index: &Index, bytes: &[u8]) -> Result<Accepted, Why> {
+/// Decodes and validates a change by any actor.
+pub(crate) fn judge(index: &Index, bytes: &[u8]) -> Result<Accepted, VoidReason> {
     let actor = ActorId(Parts::parse(bytes).actor.try_into().unwrap());
     index.judge(&Change::decode(bytes, &actor).unwrap(), DEFAULT_LIMIT, |_| true)
 }
 
-/// Applies a change behind those before it, and asserts that the document can be kept.
-pub(crate) fn keep(before: &Automerge, bytes: &[u8]) -> Automerge {
+/// Applies a change on top of `before`, and asserts that the document survives a save and load.
+pub(crate) fn assert_round_trip(before: &Automerge, bytes: &[u8]) -> Automerge {
     let change = automerge::Change::try_from(bytes).unwrap();
     let mut document = before.clone();
     document.apply_changes([change]).unwrap();
@@ -49,25 +49,25 @@ impl Past {
         self.document.apply_changes([change.clone()]).unwrap();
     }
 
-    /// Adds a change that must be in order. Returns its hash.
+    /// Adds a change that must be valid. Returns its hash.
     fn add(&mut self, parts: &Parts) -> [u8; 32] {
         let bytes = parts.bytes();
         let accepted = judge(&self.index, &bytes).unwrap();
         self.index.apply(accepted);
-        self.document = keep(&self.document, &bytes);
+        self.document = assert_round_trip(&self.document, &bytes);
         let actor = ActorId(parts.actor.clone().try_into().unwrap());
         Change::decode(&bytes, &actor).unwrap().hash.0
     }
 
-    fn verdict(&self, parts: &Parts) -> Result<(), Why> {
+    fn verdict(&self, parts: &Parts) -> Result<(), VoidReason> {
         let bytes = parts.bytes();
         judge(&self.index, &bytes)?;
-        keep(&self.document, &bytes);
+        assert_round_trip(&self.document, &bytes);
         Ok(())
     }
 }
 
-/// A change by author `by`.
+/// Builds a change by author `by`.
 fn change(by: u8, seq: u64, start_op: u64, deps: &[[u8; 32]], ops: &[Op]) -> Parts {
     let mut deps = deps.to_vec();
     deps.sort_unstable();
@@ -87,7 +87,7 @@ const C: Id = (8, 0);
 /// At keys `n` and `s` of the root: a counter, and null.
 const N: Id = (9, 0);
 const S: Id = (10, 0);
-/// A mark from behind the a to behind the b.
+/// A mark from after the a to after the b.
 const BEGIN: Id = (11, 0);
 const END: Id = (12, 0);
 /// The next operation.
@@ -121,7 +121,7 @@ fn delete(op: Op) -> Op {
     op.does(3)
 }
 
-/// A past of one change by author 1, in which there is one of everything.
+/// Builds a past of one change by author 1 that contains one of everything.
 fn past() -> (Past, [u8; 32]) {
     let mut past = Past::default();
     let first = past.add(&change(
@@ -147,19 +147,19 @@ fn past() -> (Past, [u8; 32]) {
     (past, first)
 }
 
-/// What becomes of these operations as the author's next change.
-fn verdict(ops: &[Op]) -> Result<(), Why> {
+/// Returns the verdict on these operations as the author's next change.
+fn verdict(ops: &[Op]) -> Result<(), VoidReason> {
     let (past, first) = past();
     past.verdict(&change(1, 2, NEXT.into(), &[first], ops))
 }
 
-/// The same, by an author who has written nothing yet: ids are of author 1 all the same.
-fn verdict_on_others(ops: &[Op]) -> Result<(), Why> {
+/// Like `verdict`, but as a new author's first change. Ids still refer to author 1.
+fn verdict_on_others(ops: &[Op]) -> Result<(), VoidReason> {
     let (past, first) = past();
     let mut parts = change(2, 1, NEXT.into(), &[first], ops);
     let foreign = |spec: &u64| [0x01, 0x11, 0x71].contains(spec);
     for (_, bytes) in parts.columns.iter_mut().filter(|(spec, _)| foreign(spec)) {
-        // Runs of index 0, and nulls: a zero that stands for a count is before another byte.
+        // Runs of index 0, and nulls: a zero that is a count is always followed by a byte.
         let last = bytes.len() - 1;
         bytes[last] = 1;
     }
@@ -171,20 +171,20 @@ fn verdict_on_others(ops: &[Op]) -> Result<(), Why> {
 fn rules_name_themselves() {
     let hash = ChangeHash([0; 32]);
     for (why, rule) in [
-        (Why::Dep(hash), Rule::B1),
-        (Why::Seq, Rule::B2),
-        (Why::Previous, Rule::B2),
-        (Why::Start(1, 2), Rule::B3),
-        (Why::Object(0), Rule::B4),
-        (Why::Kind(0), Rule::B4),
-        (Why::Depth(0), Rule::B4),
-        (Why::Element(0), Rule::B5),
-        (Why::Pred(0), Rule::B6),
-        (Why::NoCounter(0), Rule::B7),
-        (Why::Mark(0), Rule::B8),
-        (Why::Weight(0), Rule::B9),
-        (Why::Lanes(0), Rule::B9),
-        (Why::Fragments, Rule::B9),
+        (VoidReason::Dep(hash), Rule::B1),
+        (VoidReason::Seq, Rule::B2),
+        (VoidReason::Previous, Rule::B2),
+        (VoidReason::Start(1, 2), Rule::B3),
+        (VoidReason::Object(0), Rule::B4),
+        (VoidReason::Kind(0), Rule::B4),
+        (VoidReason::Depth(0), Rule::B4),
+        (VoidReason::Element(0), Rule::B5),
+        (VoidReason::Pred(0), Rule::B6),
+        (VoidReason::NoCounter(0), Rule::B7),
+        (VoidReason::Mark(0), Rule::B8),
+        (VoidReason::Weight(0), Rule::B9),
+        (VoidReason::Lanes(0), Rule::B9),
+        (VoidReason::Fragments, Rule::B9),
     ] {
         assert_eq!(why.rule(), rule, "{why}");
     }

@@ -29,7 +29,7 @@ fn here(name: &str) -> Here {
     Here { name: name.into() }
 }
 
-/// What is seen of another node.
+/// Returns the visible value of another node.
 async fn sees(presence: &Presence<Here>, of: &Node) -> Option<Here> {
     let others = presence.others().await.unwrap();
     others.into_iter().find(|other| other.peer == of.id()).map(|other| other.value)
@@ -40,7 +40,7 @@ async fn who_is_there_is_seen_changes_and_goes() {
     let first = node("presence", None).await;
     let second = node("presence", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("desk").await.unwrap();
+    let space = one.create("office").await.unwrap();
     let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
     let (ada, bob) = (space.presence::<Here>("notes"), joined.presence::<Here>("notes"));
     let mut changes = bob.changes();
@@ -48,18 +48,18 @@ async fn who_is_there_is_seen_changes_and_goes() {
     until("ada is seen", async || sees(&bob, &first).await == Some(here("ada"))).await;
     let says = PresenceEvent::Says(Present { peer: first.id(), value: here("ada") });
     assert_eq!(changes.next().await, Some(says));
-    // Who came first is told to who comes later, long before it would be said again.
+    // A late joiner receives existing values long before the next heartbeat.
     bob.set(&here("bob")).await.unwrap();
     until("bob is seen", async || sees(&ada, &second).await == Some(here("bob"))).await;
     ada.set(&here("ada l.")).await.unwrap();
     until("ada changes", async || sees(&bob, &first).await == Some(here("ada l."))).await;
-    // Under another name there is nobody.
+    // Another name has no values.
     assert_eq!(space.presence::<Here>("other").others().await.unwrap(), []);
     ada.clear().await.unwrap();
     until("ada goes", async || sees(&bob, &first).await.is_none()).await;
     ada.set(&here("again")).await.unwrap();
     until("ada is back", async || sees(&bob, &first).await.is_some()).await;
-    // The last handle is gone, and what was said with it.
+    // Dropping the last handle clears the values.
     drop(ada);
     until("ada has left", async || sees(&bob, &first).await.is_none()).await;
     let mut last = None;
@@ -74,7 +74,7 @@ async fn whose_node_stops_is_gone_at_once() {
     let first = node("stopping", None).await;
     let second = node("stopping", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create("desk").await.unwrap();
+    let space = one.create("office").await.unwrap();
     let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
     let (ada, bob) = (space.presence::<Here>("notes"), joined.presence::<Here>("notes"));
     ada.set(&here("ada")).await.unwrap();
@@ -89,24 +89,24 @@ async fn whose_node_stops_is_gone_at_once() {
 
 #[tokio::test]
 async fn who_dies_is_forgotten() {
-    // All that a program does ends with its runtime, without a word.
-    let life = tokio::runtime::Runtime::new().unwrap();
+    // Dropping the runtime simulates a crash, without a leave message.
+    let node_runtime = tokio::runtime::Runtime::new().unwrap();
     let begin = async {
         let first = node("dying", None).await;
         let spaces = Spaces::open(&first).await.unwrap();
-        let space = spaces.create("desk").await.unwrap();
+        let space = spaces.create("office").await.unwrap();
         let ticket = space.ticket().await.unwrap().to_string();
         let ada = space.presence::<Here>("notes");
         ada.set(&here("ada")).await.unwrap();
         (first, spaces, ada, ticket)
     };
-    let (first, _spaces, _ada, ticket) = life.spawn(begin).await.unwrap();
+    let (first, _spaces, _ada, ticket) = node_runtime.spawn(begin).await.unwrap();
     let second = node("dying", Some(&first)).await;
     let other = Spaces::open(&second).await.unwrap();
     let bob = other.join(&ticket).await.unwrap().presence::<Here>("notes");
     until("ada is seen", async || sees(&bob, &first).await.is_some()).await;
     let mut changes = bob.changes();
-    life.shutdown_background();
+    node_runtime.shutdown_background();
     assert!(sees(&bob, &first).await.is_some());
     let gone =
         async { while changes.next().await != Some(PresenceEvent::Gone { peer: first.id() }) {} };
@@ -118,7 +118,7 @@ async fn who_may_not_read_is_not_seen() {
     let first = node("guests", None).await;
     let second = node("guests", Some(&first)).await;
     let (one, other) = (Spaces::open(&first).await.unwrap(), Spaces::open(&second).await.unwrap());
-    let space = one.create_as("desk", Mode::Granted).await.unwrap();
+    let space = one.create_as("office", Mode::Granted).await.unwrap();
     let joined = other.join(&space.ticket().await.unwrap().to_string()).await.unwrap();
     let (ada, bob) = (space.presence::<Here>("notes"), joined.presence::<Here>("notes"));
     bob.set(&here("bob")).await.unwrap();
@@ -145,7 +145,7 @@ async fn who_may_not_read_is_not_seen() {
 async fn what_is_too_large_or_of_a_space_that_was_left_is_refused() {
     let node = node("refused", None).await;
     let spaces = Spaces::open(&node).await.unwrap();
-    let space = spaces.create("desk").await.unwrap();
+    let space = spaces.create("office").await.unwrap();
     let presence = space.presence::<Here>("notes");
     let large = presence.set(&here(&"x".repeat(5_000))).await.unwrap_err();
     assert!(matches!(large, PresenceError::Set(SetError::Value { .. })), "{large:?}");
@@ -165,7 +165,7 @@ fn text_of(view: &View<'_>) -> ObjId {
 #[tokio::test]
 async fn cursors_move_with_the_text() {
     let node = node("cursors", None).await;
-    let space = Spaces::open(&node).await.unwrap().create("desk").await.unwrap();
+    let space = Spaces::open(&node).await.unwrap().create("office").await.unwrap();
     let document = space.document_from("notes", &Template::text());
     let splice = |at: usize, delete: usize, insert: &'static str| {
         move |edit: &mut Edit<'_>| {
@@ -200,7 +200,7 @@ async fn cursors_move_with_the_text() {
     assert_eq!(at().await, [(6, 6), (6, 11), (11, 6)]);
     document.change(splice(0, 5, "goodbye")).await.unwrap();
     assert_eq!(at().await, [(8, 8), (8, 13), (13, 8)]);
-    // What is written at the ends isn't selected.
+    // Text inserted at the ends isn't selected.
     document.change(splice(13, 0, "!")).await.unwrap();
     document.change(splice(8, 0, "> ")).await.unwrap();
     assert_eq!(at().await, [(8, 8), (10, 15), (15, 10)]);

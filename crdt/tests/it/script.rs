@@ -1,4 +1,4 @@
-//! Random histories: a few replicas that edit at once, and merge now and then.
+//! Random histories: a few replicas that edit concurrently and merge occasionally.
 
 use automerge::{
     ActorId, Automerge, AutomergeError, Change, ObjId, ObjType, ROOT, ReadDoc, ScalarValue,
@@ -15,7 +15,7 @@ const NAMES: [&str; 3] = ["bold", "link", "comment:7"];
 const EXPAND: [ExpandMark; 4] =
     [ExpandMark::Before, ExpandMark::After, ExpandMark::Both, ExpandMark::None];
 
-/// Replicas of one document, and the objects that any of them has made.
+/// Replicas of one document, and the objects created by any of them.
 pub(crate) struct World {
     pub(crate) rng: ChaCha12Rng,
     pub(crate) replicas: Vec<Automerge>,
@@ -41,7 +41,7 @@ impl World {
         Self { rng, replicas, objects: vec![ROOT] }
     }
 
-    /// A change by one replica, or a merge of two. Returns the change.
+    /// Makes a change on one replica, or merges two. Returns the change, if any.
     pub(crate) fn step(&mut self) -> Option<Change> {
         let at = self.rng.random_range(0..self.replicas.len());
         if self.rng.random_ratio(2, 5) {
@@ -64,7 +64,7 @@ impl World {
         self.replicas[at].get_change_by_hash(&hash?)
     }
 
-    /// One replica that has everything.
+    /// Returns the merge of all replicas.
     pub(crate) fn merged(&mut self) -> Automerge {
         let mut all = self.replicas[0].clone();
         for other in &mut self.replicas[1..] {
@@ -106,8 +106,8 @@ fn edit(
     }
 }
 
-/// Whether all values there are counters, so that no increment names another.
-fn counts(values: &[(Value<'_>, ObjId)]) -> bool {
+/// Whether all values are counters, so that an increment references nothing else.
+fn all_counters(values: &[(Value<'_>, ObjId)]) -> bool {
     let counter = |value: &Value<'_>| match value {
         Value::Scalar(value) => matches!(**value, ScalarValue::Counter(_)),
         Value::Object(_) => false,
@@ -125,7 +125,7 @@ fn edit_map(
     match rng.random_range(0..7) {
         0 => objects.push(tx.put_object(object, key, kind(rng))?),
         1 if tx.get(object, key)?.is_some() => tx.delete(object, key)?,
-        2 | 3 if counts(&tx.get_all(object, key)?) => {
+        2 | 3 if all_counters(&tx.get_all(object, key)?) => {
             tx.increment(object, key, rng.random_range(-5..5))?;
         }
         _ => tx.put(object, key, scalar(rng))?,
@@ -147,7 +147,7 @@ fn edit_list(
         1 if there => objects.push(tx.put_object(object, index, kind(rng))?),
         2 if there => tx.put(object, index, scalar(rng))?,
         3 if there => tx.delete(object, index)?,
-        4 | 5 if there && counts(&tx.get_all(object, index)?) => {
+        4 | 5 if there && all_counters(&tx.get_all(object, index)?) => {
             tx.increment(object, index, rng.random_range(-5..5))?;
         }
         6 => {

@@ -6,16 +6,16 @@ use aether_crdt::{Changed, Space, Spaces};
 use aether_mesh::{Node, Preset};
 
 /// Generous: a shared machine may be slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until something holds.
+/// Waits until a condition holds.
 pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let wait = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let came = tokio::time::timeout(PATIENCE, wait).await;
+    let came = tokio::time::timeout(TIMEOUT, wait).await;
     assert!(came.is_ok(), "{what}: it didn't come about");
 }
 
@@ -57,7 +57,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
         node.shutdown().await;
         space.id()
     };
-    let node = again("restart", &data).await;
+    let node = node_on_disk("restart", &data).await;
     let spaces = Spaces::open(&node).await.unwrap();
     let space = spaces.get("guests").await.unwrap();
     assert_eq!(space.id(), id);
@@ -67,7 +67,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
     let visits = space.counter::<u32>("visits");
     visits.add(&7, 3).await.unwrap();
     assert_eq!(visits.get(&7).unwrap(), 5);
-    // After an orderly end the same feed goes on.
+    // After a clean shutdown the same feed continues.
     assert_eq!(space.status().await.unwrap().feeds, 1);
 }
 
@@ -76,7 +76,7 @@ async fn after_a_shutdown_nothing_is_written_and_the_folder_is_free() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     for round in 0..5 {
-        let node = again("free", &data).await;
+        let node = node_on_disk("free", &data).await;
         let ending = node.store().ending();
         let spaces = Spaces::open(&node).await.unwrap();
         let space = spaces.create(&round.to_string()).await.unwrap();
@@ -101,10 +101,10 @@ async fn a_copy_of_a_folder_begins_a_new_feed() {
     node.shutdown().await;
     drop((space, node));
     for (data, feeds) in [(&data, 1), (&copy, 2)] {
-        let node = again("backup", data).await;
+        let node = node_on_disk("backup", data).await;
         let space = Spaces::open(&node).await.unwrap().get("guests").await.unwrap();
         if feeds == 1 {
-            // While nothing is written, the end that is written down stands.
+            // The recorded tip stays valid as long as nothing is written.
             copy_folder(data, &copy);
         }
         space.register::<u32>("answer").set(&42).await.unwrap();
@@ -114,8 +114,8 @@ async fn a_copy_of_a_folder_begins_a_new_feed() {
     }
 }
 
-/// Starts a node on a folder that another may have had before.
-pub(crate) async fn again(mesh: &str, data: &std::path::Path) -> Node {
+/// Starts a node on a folder that may have been used before.
+pub(crate) async fn node_on_disk(mesh: &str, data: &std::path::Path) -> Node {
     Node::builder(Preset::Local).mesh(mesh).data(data).spawn().await.unwrap()
 }
 
@@ -130,7 +130,7 @@ async fn after_an_end_that_was_not_orderly_a_new_feed_begins() {
     let space = Spaces::open(&node).await.unwrap().create("guests").await.unwrap();
     let ages = space.map::<String, u32>("ages");
     ages.put(&text("ada"), &36).await.unwrap();
-    // What a crash would leave: the folder as it is while the node runs.
+    // Simulate a crash by copying the folder while the node runs.
     copy_folder(&data, &copy);
     let node = start(&copy).await;
     let space = Spaces::open(&node).await.unwrap().get("guests").await.unwrap();
@@ -165,7 +165,7 @@ async fn two_nodes_that_both_write_end_with_the_same() {
     let other = at_bob.join(&one.ticket().await.unwrap().to_string()).await.unwrap();
     assert_eq!((other.id(), other.name()), (one.id(), "guests"));
 
-    // Written before they ever spoke of it.
+    // Written before the nodes have synced this space.
     other.map::<String, u32>("ages").put(&text("ada"), &63).await.unwrap();
     until("both hold both", async || {
         same(&[&one, &other]).await && one.status().await.unwrap().feeds == 2
@@ -177,10 +177,10 @@ async fn two_nodes_that_both_write_end_with_the_same() {
     assert_eq!(ages, [36, 63], "neither had seen the other's");
     assert_eq!(one.state_hash().unwrap(), other.state_hash().unwrap());
 
-    // A write that has seen both resolves them, and the other side is told of it.
+    // A write that has seen both values resolves them, and the other side is notified.
     let mut watch = one.map::<String, u32>("ages").watch(None);
     other.map::<String, u32>("ages").put(&text("ada"), &64).await.unwrap();
-    let changed = tokio::time::timeout(PATIENCE, watch.next()).await.unwrap();
+    let changed = tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap();
     let Some(Ok(Changed::Key { key, .. })) = changed else { panic!("{changed:?}") };
     assert_eq!(key, "ada");
     assert_eq!(one.map::<String, u32>("ages").all(&text("ada")).unwrap(), [64]);

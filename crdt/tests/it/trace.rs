@@ -1,10 +1,10 @@
-//! The history of a text that several people typed, apart and together, through feeds: each agent
-//! types on a replica of its own, as of what it had seen then, and in the middle of it they are cut
-//! off from each other. All replicas end with the same heads and the same text.
+//! Replays a multi-user editing trace through feeds. Each agent types on its own replica, against
+//! the state it had observed at the time, and the network is partitioned midway. All replicas must
+//! end with the same heads and text.
 //!
-//! Without a file a history is generated, and plain Automerge says what must come out. With
-//! `AETHER_TRACE=FILE.json` it is one of the concurrent traces of
-//! <https://github.com/josephg/editing-traces>, unpacked, and must end with its `endContent`:
+//! By default a history is generated, and plain Automerge provides the expected result. With
+//! `AETHER_TRACE=FILE.json`, an unpacked concurrent trace from
+//! <https://github.com/josephg/editing-traces> is used, and must end with its `endContent`:
 //!
 //! `AETHER_TRACE=FILE.json cargo test -p aether-crdt --no-default-features --test it trace`
 
@@ -16,7 +16,6 @@ use std::{
 
 use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
 use aether_crdt::proto::{
-    book,
     document::{
         ActorId, ChangeHash,
         body::{Body, Settings},
@@ -31,6 +30,7 @@ use aether_crdt::proto::{
     id::{FeedId, Position},
     replica::{self, Input, Output, Replica},
     space::{Genesis, Mode},
+    store,
     time::Wall,
 };
 use automerge::{Automerge, ReadDoc as _, transaction::Transactable as _};
@@ -39,10 +39,10 @@ use rand_chacha::ChaCha12Rng;
 
 type Memory = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Changes to an entry, at most.
-const OPS: usize = 64;
+/// Maximum number of changes per entry.
+const MAX_OPS: usize = 64;
 
-/// What an agent did at once: positions are those of the text as its parents left it.
+/// One transaction of an agent. Positions refer to the text as of its parents.
 #[derive(Debug)]
 struct Step {
     parents: Vec<usize>,
@@ -50,7 +50,7 @@ struct Step {
     splices: Vec<(usize, usize, String)>,
 }
 
-/// A history, parents before children, and what it ends with.
+/// A history, parents before children, and its final text.
 struct History {
     agents: usize,
     steps: Vec<Step>,
@@ -79,7 +79,7 @@ fn read_trace(path: &str) -> History {
     }
 }
 
-/// What agents type who now and then see what another has typed.
+/// Generates a history of agents that type and occasionally see each other's edits.
 fn generate(rng: &mut ChaCha12Rng, actors: &[ActorId], template: &[u8]) -> History {
     let new = |actor: &ActorId| {
         let mut document = Automerge::new().with_actor(actor.0.into());
@@ -129,13 +129,13 @@ fn settings(actor: ActorId) -> Settings {
     Settings { actor, unit: TextUnit::CodePoint, limit: DEFAULT_LIMIT }
 }
 
-/// A replica on a disk that syncs at once, and the document that it shows.
+/// A replica on a disk that syncs instantly, and its document.
 struct Node {
     key: PublicKey,
     replica: Replica<Memory>,
     feed: FeedId,
     document: Document,
-    /// Up to where its entries were given to the document, and the changes in them.
+    /// The position up to which entries were passed to the document, and their changes.
     at: Position,
     seen: BTreeSet<ChangeHash>,
 }
@@ -164,17 +164,17 @@ impl Node {
         ActorId::of(&genesis().space_id(), &letter(), &self.feed, 0)
     }
 
-    /// Gives the document what came since.
+    /// Passes new entries to the document.
     fn read(&mut self) {
         let rows = self.replica.book().rows();
-        let found: Vec<_> = book::changes(rows, &letter(), self.at).map(Result::unwrap).collect();
+        let found: Vec<_> = store::changes(rows, &letter(), self.at).map(Result::unwrap).collect();
         for (at, local, tip) in found {
             self.at = at;
-            let entry = book::entry(self.replica.book().rows(), local, tip).unwrap().unwrap();
+            let entry = store::entry(self.replica.book().rows(), local, tip).unwrap().unwrap();
             let feed = entry.header().feed();
             for (_, op) in entry.payload().ops() {
-                let (lane, chunk) = read_op(op).unwrap();
-                let actor = ActorId::of(&genesis().space_id(), &letter(), &feed, lane);
+                let (slot, chunk) = read_op(op).unwrap();
+                let actor = ActorId::of(&genesis().space_id(), &letter(), &feed, slot);
                 self.document.receive(Time::ZERO, chunk, &actor, |_| true).unwrap();
                 let change = aether_crdt::proto::document::Change::decode(chunk, &actor).unwrap();
                 self.seen.insert(change.hash);
@@ -225,7 +225,7 @@ impl World {
         }
     }
 
-    /// Connects those whom `together` says, and cuts off the others.
+    /// Connects the pairs for which `together` holds, and disconnects the rest.
     fn link(&mut self, together: impl Fn(usize, usize) -> bool) {
         for one in 0..self.nodes.len() {
             for other in (one + 1)..self.nodes.len() {
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// Delivers all that is said.
+    /// Delivers all queued messages.
     fn deliver(&mut self) {
         while let Some((from, to, bytes)) = self.queue.pop_front() {
             let from = self.nodes[from].key;
@@ -257,8 +257,8 @@ impl World {
         self.nodes.iter_mut().for_each(Node::read);
     }
 
-    /// Lets so many seconds go by.
-    fn pass(&mut self, seconds: u64) {
+    /// Advances time by `seconds`.
+    fn advance(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
             for node in 0..self.nodes.len() {
@@ -272,15 +272,15 @@ impl World {
     }
 }
 
-/// Where an agent is, and its text as of what it had seen when it typed.
+/// An agent's progress, and the text as it had observed it when typing.
 struct Agent {
     body: Body,
     has: BTreeSet<usize>,
     left: VecDeque<usize>,
 }
 
-/// The changes that the steps became, with their actors.
-type Made = Vec<Option<(ActorId, ChangeHash, Vec<u8>)>>;
+/// The change produced by each step, with its actor.
+type StepChanges = Vec<Option<(ActorId, ChangeHash, Vec<u8>)>>;
 
 impl Agent {
     fn new(actor: ActorId, number: usize, steps: &[Step]) -> Self {
@@ -292,8 +292,8 @@ impl Agent {
         Self { body, has: BTreeSet::new(), left }
     }
 
-    /// Takes what a step builds on, and nothing else; says whether it is all at its node.
-    fn catch_up(&mut self, step: usize, steps: &[Step], made: &Made, node: &Node) -> bool {
+    /// Applies exactly a step's dependencies. Returns whether its node has them all.
+    fn catch_up(&mut self, step: usize, steps: &[Step], made: &StepChanges, node: &Node) -> bool {
         let (mut open, mut needed) = (steps[step].parents.clone(), BTreeSet::new());
         while let Some(parent) = open.pop() {
             if !self.has.contains(&parent) && needed.insert(parent) {
@@ -315,8 +315,8 @@ impl Agent {
         true
     }
 
-    /// Types, as one change, and gives that for an entry.
-    fn type_step(&mut self, step: usize, steps: &[Step], made: &mut Made) -> Vec<u8> {
+    /// Types a step as one change, and returns it as an entry operation.
+    fn type_step(&mut self, step: usize, steps: &[Step], made: &mut StepChanges) -> Vec<u8> {
         let done = self.body.edit(|edit| {
             let text = edit.view()?.get(ObjId::Root, TEXT)?.and_then(|node| node.object());
             let text = text.ok_or(EditError::NotFound)?;
@@ -334,22 +334,22 @@ impl Agent {
     }
 }
 
-/// Has all agents type what they typed; in the middle they are cut off from each other until nobody
-/// can go on without what another typed.
-fn replay(world: &mut World, history: &History) -> Made {
+/// Replays all agents' steps. Midway, the agents are partitioned until none can continue without
+/// another's edits.
+fn replay(world: &mut World, history: &History) -> StepChanges {
     let steps = &history.steps;
-    let mut made: Made = (0..steps.len()).map(|_| None).collect();
+    let mut made: StepChanges = (0..steps.len()).map(|_| None).collect();
     let new = |number: usize| Agent::new(world.nodes[number].actor(), number, steps);
     let mut agents: Vec<Agent> = (0..history.agents).map(new).collect();
     let (mut count, mut was_cut) = (0, false);
     world.link(|_, _| true);
-    world.pass(3);
+    world.advance(3);
     while count < steps.len() {
         let mut went_on = false;
         for (number, agent) in agents.iter_mut().enumerate() {
             let mut draft = Draft::new();
             let mut ops = 0;
-            while ops < OPS
+            while ops < MAX_OPS
                 && let Some(step) = agent.left.front().copied()
                 && agent.catch_up(step, steps, &made, &world.nodes[number])
             {
@@ -370,15 +370,15 @@ fn replay(world: &mut World, history: &History) -> Made {
         if !went_on {
             assert!(was_cut, "a step waits for what nobody typed");
             world.link(|_, _| true);
-            world.pass(5);
+            world.advance(5);
         }
     }
     world.link(|_, _| true);
-    world.pass(120);
+    world.advance(120);
     made
 }
 
-/// Replays a history on so many nodes, and holds all of them against what it must end with.
+/// Replays a history on `nodes` nodes, and checks each against the expected result.
 fn check(nodes: usize, history: impl FnOnce(&[ActorId]) -> History, what: &str) {
     let mut world = World::new(nodes);
     let actors: Vec<ActorId> = world.nodes.iter().map(Node::actor).collect();

@@ -1,4 +1,4 @@
-//! Two nodes with one key, which a copied data folder makes.
+//! Two nodes with one key, as caused by copying a data folder.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use aether_mesh::{Node, Preset, identity::peer_id};
 
 use crate::spaces::{node, until};
 
-/// Others see one of them at a time, but hear both and tell each of the other, whichever end it is
-/// that opens streams between them.
+/// Peers see one twin at a time, but sync with both and reveal each to the other, whichever side
+/// opens the streams.
 #[tokio::test]
-async fn two_nodes_with_one_key_are_heard_and_told() {
+async fn two_nodes_with_one_key_are_heard_and_notified() {
     let seed = node("twins", None).await;
     let spaces = Spaces::open(&seed).await.unwrap();
     let is_smaller = |byte: &u8| peer_id(&SecretKey::from_bytes([*byte; 32]).public()) < seed.id();
@@ -27,7 +27,7 @@ async fn two_nodes_with_one_key_are_heard_and_told() {
             let joined = Spaces::open(&twin).await.unwrap().join(&ticket).await.unwrap();
             twins.push((twin, joined));
         }
-        // What is of the very millisecond in which a node began may be of its life before.
+        // An entry from the millisecond in which a node started may be from its previous run.
         tokio::time::sleep(Duration::from_millis(5)).await;
         for (number, (_, joined)) in (0..).zip(&twins) {
             joined.set::<u32>("who").insert(&number).await.unwrap();

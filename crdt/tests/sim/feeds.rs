@@ -1,11 +1,11 @@
-//! Replicas of a space whose writers write, crash, are cut off, and lie.
+//! Replicas of a space under writes, crashes, partitions and Byzantine writers.
 
+mod byzantine;
 mod checks;
 mod clocks;
 mod compacted;
 mod flood;
 pub(crate) mod host;
-mod liar;
 mod members;
 mod restored;
 mod twins;
@@ -30,33 +30,33 @@ use aether_crdt::proto::{
 use aether_sim::{At, Boot, Effects, Limits, Mixed, NodeId, Runner, Scenario, Subject, World};
 
 use self::{
+    byzantine::ByzantineWriter,
     checks::{Model, all_agree, check_state, check_written, world},
-    host::{Host, Input, OWN, OWNER, Output, Packet, Rows, What},
-    liar::Liar,
+    host::{Host, Input, OWN, OWNER, Output, Packet, PacketBody, Rows},
     twins::Twins,
     workload::draw_writes,
 };
 
-/// What the true wall clock shows when the simulation begins.
-const BEGIN: u64 = 1_800_000_000_000;
+/// The true wall clock time at the start of the simulation.
+const START: u64 = 1_800_000_000_000;
 
 #[derive(Clone, Debug)]
 enum Command {
-    /// A user writes an entry of so many bytes.
+    /// A user writes an entry of this many bytes.
     Write(usize),
     /// A user changes collections.
     Edit(Vec<Edit>),
     /// A user changes a member's access.
     Change(PublicKey, Change),
-    /// Somebody sets the wall clock so far ahead of the true time.
+    /// The wall clock is set this far ahead of the true time.
     Clock(Duration),
-    /// The owner discards payloads: those that are dead, or else anything.
+    /// The owner discards dead payloads or, given a seed, arbitrary ones.
     Discard(Option<u64>),
 }
 
 #[derive(Debug)]
 enum Event {
-    /// An entry is synced, and with it these keys are added to the log.
+    /// An entry is synced, which adds these keys to the log.
     Written(EntryId, Vec<Vec<u8>>),
     Forked(FeedId, Evidence),
     Faulted(NodeId, Fault),
@@ -71,7 +71,7 @@ fn owner() -> SecretKey {
 }
 
 #[derive(Clone, Debug)]
-struct Guests {
+struct SpaceSim {
     genesis: Genesis,
     keys: Vec<SecretKey>,
     ids: BTreeMap<PublicKey, NodeId>,
@@ -80,17 +80,17 @@ struct Guests {
     twins: Option<Twins>,
     /// Whether the first node has the owner's key though everyone may write.
     is_owned: bool,
-    /// How many branches the liar signs at once, if that is all it does.
+    /// Number of branches that the Byzantine node signs at once, if it only floods.
     branches: usize,
     model: Rc<RefCell<Model>>,
 }
 
-impl Guests {
+impl SpaceSim {
     fn new(nodes: usize, liar: Option<NodeId>) -> Self {
         Self::in_space(Mode::Open, nodes, liar)
     }
 
-    /// Of a space whose owner's key the first node has.
+    /// A space whose owner key is on the first node.
     fn granted(nodes: usize, liar: Option<NodeId>) -> Self {
         Self::in_space(Mode::Granted, nodes, liar)
     }
@@ -117,7 +117,7 @@ impl Guests {
     }
 
     fn wall(at: At) -> Wall {
-        Wall::from_millis(BEGIN + at.wall.as_micros() / 1000)
+        Wall::from_millis(START + at.wall.as_micros() / 1000)
     }
 
     fn honest<'a>(&self, world: &'a World<Self>) -> impl Iterator<Item = &'a Host> {
@@ -125,8 +125,8 @@ impl Guests {
     }
 }
 
-impl Subject for Guests {
-    type Node = Mixed<Host, Liar>;
+impl Subject for SpaceSim {
+    type Node = Mixed<Host, ByzantineWriter>;
     type Command = Command;
     type Event = Event;
 
@@ -136,7 +136,7 @@ impl Subject for Guests {
             let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
             let space = self.genesis.space_id();
             let is_open = self.genesis.mode() == Mode::Open;
-            let mut liar = Liar::new(space, key, at.now, Self::wall(at), seed, is_open);
+            let mut liar = ByzantineWriter::new(space, key, at.now, Self::wall(at), seed, is_open);
             liar.flood(self.branches);
             return Mixed::Liar(Box::new(liar));
         }
@@ -157,7 +157,7 @@ impl Subject for Guests {
 
     fn message(&self, at: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
         let packet = Packet::decode(bytes)?;
-        let hears = |twins: &Twins| twins.hears(at.node, from, &packet);
+        let hears = |twins: &Twins| twins.accepts(at.node, from, &packet);
         let is_heard = self.twins.as_ref().is_none_or(hears);
         is_heard.then(|| Input::Packet { from: self.key(from), packet })
     }
@@ -179,7 +179,7 @@ impl Subject for Guests {
             }
         };
         let mut draft = Draft::new();
-        // No version of a change, so it is kept unread.
+        // This isn't a known change version, so it is stored without being parsed.
         let op = vec![0x80 + u8::try_from(at.node.0).expect("few nodes"); bytes];
         draft.op(Collection::new(Kind::Document, "notes"), op).expect("there is room");
         Input::Write { draft, cites: Vec::new() }
@@ -197,7 +197,7 @@ impl Subject for Guests {
         match output {
             Output::Send { to, packet } => {
                 let id = self.ids[&to];
-                let twin = self.twins.as_ref().and_then(|twins| twins.heard_by(at.node, id));
+                let twin = self.twins.as_ref().and_then(|twins| twins.active_for(at.node, id));
                 effects.send(twin.unwrap_or(id), packet.encode());
             }
             Output::Persist { generation, changes, own } => {
@@ -235,9 +235,9 @@ impl Subject for Guests {
     fn describe(&self, bytes: &[u8]) -> String {
         let Some(Packet { stream, what }) = Packet::decode(bytes) else { return "torn".into() };
         let what = match what {
-            What::Begin => "begin".into(),
-            What::End => "end".into(),
-            What::Message(bytes) => match Message::decode(&bytes) {
+            PacketBody::Begin => "begin".into(),
+            PacketBody::End => "end".into(),
+            PacketBody::Message(bytes) => match Message::decode(&bytes) {
                 Ok(Some(Message::Hello { asks, digest, .. })) => {
                     format!("hello {asks} {:02x?}", &digest[..4])
                 }
@@ -261,8 +261,8 @@ impl Subject for Guests {
     }
 }
 
-/// Crashes with lost tails, partitions, streams that break and clocks that err: in the end all hold
-/// all that anybody was told is written.
+/// Under crashes with lost tails, partitions, broken streams and wrong clocks, all replicas
+/// eventually hold every acknowledged write.
 #[test]
 fn what_was_written_is_held_by_all() {
     let demanded = ["entry refused", "session ended in peace"];
@@ -270,24 +270,24 @@ fn what_was_written_is_held_by_all() {
     runner.seeds(24).sometimes(&demanded[..1]).run(|mut run| {
         let limits = Limits { nodes: 2..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
-        let guests = Guests::new(scenario.nodes, None);
-        let mut world = world(run, scenario, &guests);
+        let sim = SpaceSim::new(scenario.nodes, None);
+        let mut world = world(run, scenario, &sim);
         let heals = world.heals();
-        draw_writes(&mut world, &guests, heals);
+        draw_writes(&mut world, &sim, heals);
         world.run_until(heals);
         world.eventually("all hold the same", Duration::from_secs(120), |world| {
-            all_agree(world, &guests)
+            all_agree(world, &sim)
         });
-        check_written(&world, &guests);
-        check_state(&world, &guests);
+        check_written(&world, &sim);
+        check_state(&world, &sim);
         world.finish()
     });
 }
 
-/// And with a liar among them who signs a tree and shows everybody another branch of it.
+/// The same with a Byzantine writer that signs a tree and shows each peer a different branch.
 #[test]
 fn honest_replicas_agree_though_a_writer_forks_and_lies() {
-    let demanded = ["fork seen", "both lanes of a fork kept", "evidence sent", "liar found out"];
+    let demanded = ["fork seen", "both branches of a fork kept", "evidence sent", "liar found out"];
     let runner = Runner::new(
         env!("CARGO_PKG_NAME"),
         "feeds::honest_replicas_agree_though_a_writer_forks_and_lies",
@@ -296,16 +296,16 @@ fn honest_replicas_agree_though_a_writer_forks_and_lies() {
         let limits = Limits { nodes: 3..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let liar = NodeId(run.draw.below(scenario.nodes));
-        let guests = Guests::new(scenario.nodes, Some(liar));
-        let mut world = world(run, scenario, &guests);
+        let sim = SpaceSim::new(scenario.nodes, Some(liar));
+        let mut world = world(run, scenario, &sim);
         let heals = world.heals();
-        draw_writes(&mut world, &guests, heals);
+        draw_writes(&mut world, &sim, heals);
         world.run_until(heals + Duration::from_secs(30));
         world.eventually("all hold the same", Duration::from_secs(300), |world| {
-            all_agree(world, &guests)
+            all_agree(world, &sim)
         });
-        check_written(&world, &guests);
-        check_state(&world, &guests);
+        check_written(&world, &sim);
+        check_state(&world, &sim);
         world.finish()
     });
 }

@@ -1,8 +1,8 @@
-//! Replicas of a space, and presence in one, in the simulator: faulty networks, crashes, wrong
-//! clocks and lying writers.
+//! Simulations of space replicas and presence: faulty networks, crashes, wrong clocks and Byzantine
+//! writers.
 //!
-//! `cargo test --release -p aether-crdt --test sim`; `AETHER_SEEDS`, `AETHER_SECONDS` and
-//! `AETHER_SEED` say for how long, or which run to replay.
+//! Run with `cargo test --release -p aether-crdt --test sim`. `AETHER_SEEDS`, `AETHER_SECONDS` and
+//! `AETHER_SEED` set the duration, or the run to replay.
 
 mod feeds;
 mod partitions;

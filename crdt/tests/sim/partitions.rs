@@ -1,4 +1,4 @@
-//! Partitioned maps whose members come, go, crash and are cut off.
+//! Partitioned maps whose members join, leave, crash and are disconnected.
 
 mod checks;
 mod node;
@@ -13,7 +13,7 @@ use aether_core::{
 };
 use aether_crdt::proto::{
     id::EntryId,
-    partitions::{Level, Partitioning, Standing},
+    partitions::{Level, MemberStatus, Partitioning},
     replica::{Config, Replica},
     space::{Genesis, Mode},
     time::Wall,
@@ -22,45 +22,45 @@ use aether_sim::{At, Boot, Effects, Limits, NodeId, Runner, Scenario, Subject, W
 
 use self::{
     checks::{Model, check_end, is_settled, world},
-    node::{Input, Node, Output, Place},
+    node::{Input, Node, Output, SpaceIndex},
     packet::Packet,
 };
 use super::feeds::host::{Host, OWN, Rows};
 
-/// What the true wall clock shows when the simulation begins.
+/// The true wall-clock time at the start of the simulation.
 const BEGIN: u64 = 1_800_000_000_000;
 
-/// What a user wants.
+/// A user's command.
 #[derive(Clone, Debug)]
 enum Command {
     /// Writes the settings.
     Found,
-    /// Changes how the node stands among the members; none takes it from the list.
-    Stand(Option<Standing>),
-    /// Puts a key that nobody else puts.
+    /// Sets the node's member status. `None` removes it from the member list.
+    SetStatus(Option<MemberStatus>),
+    /// Puts a unique key.
     Put(u32, Level),
     /// Reads a key.
     Get(u32, Level),
 }
 
-/// What checkers see.
+/// An event observed by the checkers.
 #[derive(Clone, Debug)]
 enum Event {
-    /// So many owners hold an entry of a partition, and its writer is told so.
+    /// An entry of a partition was acknowledged as held by this many owners.
     Held(u16, EntryId, usize),
-    /// A user was told that a key is written; a hint, perhaps.
+    /// A write was acknowledged to a user, possibly as a hint.
     Put(u32, Level),
-    /// A user asked for a key, by this number of the node's operations.
-    Asked(u64, u32),
-    /// And was told whether it is there.
-    Got(u64, u32, bool),
-    /// A copy was dropped, of which these were the owners, with these entries.
+    /// A user started a read of a key, with this operation number on the node.
+    ReadStarted(u64, u32),
+    /// The read returned whether the key exists.
+    ReadFinished(u64, u32, bool),
+    /// A copy was dropped: the partition, its owners, and the copy's entries.
     Dropped(u16, Vec<PublicKey>, Vec<EntryId>),
     Violated(String),
 }
 
 #[derive(Clone, Debug)]
-struct Guests {
+struct MapSim {
     genesis: Genesis,
     partitioning: Partitioning,
     keys: Vec<SecretKey>,
@@ -68,7 +68,7 @@ struct Guests {
     model: Rc<RefCell<Model>>,
 }
 
-impl Guests {
+impl MapSim {
     fn new(nodes: usize, partitioning: Partitioning) -> Self {
         let keys = (1u8..).take(nodes).map(|n| SecretKey::from_bytes([n; 32]));
         let keys: Vec<SecretKey> = keys.collect();
@@ -88,8 +88,8 @@ impl Guests {
         Wall::from_millis(BEGIN + at.wall.as_micros() / 1000)
     }
 
-    /// A host of a space over what a disk has of it.
-    fn host(&self, at: At, seed: [u8; 32], place: Place, disk: Rows) -> Host {
+    /// Creates a host for a space from its rows on disk.
+    fn host(&self, at: At, seed: [u8; 32], place: SpaceIndex, disk: Rows) -> Host {
         let key = self.keys[at.node.0].clone();
         let own = disk.get(&OWN[..]).map(|bytes| {
             EntryId::read(&mut Reader::new(bytes)).expect("what was put is read back")
@@ -102,18 +102,19 @@ impl Guests {
     }
 }
 
-impl Subject for Guests {
+impl Subject for MapSim {
     type Node = Node;
     type Command = Command;
     type Event = Event;
 
     fn boot(&self, boot: Boot<'_>) -> Node {
         let at = boot.at;
-        let mut disks: BTreeMap<Place, Rows> = BTreeMap::from([(Place::CONTROL, Rows::new())]);
+        let mut disks: BTreeMap<SpaceIndex, Rows> =
+            BTreeMap::from([(SpaceIndex::CONTROL, Rows::new())]);
         for (key, value) in boot.disk.iter() {
-            let (place, row) = Place::split(key);
+            let (place, row) = SpaceIndex::split(key);
             let rows = disks.entry(place).or_default();
-            // The mark that a space is open has no row.
+            // The marker for an open space has an empty row key.
             if !row.is_empty() {
                 rows.insert(row.to_vec(), value.to_vec());
             }
@@ -123,7 +124,7 @@ impl Subject for Guests {
             .map(|(place, rows)| (place, self.host(at, place.seed(boot.seed), place, rows)));
         let key = self.keys[at.node.0].clone();
         let mut node = Node::new(self.genesis.clone(), key, boot.seed, self.partitioning);
-        node.begin(at.now, Self::wall(at), hosts.collect());
+        node.start(at.now, Self::wall(at), hosts.collect());
         node
     }
 
@@ -181,8 +182,8 @@ impl Subject for Guests {
     }
 }
 
-/// Users put keys that nobody else puts, and read what was put.
-fn draw_operations(world: &mut World<Guests>, guests: &Guests, from: Time, until: Time) {
+/// Schedules puts of unique keys, and reads of those keys.
+fn draw_operations(world: &mut World<MapSim>, sim: &MapSim, from: Time, until: Time) {
     let levels = [Level::One, Level::Quorum, Level::Quorum, Level::All];
     for n in 0..30 + world.draw().below(30) {
         let key = u32::try_from(n).expect("few");
@@ -191,8 +192,8 @@ fn draw_operations(world: &mut World<Guests>, guests: &Guests, from: Time, until
         };
         let (puts, gets) = (at(world.draw()), at(world.draw()));
         let level = *world.draw().pick(&levels).expect("levels");
-        let node = |world: &mut World<Guests>| NodeId(world.draw().below(guests.keys.len()));
-        guests.model.borrow_mut().attempted.insert(key);
+        let node = |world: &mut World<MapSim>| NodeId(world.draw().below(sim.keys.len()));
+        sim.model.borrow_mut().attempted.insert(key);
         let (writer, reader) = (node(world), node(world));
         world.command_at(puts, writer, Command::Put(key, level));
         world.command_at(gets, reader, Command::Get(key, Level::Quorum));
@@ -207,8 +208,8 @@ fn scenario(run: &mut aether_sim::Run) -> (Scenario, Partitioning) {
     (scenario, Partitioning::new(4, replicas).expect("within the bounds"))
 }
 
-/// Members come and go while nodes crash and are cut off: nothing that was acknowledged is lost, no
-/// copy goes before all owners have what is in it, and in the end all owners hold the same.
+/// Under membership churn, crashes and network partitions, no acknowledged write is lost, no copy
+/// is dropped before all owners hold its contents, and all owners converge.
 #[test]
 fn nothing_is_lost_while_members_come_and_go() {
     let demanded = ["copy dropped", "hint taken", "frost ended", "write held by a quorum"];
@@ -216,38 +217,37 @@ fn nothing_is_lost_while_members_come_and_go() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
     runner.seeds(12).sometimes(&demanded).run(|mut run| {
         let (scenario, partitioning) = scenario(&mut run);
-        let guests = Guests::new(scenario.nodes, partitioning);
-        let mut world = world(run, scenario, &guests);
+        let sim = MapSim::new(scenario.nodes, partitioning);
+        let mut world = world(run, scenario, &sim);
         let heals = world.heals();
-        found(&mut world, &guests, 1);
-        draw_operations(&mut world, &guests, Time::from_millis(2000), heals);
+        found(&mut world, &sim, 1);
+        draw_operations(&mut world, &sim, Time::from_millis(2000), heals);
         for _ in 0..world.draw().below(12) {
             let at = Time::from_micros(world.draw().number(0..=heals.as_micros()));
-            let node = NodeId(world.draw().below(guests.keys.len()));
-            let standing = [Some(Standing::Joined), Some(Standing::Leaving), None];
-            let standing = *world.draw().pick(&standing).expect("some");
-            world.command_at(at, node, Command::Stand(standing));
+            let node = NodeId(world.draw().below(sim.keys.len()));
+            let status = [Some(MemberStatus::Joined), Some(MemberStatus::Leaving), None];
+            let status = *world.draw().pick(&status).expect("some");
+            world.command_at(at, node, Command::SetStatus(status));
         }
         world.run_until(heals);
-        // Who founded the map may have crashed before that was on disk.
-        if world.nodes().all(|(_, node)| node.keeper.placement().is_none()) {
+        // The map's creator may have crashed before the settings were on disk.
+        if world.nodes().all(|(_, node)| node.rebalancer.placement().is_none()) {
             world.command(NodeId(0), Command::Found);
         }
-        // Somebody is left to own what there is.
-        let last = NodeId(world.draw().below(guests.keys.len()));
-        world.command(last, Command::Stand(Some(Standing::Joined)));
+        // Make sure that at least one owner remains.
+        let last = NodeId(world.draw().below(sim.keys.len()));
+        world.command(last, Command::SetStatus(Some(MemberStatus::Joined)));
         world.eventually(
             "owners hold the same, and nobody else anything",
             Duration::from_secs(300),
-            |world| is_settled(world, &guests),
+            |world| is_settled(world, &sim),
         );
-        check_end(&world, &guests);
+        check_end(&world, &sim);
         world.finish()
     });
 }
 
-/// While the list of members stays, a read at quorum shows what was acknowledged at quorum before
-/// it began.
+/// With stable membership, a quorum read returns every quorum write acknowledged before it started.
 #[test]
 fn quorums_meet_while_the_members_stay() {
     let demanded = ["read after a write", "read repaired", "read at quorum refused"];
@@ -255,32 +255,32 @@ fn quorums_meet_while_the_members_stay() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), name);
     runner.seeds(12).sometimes(&demanded[..1]).run(|mut run| {
         let (mut scenario, partitioning) = scenario(&mut run);
-        // The members find each other before trouble begins.
+        // The members discover each other before faults start.
         let begin = Duration::from_secs(20);
         let faults = std::mem::take(&mut scenario.faults);
         scenario.faults = faults.into_iter().filter(|(at, _)| *at > Time::ZERO + begin).collect();
-        let guests = Guests::new(scenario.nodes, partitioning);
-        guests.model.borrow_mut().is_strict = true;
-        let mut world = world(run, scenario, &guests);
+        let sim = MapSim::new(scenario.nodes, partitioning);
+        sim.model.borrow_mut().is_strict = true;
+        let mut world = world(run, scenario, &sim);
         let heals = world.heals();
-        found(&mut world, &guests, guests.keys.len());
-        draw_operations(&mut world, &guests, Time::ZERO + begin, heals);
+        found(&mut world, &sim, sim.keys.len());
+        draw_operations(&mut world, &sim, Time::ZERO + begin, heals);
         world.run_until(heals);
         world.eventually(
             "owners hold the same, and nobody else anything",
             Duration::from_secs(300),
-            |world| is_settled(world, &guests),
+            |world| is_settled(world, &sim),
         );
-        check_end(&world, &guests);
+        check_end(&world, &sim);
         world.finish()
     });
 }
 
-/// Node 0 founds the map, and so many join it.
-fn found(world: &mut World<Guests>, guests: &Guests, members: usize) {
+/// Node 0 creates the map, and `members` nodes join it.
+fn found(world: &mut World<MapSim>, sim: &MapSim, members: usize) {
     world.command_at(Time::from_millis(10), NodeId(0), Command::Found);
-    for node in 0..guests.keys.len().min(members) {
-        let join = Command::Stand(Some(Standing::Joined));
+    for node in 0..sim.keys.len().min(members) {
+        let join = Command::SetStatus(Some(MemberStatus::Joined));
         world.command_at(Time::from_millis(20), NodeId(node), join);
     }
 }

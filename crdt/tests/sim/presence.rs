@@ -1,4 +1,4 @@
-//! Presence of several nodes that come, go and crash, over a network that loses and delays.
+//! Presence of nodes that join, leave and crash, over a network with loss and delay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,16 +9,16 @@ use aether_core::{
     Protocol as _, PublicKey,
     wire::{Reader, Writer},
 };
-use aether_crdt::proto::presence::{Config, Heard, Input, Output, Presence};
+use aether_crdt::proto::presence::{Config, IncomingMessage, Input, Output, Presence};
 use aether_sim::{At, Boot, Effects, Limits, NodeId, Runner, Scenario, Subject, World};
 
 const NAME: &str = "notes";
 
-/// A value, or none any more.
+/// Sets or clears the value.
 type Command = Option<u64>;
 
 #[derive(Debug)]
-struct Guests {
+struct PresenceSim {
     nodes: usize,
 }
 
@@ -26,7 +26,7 @@ fn key(node: NodeId) -> PublicKey {
     PublicKey::from_bytes([u8::try_from(node.0).expect("few nodes"); 32])
 }
 
-impl Subject for Guests {
+impl Subject for PresenceSim {
     type Node = Presence;
     type Command = Command;
     type Event = ();
@@ -39,9 +39,15 @@ impl Subject for Guests {
 
     fn message(&self, _: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
         let mut reader = Reader::new(bytes);
-        let (life, number) = (reader.u64().ok()?, reader.u64().ok()?);
+        let (incarnation, number) = (reader.u64().ok()?, reader.u64().ok()?);
         let (author, bytes) = (key(from), reader.rest().to_vec());
-        Some(Input::Heard(Heard { author, life, number, counts: true, bytes }))
+        Some(Input::Heard(IncomingMessage {
+            author,
+            life: incarnation,
+            number,
+            counts: true,
+            bytes,
+        }))
     }
 
     fn timeout(&self, _: At) -> Input {
@@ -59,7 +65,7 @@ impl Subject for Guests {
     fn output(&self, at: At, output: Output, effects: &mut Effects<Self>) {
         match output {
             Output::Say(message) => {
-                // No two messages of a life are said at one moment.
+                // No two messages of an incarnation are sent at the same instant.
                 let mut writer = Writer::with_capacity(16 + message.len());
                 writer.u64(at.life.into()).u64(at.now.as_micros()).slice(&message);
                 let bytes = writer.finish();
@@ -76,8 +82,8 @@ impl Subject for Guests {
     }
 }
 
-/// Whether each node shows exactly what the others have.
-fn all_show_the_same(world: &World<Guests>) -> bool {
+/// Whether each node sees exactly the other nodes' values.
+fn all_show_the_same(world: &World<PresenceSim>) -> bool {
     let own: BTreeMap<NodeId, Option<Vec<u8>>> =
         world.nodes().map(|(id, node)| (id, node.own(NAME).map(<[u8]>::to_vec))).collect();
     world.nodes().all(|(id, node)| {
@@ -98,7 +104,7 @@ fn everybody_sees_who_is_there_and_nobody_else() {
         .run(|mut run| {
             let scenario = Scenario::draw(&mut run.draw, &Limits::default());
             let nodes = scenario.nodes;
-            let mut world = World::new(run, scenario, Guests { nodes });
+            let mut world = World::new(run, scenario, PresenceSim { nodes });
             world.invariant("nobody is there who isn't", |world| {
                 let most = world.ids().len() - 1;
                 let few = world.nodes().all(|(_, node)| node.len() <= most);

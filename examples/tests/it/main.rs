@@ -33,7 +33,7 @@ fn an_auction_is_won_by_the_highest_bid_at_the_second_price() {
     assert!(text.ends_with("sold to Bo for 55\n"), "{text}");
 }
 
-/// Somebody at a terminal.
+/// A running example, driven as by a user at a terminal.
 struct Person {
     child: Child,
     input: Option<ChildStdin>,
@@ -75,8 +75,8 @@ impl Person {
         }
     }
 
-    /// As by `kill -9`; that it is over is waited for when the person is dropped.
-    fn dies(&mut self) {
+    /// Kills the process, like `kill -9`. It is reaped on drop.
+    fn kill(&mut self) {
         self.child.kill().unwrap();
     }
 

@@ -1,4 +1,4 @@
-//! Four who count, and are killed together.
+//! Four validators that are killed simultaneously.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,7 @@ fn output(mut command: Command) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// Starts all of them. The first one's addresses lead the others to it.
+/// Starts all validators, seeding the others with the first one's addresses.
 fn start(file: &Path, folders: &[PathBuf]) -> Vec<Person> {
     let file = file.to_str().unwrap();
     let mut people: Vec<Person> = Vec::new();
@@ -41,7 +41,7 @@ fn start(file: &Path, folders: &[PathBuf]) -> Vec<Person> {
     people
 }
 
-/// What one sees: votes by word.
+/// Returns the votes per word, as one validator sees them.
 fn show(person: &mut Person) -> BTreeMap<String, u64> {
     person.says("show");
     let mut votes = BTreeMap::new();
@@ -58,7 +58,7 @@ fn show(person: &mut Person) -> BTreeMap<String, u64> {
     }
 }
 
-/// AETHER_KILLS says how often.
+/// `AETHER_KILLS` sets the number of rounds.
 #[test]
 fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
     let kills = std::env::var("AETHER_KILLS").ok().map(|kills| kills.parse().unwrap());
@@ -75,7 +75,7 @@ fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
     let mut people = start(&file, &folders);
     let mut counted = 0;
     for round in 0..=kills {
-        // Each votes for a word of its own, which nobody votes for again.
+        // Every vote is for a unique word.
         for number in 0..5 {
             for (place, person) in people.iter_mut().enumerate() {
                 person.says(&format!("vote {round}-{number}-{place}"));
@@ -87,7 +87,7 @@ fn four_are_killed_at_once_and_nothing_is_lost_or_counted_twice() {
         }
         if round < kills {
             for person in &mut people {
-                person.dies();
+                person.kill();
             }
             people.clear();
             people = start(&file, &folders);

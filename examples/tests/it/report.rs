@@ -1,4 +1,4 @@
-//! Two servers of a page that is made once.
+//! Two servers that share a page, which is rendered only once.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +10,7 @@ use std::{
 
 use crate::{DEADLINE, Person};
 
-/// A server, where it listens, and what lets others join it.
+/// Starts a server, and returns it with its address and its ticket.
 fn starts(arguments: &[&str]) -> (Person, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_report"));
     let program = Person::starts({
@@ -44,8 +44,8 @@ fn get(address: &str, query: &str) -> String {
 fn a_report_is_made_once_for_all_who_ask_at_once() {
     let (first, at, ticket) = starts(&["0"]);
     let (second, other, _) = starts(&["0", &ticket]);
-    // Until they know each other, each makes its own. Then what one of them got from the other says
-    // what both did.
+    // Until they discover each other, each server renders its own page. After that, a response
+    // fetched from the other server has a `Cache-Status` from both.
     let is_of_both = |at: &str, query: &str| get(at, query).matches("cache-status").count() == 2;
     (0..).find(|n| is_of_both(&at, &format!("{n}")) || is_of_both(&other, &format!("{n}")));
     let places = [at, other].into_iter().cycle().take(20);

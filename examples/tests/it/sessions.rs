@@ -31,7 +31,7 @@ impl Server {
         Self { program, address, ticket }
     }
 
-    /// All that the server answers, headers and body.
+    /// Sends a request, and returns the raw response with headers and body.
     fn answers(&self, request: &str, cookie: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -43,7 +43,7 @@ impl Server {
     }
 }
 
-/// Somebody with a browser, who is told at each visit how many there were.
+/// A user's browser, to which each response reports the visit count.
 struct Browser {
     cookie: String,
     visits: usize,
@@ -56,7 +56,7 @@ impl Browser {
         answer
     }
 
-    /// Visits a server again and again until it says this of so many visits.
+    /// Visits a server repeatedly until it returns the text expected for the visit count.
     fn sees(&mut self, server: &Server, what: impl Fn(usize) -> String) {
         let pause = Duration::from_millis(50);
         let mut answer = String::new();
@@ -90,7 +90,7 @@ fn a_session_outlives_the_server_that_began_it() {
     ada.sees(&second, all);
     ada.sees(&third, all);
 
-    // With -9: it has no time to say anything to anybody.
+    // With SIGKILL, the server has no chance to notify its peers.
     first.program.child.kill().unwrap();
     first.program.child.wait().unwrap();
     assert!(ada.visits(&third).contains("ada, visit"));
@@ -102,7 +102,7 @@ fn a_session_outlives_the_server_that_began_it() {
     assert!(ada.visits(&third).starts_with("HTTP/1.1 401"));
     ada.sees(&second, |_| "not logged in\n".to_owned());
 
-    // The one that died comes back, and hears of it.
+    // The killed server restarts and learns of the logout.
     let first = Server::starts(&folder.path().join("1"), &["join", &second.ticket]);
     ada.sees(&first, |_| "not logged in\n".to_owned());
 }

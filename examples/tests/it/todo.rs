@@ -1,10 +1,10 @@
-//! Two people with one list, apart and together.
+//! Two people editing one list, offline and connected.
 
 use std::{path::Path, process::Command};
 
 use crate::Person;
 
-/// Somebody at the program, who begins it in some way.
+/// Starts the program with the given subcommand.
 fn at(data: &Path, start: &[&str]) -> Person {
     let mut command = Command::new(env!("CARGO_BIN_EXE_todo"));
     command.args(["--local", "--mesh", "a list for a test", "--data"]).arg(data).args(start);
@@ -16,7 +16,7 @@ fn ticket(person: &Person) -> String {
     line.rsplit(' ').next().unwrap().to_owned()
 }
 
-/// The next list that is shown.
+/// Returns the next list that is printed.
 fn list(person: &Person) -> Vec<String> {
     let header = person.sees(|line| line.contains(" to do, "));
     let numbers = header.split(' ').filter_map(|word| word.parse::<usize>().ok());
@@ -24,7 +24,7 @@ fn list(person: &Person) -> Vec<String> {
     (0..items).map(|_| person.sees(|_| true).trim().to_owned()).collect()
 }
 
-/// Waits until a list is shown that is as it should be.
+/// Waits until a printed list satisfies the predicate.
 fn sees(person: &Person, is_it: impl Fn(&[String]) -> bool) -> Vec<String> {
     loop {
         let list = list(person);
@@ -34,7 +34,7 @@ fn sees(person: &Person, is_it: impl Fn(&[String]) -> bool) -> Vec<String> {
     }
 }
 
-/// Says something, and waits until a list is shown that has all of these, and nothing else.
+/// Enters a command, and waits for a list with exactly these items.
 fn does(person: &mut Person, command: &str, items: &[&str]) -> Vec<String> {
     person.says(command);
     let has = |list: &[String], item: &str| list.iter().any(|line| line.ends_with(item));
@@ -54,7 +54,7 @@ fn a_list_is_edited_apart_and_together() {
     sees(&ada, |list| list == ["1. [ ] bread", "2. [ ] milk"]);
     ada.leaves();
 
-    // Ada is away, so bob begins with nothing.
+    // Ada is offline, so Bob starts with an empty list.
     let mut bob = at(&bob_has, &["join", &invitation]);
     assert!(list(&bob).is_empty());
     does(&mut bob, "add tea", &["[ ] tea"]);
@@ -63,13 +63,13 @@ fn a_list_is_edited_apart_and_together() {
     bob.sees(|line| line.ends_with("\"7\" is no item's number"));
     does(&mut bob, "add honey", &["[x] tea", "[ ] honey"]);
 
-    // They meet, and each has what both did.
+    // Once they connect, each has the changes of both.
     bob.says("ticket");
     let mut ada = at(&ada_has, &["join", &ticket(&bob)]);
     let both = does(&mut ada, "list", &["[ ] bread", "[ ] milk", "[x] tea", "[ ] honey"]);
     sees(&bob, |list| list == both);
 
-    // Bob takes back what he did, and nothing of what ada does.
+    // Bob's undo reverts his own changes, not Ada's.
     let tea = 1 + both.iter().position(|line| line.ends_with("tea")).unwrap();
     let all = ["[ ] bread", "[ ] milk", "[x] green tea", "[ ] honey"];
     let green = does(&mut ada, &format!("edit {tea} green tea"), &all);
@@ -81,7 +81,7 @@ fn a_list_is_edited_apart_and_together() {
     bob.says("redo");
     sees(&ada, |list| list == green);
 
-    // What was done before the program was started stays done.
+    // Changes from before the program started can't be undone.
     let last = does(&mut ada, "undo", &["[ ] bread", "[ ] milk", "[x] tea", "[ ] honey"]);
     ada.says("undo");
     ada.sees(|line| line == "nothing to undo");

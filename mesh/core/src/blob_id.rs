@@ -1,4 +1,4 @@
-//! What a blob is called: the hash of its content.
+//! Blob identifiers: the hash of a blob's content.
 
 use std::{fmt, str::FromStr};
 
@@ -6,8 +6,8 @@ use crate::{Hash, ParseHashError};
 
 /// The BLAKE3 hash of a blob's content, whatever its size. Displayed as lower-case hexadecimal.
 ///
-/// It is the plain hash, without a [`Domain`](crate::Domain), so that any BLAKE3 tool computes it;
-/// nothing else in Aether is hashed so.
+/// This is the plain hash, without a [`Domain`](crate::Domain), so that any BLAKE3 tool can compute
+/// it. Nothing else in Aether is hashed that way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BlobId([u8; 32]);
 
@@ -15,17 +15,17 @@ impl BlobId {
     /// Length in bytes.
     pub const LEN: usize = 32;
 
-    /// The id of this content.
+    /// Computes the id of `content`.
     pub fn of(content: &[u8]) -> Self {
         Self(*blake3::hash(content).as_bytes())
     }
 
-    /// Takes 32 bytes for an id.
+    /// Creates an id from its 32 bytes.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The 32 bytes.
+    /// Returns the id's 32 bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

@@ -5,17 +5,17 @@ use std::{cell::Cell, fmt, ptr, str::FromStr};
 use blake3::hazmat::{ContextKey, HasherExt as _, hash_derive_key_context};
 use data_encoding::HEXLOWER;
 
-/// Places for keys of domains, some more than there are domains.
-const KEYS: usize = 1024;
+/// Number of slots in the cache of domain keys; somewhat more than there are domains.
+const KEY_SLOTS: usize = 1024;
 
 thread_local! {
-    /// Keys that this thread has derived from names of domains. To derive one takes as long as to
-    /// hash the few bytes that are mostly hashed with it.
-    static DERIVED: [Cell<Option<(&'static str, ContextKey)>>; KEYS] =
-        const { [const { Cell::new(None) }; KEYS] };
+    /// A per-thread cache of the keys derived from domain names. Deriving a key costs as much as
+    /// hashing a typical short input.
+    static DERIVED: [Cell<Option<(&'static str, ContextKey)>>; KEY_SLOTS] =
+        const { [const { Cell::new(None) }; KEY_SLOTS] };
 }
 
-/// What a hash is of, so that no hash made for one purpose can stand in for another.
+/// A domain separator, so that a hash made for one purpose can't be used for another.
 ///
 /// The name is BLAKE3's key derivation context (BLAKE3 paper, section 2.3): a constant, globally
 /// unique, with the application, a date and the purpose.
@@ -23,31 +23,31 @@ thread_local! {
 pub struct Domain(&'static str);
 
 impl Domain {
-    /// Names a domain. The name must be a constant of the program, never data.
+    /// Creates a domain. The name must be a constant of the program, never data.
     pub const fn new(name: &'static str) -> Self {
         Self(name)
     }
 
-    /// The hash of one piece of data in this domain.
+    /// Hashes `data` in this domain.
     pub fn hash(self, data: &[u8]) -> Hash {
         Hash(*blake3::Hasher::new_from_context_key(&self.key()).update(data).finalize().as_bytes())
     }
 
-    /// Starts a hash of several pieces. Pieces aren't delimited: give those of variable length
-    /// with their length.
+    /// Starts an incremental hash. Inputs aren't delimited, so include the length of any
+    /// variable-length input.
     pub fn hasher(self) -> Hasher {
         Hasher(Box::new(blake3::Hasher::new_from_context_key(&self.key())))
     }
 
     fn key(self) -> ContextKey {
         DERIVED.with(|derived| {
-            // Constants lie side by side, and have some eight bytes at least.
-            let place = &derived[self.0.as_ptr().addr() / 8 % KEYS];
-            match place.get() {
+            // Index by address: the constants are adjacent, and about eight bytes long at least.
+            let slot = &derived[self.0.as_ptr().addr() / 8 % KEY_SLOTS];
+            match slot.get() {
                 Some((name, key)) if ptr::eq(name, self.0) => key,
                 _ => {
                     let key = hash_derive_key_context(self.0);
-                    place.set(Some((self.0, key)));
+                    slot.set(Some((self.0, key)));
                     key
                 }
             }
@@ -55,7 +55,7 @@ impl Domain {
     }
 }
 
-/// A hash in the making; see [`Domain::hasher`].
+/// An incremental hasher; see [`Domain::hasher`].
 #[derive(Clone, Debug)]
 pub struct Hasher(Box<blake3::Hasher>);
 
@@ -66,13 +66,13 @@ impl Hasher {
         self
     }
 
-    /// The hash of all bytes added so far.
+    /// Returns the hash of all bytes added so far.
     pub fn finish(&self) -> Hash {
         Hash(*self.0.finalize().as_bytes())
     }
 }
 
-/// 32 bytes of BLAKE3. Displayed as lower-case hexadecimal.
+/// A 32-byte BLAKE3 hash. Displayed as lower-case hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Hash([u8; 32]);
 
@@ -80,12 +80,12 @@ impl Hash {
     /// Length in bytes.
     pub const LEN: usize = 32;
 
-    /// Takes 32 bytes for a hash.
+    /// Creates a hash from its 32 bytes.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The 32 bytes.
+    /// Returns the hash's 32 bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_domain_is_the_context_of_a_derived_key() {
         for data in [&b""[..], b"x", &[7; 5000]] {
-            // The second time the key is known.
+            // The second round uses the cached keys.
             for domain in [A, B, A, B] {
                 assert_eq!(domain.hash(data).as_bytes(), &blake3::derive_key(domain.0, data));
             }

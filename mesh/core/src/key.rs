@@ -1,10 +1,10 @@
 //! Ed25519 keys and the signature rule of Aether.
 //!
-//! Every signature is over a [`struct@Hash`] of some [`Domain`](crate::Domain), so a signature
-//! made for one purpose is worthless for another. Every check is `verify_strict`: it refuses keys
-//! of small order and signatures that aren't canonical, so that all who check one signature agree
-//! (RFC 8032 leaves room for verifiers to differ; see "Taming the many EdDSAs", eprint 2020/1244).
-//! Only a ledger's transactions have another rule, by which many are checked at once.
+//! Every signature is over a [`struct@Hash`] in some [`Domain`](crate::Domain), so a signature made
+//! for one purpose is invalid for another. Verification always uses `verify_strict`, which rejects
+//! small-order keys and non-canonical signatures, so that all verifiers agree (RFC 8032 allows them
+//! to differ; see "Taming the many EdDSAs", eprint 2020/1244). The only exception is ledger
+//! transactions, whose rule allows batch verification.
 
 use std::fmt;
 
@@ -18,23 +18,23 @@ use crate::Hash;
 pub struct SecretKey(ed25519_dalek::SigningKey);
 
 impl SecretKey {
-    /// The key of this 32-byte seed (RFC 8032, section 5.1.5). The seed must come from a
+    /// Derives the key from a 32-byte seed (RFC 8032, section 5.1.5). The seed must come from a
     /// cryptographic source of randomness.
     pub fn from_bytes(seed: [u8; 32]) -> Self {
         Self(ed25519_dalek::SigningKey::from_bytes(&seed))
     }
 
-    /// The 32-byte seed. Whoever holds it is this identity.
+    /// Returns the 32-byte seed. Anyone who holds it can act as this identity.
     pub fn to_bytes(&self) -> [u8; 32] {
         self.0.to_bytes()
     }
 
-    /// The public half.
+    /// Returns the public key.
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key().to_bytes())
     }
 
-    /// Signs a hash. Deterministic, some 30 µs.
+    /// Signs a hash deterministically. Takes about 30 µs.
     pub fn sign(&self, hash: &Hash) -> Signature {
         Signature(self.0.sign(hash.as_bytes()).to_bytes())
     }
@@ -46,9 +46,9 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// 32 bytes that claim to be an Ed25519 public key: the name of a peer, an author, a member.
+/// An unvalidated 32-byte Ed25519 public key, which identifies a peer, author or member.
 ///
-/// Holding one proves nothing; [`verify`](Self::verify) is where a bad key shows.
+/// Construction checks nothing; [`verify`](Self::verify) rejects an invalid key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey([u8; 32]);
 
@@ -56,18 +56,18 @@ impl PublicKey {
     /// Length in bytes.
     pub const LEN: usize = 32;
 
-    /// Takes 32 bytes for a public key, without a check.
+    /// Creates a public key from 32 bytes, without validating them.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The 32 bytes.
+    /// Returns the key's 32 bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// Refuses bytes that no strict verification would ever accept: not a point of the curve, or
-    /// one of small order.
+    /// Rejects a key that strict verification would never accept: one that isn't a curve point, or
+    /// has small order.
     pub fn check(&self) -> Result<(), InvalidPublicKey> {
         match ed25519_dalek::VerifyingKey::from_bytes(&self.0) {
             Ok(key) if !key.is_weak() => Ok(()),
@@ -75,7 +75,7 @@ impl PublicKey {
         }
     }
 
-    /// Checks a signature over a hash, strictly. Some 60 µs.
+    /// Strictly verifies a signature over a hash. Takes about 60 µs.
     pub fn verify(&self, hash: &Hash, signature: &Signature) -> Result<(), InvalidSignature> {
         let key = ed25519_dalek::VerifyingKey::from_bytes(&self.0).map_err(|_| InvalidSignature)?;
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
@@ -95,7 +95,7 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// 64 bytes that claim to be an Ed25519 signature.
+/// An unvalidated 64-byte Ed25519 signature.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Signature([u8; 64]);
 
@@ -103,12 +103,12 @@ impl Signature {
     /// Length in bytes.
     pub const LEN: usize = 64;
 
-    /// Takes 64 bytes for a signature, without a check.
+    /// Creates a signature from 64 bytes, without validating them.
     pub const fn from_bytes(bytes: [u8; 64]) -> Self {
         Self(bytes)
     }
 
-    /// The 64 bytes.
+    /// Returns the signature's 64 bytes.
     pub const fn as_bytes(&self) -> &[u8; 64] {
         &self.0
     }
@@ -120,12 +120,12 @@ impl fmt::Debug for Signature {
     }
 }
 
-/// The signature isn't this key's over this hash, or the key or signature isn't acceptable.
+/// The signature doesn't match the key and hash, or the key or signature is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the signature does not verify")]
 pub struct InvalidSignature;
 
-/// The bytes are no usable public key.
+/// The bytes aren't a usable public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not an Ed25519 public key, or one of small order")]
 pub struct InvalidPublicKey;

@@ -1,17 +1,17 @@
-//! The bottom floor of Aether: what every layer names, signs, encodes and proves in the same way.
+//! Aether's base layer: the identifiers, signatures, encodings and proofs that all layers share.
 //!
-//! The crate does no I/O, starts no task and reads no clock. It promises that the same bytes mean
+//! The crate does no I/O, starts no task and reads no clock. It ensures that the same bytes mean
 //! the same thing everywhere: one hash (BLAKE3), one signature rule (Ed25519, strict), one Merkle
-//! tree (RFC 9162), one shape of pure protocol.
+//! tree (RFC 9162), and one interface for pure protocols.
 //!
 //! In reading order:
 //!
-//! - [`Protocol`] and [`Time`]: how a protocol decides without acting, so that the driver, the
-//!   simulator and the fuzzer run the very same code.
-//! - [`struct@Hash`] and [`Hasher`]: 32 bytes of BLAKE3, always under a [`Domain`].
-//! - [`BlobId`]: the plain BLAKE3 hash that names content.
+//! - [`Protocol`] and [`Time`]: the sans-I/O state machine interface, through which the driver, the
+//!   simulator and the fuzzer run the same code.
+//! - [`struct@Hash`] and [`Hasher`]: 32-byte BLAKE3 hashes, always under a [`Domain`].
+//! - [`BlobId`]: the plain BLAKE3 hash that identifies content.
 //! - [`SecretKey`], [`PublicKey`], [`Signature`]: identity and strict verification.
-//! - [`Genesis`] and [`MeshId`]: what makes two meshes different.
+//! - [`Genesis`] and [`MeshId`]: the identity of a mesh.
 //! - [`wire`]: bounded reading and writing of fixed layouts and CBOR.
 //! - [`merkle`]: roots and inclusion proofs.
 //!
@@ -33,6 +33,8 @@ mod key;
 pub mod merkle;
 mod mesh_id;
 mod protocol;
+#[cfg(test)]
+mod released;
 pub mod wire;
 
 pub use blob_id::BlobId;

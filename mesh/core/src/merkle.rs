@@ -1,8 +1,8 @@
 //! Merkle trees as in Certificate Transparency: RFC 9162, section 2.1, over BLAKE3.
 //!
 //! The tree over `n` leaves splits at the largest power of two below `n`, so no leaf is ever
-//! doubled, and leaves and inner nodes are hashed in domains of their own, so neither can be taken
-//! for the other. A root without the number of leaves proves nothing about positions: keep both.
+//! duplicated. Leaves and inner nodes are hashed in separate domains, so neither can pass for the
+//! other. A root proves nothing about positions without the number of leaves: store both.
 
 use crate::{Domain, Hash};
 
@@ -10,7 +10,7 @@ const LEAF: Domain = Domain::new("aether 2026-11 merkle leaf v1");
 const NODE: Domain = Domain::new("aether 2026-11 merkle node v1");
 const EMPTY: Domain = Domain::new("aether 2026-11 merkle empty v1");
 
-/// The hash of a leaf's data.
+/// Hashes a leaf's data.
 pub fn leaf_hash(data: &[u8]) -> Hash {
     LEAF.hash(data)
 }
@@ -19,7 +19,7 @@ fn node_hash(left: &Hash, right: &Hash) -> Hash {
     NODE.hasher().update(left.as_ref()).update(right.as_ref()).finish()
 }
 
-/// The root over leaf hashes, in order. No leaves have a root of their own.
+/// Computes the root over leaf hashes, in order. The empty tree has a distinct root.
 pub fn root(leaves: &[Hash]) -> Hash {
     match leaves {
         [] => EMPTY.hash(&[]),
@@ -31,21 +31,21 @@ pub fn root(leaves: &[Hash]) -> Hash {
     }
 }
 
-/// The largest power of two below `n`, for `n` of two or more.
+/// Returns the largest power of two below `n`, which must be at least 2.
 fn split(n: usize) -> usize {
     1 << (usize::BITS - 1 - (n - 1).leading_zeros())
 }
 
-/// Shows that a leaf stands at an index of a tree: the siblings on its way up, lowest first
-/// (RFC 9162, section 2.1.3.1).
+/// An inclusion proof for the leaf at some index: the siblings on its path to the root, lowest
+/// first (RFC 9162, section 2.1.3.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// Sibling hashes from the leaf's to the root's child.
+    /// Sibling hashes, from the leaf's sibling up to a child of the root.
     pub siblings: Vec<Hash>,
 }
 
 impl Proof {
-    /// The proof for leaf `index`, or `None` if there is no such leaf.
+    /// Builds the proof for leaf `index`, or returns `None` if there is no such leaf.
     pub fn new(leaves: &[Hash], index: usize) -> Option<Self> {
         if index >= leaves.len() {
             return None;
@@ -55,8 +55,8 @@ impl Proof {
         Some(Self { siblings })
     }
 
-    /// Whether `leaf` stands at `index` of the tree with `count` leaves and this `root`
-    /// (RFC 9162, section 2.1.3.2). Work and memory are bounded by the bits of `count`.
+    /// Whether `leaf` is at `index` in the tree with `count` leaves and this `root` (RFC 9162,
+    /// section 2.1.3.2). Time and memory are bounded by the bit length of `count`.
     #[must_use]
     pub fn verify(&self, root: &Hash, count: u64, index: u64, leaf: &Hash) -> bool {
         if index >= count {

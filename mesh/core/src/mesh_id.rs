@@ -1,4 +1,4 @@
-//! What makes a mesh: its genesis, and the id that is the genesis' hash.
+//! The identity of a mesh: its genesis, and the id derived by hashing it.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -9,17 +9,17 @@ use crate::{
 
 const GENESIS: Domain = Domain::new("aether 2026-11 mesh genesis v1");
 
-/// Who may connect.
+/// The admission policy of a mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
-    /// Whoever knows the name.
+    /// Anyone who knows the name may connect.
     Open,
-    /// Whoever holds a capability that an admin signed.
+    /// Only holders of a capability signed by an admin may connect.
     Closed,
 }
 
-/// The facts that a mesh is founded on. Two meshes are the same exactly if these are.
+/// The founding parameters of a mesh. Two meshes are the same if and only if these are equal.
 ///
 /// | bytes | field |
 /// |---|---|
@@ -30,7 +30,7 @@ pub enum Mode {
 /// | 2 | number of admins, big endian: 0 if the mesh is open, 1 to 64 if it is closed |
 /// | 32 each | admins' Ed25519 public keys, strictly ascending |
 ///
-/// The admins stand in the genesis, so they are part of the id: a mesh has the same ones for ever.
+/// The admins are part of the genesis, and hence of the id, so they can never change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Genesis {
     name: String,
@@ -39,19 +39,19 @@ pub struct Genesis {
 }
 
 impl Genesis {
-    /// Longest name, in bytes.
+    /// Maximum length of the name, in bytes.
     pub const MAX_NAME: usize = 255;
 
-    /// Most admins.
+    /// Maximum number of admins.
     pub const MAX_ADMINS: usize = 64;
 
-    /// An open mesh: everyone who uses the same name meets in it.
+    /// Creates the genesis of an open mesh, which every node that uses the same name joins.
     pub fn open(name: impl Into<String>) -> Result<Self, GenesisError> {
-        Ok(Self { name: checked(name.into())?, mode: Mode::Open, admins: Vec::new() })
+        Ok(Self { name: validate_name(name.into())?, mode: Mode::Open, admins: Vec::new() })
     }
 
-    /// A closed mesh: only those get in whom one of these keys, or somebody it trusts, admits. The
-    /// order of the keys and repetitions don't matter.
+    /// Creates the genesis of a closed mesh, to which only these keys or their delegates can admit
+    /// members. The order of the keys and duplicates don't matter.
     pub fn closed(
         name: impl Into<String>,
         admins: impl IntoIterator<Item = PublicKey>,
@@ -62,25 +62,25 @@ impl Genesis {
         if admins.is_empty() || admins.len() > Self::MAX_ADMINS || !usable {
             return Err(GenesisError::Admins);
         }
-        Ok(Self { name: checked(name.into())?, mode: Mode::Closed, admins })
+        Ok(Self { name: validate_name(name.into())?, mode: Mode::Closed, admins })
     }
 
-    /// The name that people use.
+    /// Returns the human-readable name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Who may connect.
+    /// Returns the admission policy.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// Who admits others, ascending; nobody in an open mesh.
+    /// Returns the admins' keys in ascending order. An open mesh has none.
     pub fn admins(&self) -> &[PublicKey] {
         &self.admins
     }
 
-    /// The bytes of the table above.
+    /// Encodes the genesis in the layout shown above.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(1);
@@ -96,7 +96,7 @@ impl Genesis {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), and rejects any other input.
     pub fn decode(bytes: &[u8]) -> Result<Self, GenesisError> {
         let mut reader = Reader::new(bytes);
         let version = reader.u8()?;
@@ -128,36 +128,36 @@ impl Genesis {
         }
     }
 
-    /// The mesh's id.
+    /// Returns the mesh's id.
     pub fn mesh_id(&self) -> MeshId {
         MeshId(GENESIS.hash(&self.encode()))
     }
 }
 
-fn checked(name: String) -> Result<String, GenesisError> {
+fn validate_name(name: String) -> Result<String, GenesisError> {
     if name.is_empty() || name.len() > Genesis::MAX_NAME {
         return Err(GenesisError::Name { len: name.len() });
     }
     Ok(name)
 }
 
-/// Why something is no genesis.
+/// An error creating or decoding a genesis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GenesisError {
-    /// Empty or too long.
+    /// The name is empty or too long.
     #[error("a mesh's name has 1 to 255 bytes, not {len}")]
     Name {
         /// Length found, in bytes.
         len: usize,
     },
-    /// Written by a later release.
+    /// The genesis was written by a later release.
     #[error("genesis version {version} is not known here; a newer release may read it")]
     Version {
         /// Version found.
         version: u8,
     },
-    /// No such mode.
+    /// The mode is unknown.
     #[error("mesh mode {mode} is not known here; a newer release may read it")]
     Mode {
         /// Mode found.
@@ -166,31 +166,31 @@ pub enum GenesisError {
     /// The name isn't UTF-8.
     #[error("the mesh's name is not UTF-8")]
     NotText,
-    /// The admins don't fit the mode, are too many, out of order, or no keys.
+    /// The admins don't match the mode, or are too many, unsorted, or invalid keys.
     #[error("an open mesh has no admins, a closed one has 1 to 64 Ed25519 keys, ascending")]
     Admins,
-    /// Too short, too long, or a length out of bounds.
+    /// The input is too short or too long, or a length is out of bounds.
     #[error("the genesis is torn")]
     Torn(#[from] crate::wire::WireError),
 }
 
-/// The hash of a mesh's genesis. It is part of Kademlia's and our own protocol names, of every
-/// topic's name and of what is signed, so that two meshes never mix.
+/// The hash of a mesh's genesis. It is included in Kademlia's and Aether's protocol names, in every
+/// topic name and in signed data, so that two meshes never mix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MeshId(Hash);
 
 impl MeshId {
-    /// Takes a hash for a mesh id.
+    /// Creates a mesh id from a hash.
     pub const fn from_hash(hash: Hash) -> Self {
         Self(hash)
     }
 
-    /// The hash itself.
+    /// Returns the underlying hash.
     pub const fn as_hash(&self) -> &Hash {
         &self.0
     }
 
-    /// The first 8 bytes in hexadecimal: the form in protocol names, where length counts.
+    /// Returns the first 8 bytes in hexadecimal, as used to keep protocol names short.
     pub fn short(&self) -> String {
         data_encoding::HEXLOWER.encode(&self.0.as_bytes()[..8])
     }
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(genesis.mesh_id().to_string(), GOLDEN);
     }
 
-    /// Changing this cuts every running mesh in two.
+    /// Changing this would partition every running mesh.
     const GOLDEN: &str = "2292a580114fc443be62b4505df5762271d392bcc9868b651a5592f500144736";
 
     #[test]

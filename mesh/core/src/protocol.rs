@@ -1,4 +1,4 @@
-//! The trait of pure protocols, and the time that they are told.
+//! The trait for pure protocols, and their time type.
 
 use std::{
     fmt,
@@ -6,65 +6,65 @@ use std::{
     time::Duration,
 };
 
-/// A protocol that decides and never acts.
+/// A sans-I/O protocol: a state machine that makes decisions but has no side effects.
 ///
-/// An implementation is a plain struct: no clock, entropy, task, socket or file. Randomness comes
-/// in as a seeded generator when it is made. Whoever runs it (a driver, the simulator, a fuzzer)
-/// follows one contract:
+/// An implementation is a plain struct: no clock, entropy, task, socket or file. Randomness is
+/// supplied at construction, as a seeded generator. Every caller (a driver, the simulator, a
+/// fuzzer) follows the same contract:
 ///
 /// 1. call [`handle`](Self::handle) with exactly one input;
-/// 2. drain [`poll_output`](Self::poll_output) until it answers `None`, and act on each output in
-///    that order;
-/// 3. ask [`poll_timeout`](Self::poll_timeout) and call `handle` with the protocol's own timeout
-///    input no earlier than that time, unless another input comes first.
+/// 2. drain [`poll_output`](Self::poll_output) until it returns `None`, and act on each output in
+///    order;
+/// 3. read [`poll_timeout`](Self::poll_timeout) and call `handle` with the protocol's timeout input
+///    no earlier than that time, unless another input arrives first.
 ///
-/// `now` never decreases between calls. A timeout that comes early is harmless: the protocol
-/// compares `now` with its own deadlines. What a remote can send is an input like any other, so
-/// `handle` doesn't panic on it; a misbehaving peer is reported by an output.
+/// `now` never decreases between calls. An early timeout is harmless, as the protocol compares
+/// `now` with its own deadlines. `handle` never panics on remote input; it reports a misbehaving
+/// peer through an output.
 pub trait Protocol {
-    /// What can happen to the protocol: a message, a command, a timeout.
+    /// An event for the protocol: a message, a command or a timeout.
     type Input;
-    /// What it wants done: a message to send, a value to deliver, a peer to penalize.
+    /// An action for the caller: send a message, deliver a value or penalize a peer.
     type Output;
 
-    /// Takes one event.
+    /// Handles one event.
     fn handle(&mut self, now: Time, input: Self::Input);
 
-    /// The next thing to do, in order; `None` when nothing is left.
+    /// Returns the next action, or `None` if none is pending.
     fn poll_output(&mut self) -> Option<Self::Output>;
 
-    /// When the protocol wants to be called again if nothing else happens.
+    /// Returns when the protocol must be called again if no other input arrives.
     fn poll_timeout(&self) -> Option<Time>;
 }
 
 /// A point on a driver's monotonic clock, in microseconds since an origin that the driver chose.
 ///
-/// Times of two drivers can't be compared, and nothing that is signed or stored holds one.
+/// Times from different drivers aren't comparable, and are never signed or stored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Time(u64);
 
 impl Time {
     /// The origin of the clock.
     pub const ZERO: Self = Self(0);
-    /// Later than every time that a clock reaches.
+    /// A time later than any that a clock reaches.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The time so many microseconds after the origin.
+    /// Returns the time `micros` microseconds after the origin.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)
     }
 
-    /// The time so many milliseconds after the origin; the latest time if that overflows.
+    /// Returns the time `millis` milliseconds after the origin, saturating on overflow.
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1000))
     }
 
-    /// Microseconds since the origin.
+    /// Returns the microseconds since the origin.
     pub const fn as_micros(self) -> u64 {
         self.0
     }
 
-    /// How long after `earlier` this is; zero if it isn't after it.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }

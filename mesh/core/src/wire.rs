@@ -1,7 +1,7 @@
-//! Bounded encodings: fixed layouts by [`Reader`] and [`Writer`], everything else in CBOR.
+//! Bounded encodings: [`Reader`] and [`Writer`] for fixed layouts, CBOR for everything else.
 //!
-//! Nothing here allocates by a length that a remote names: a reader hands out slices of what
-//! actually arrived.
+//! No allocation is sized by a length from a remote peer: a reader returns slices of the bytes that
+//! were actually received.
 
 use minicbor::{Decode, Encode};
 
@@ -12,47 +12,47 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Starts at the front of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// The next `N` bytes.
+    /// Reads the next `N` bytes.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
         let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(WireError::TooShort)?;
         self.rest = rest;
         Ok(*head)
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     pub fn slice(&mut self, len: usize) -> Result<&'a [u8], WireError> {
         let (head, rest) = self.rest.split_at_checked(len).ok_or(WireError::TooShort)?;
         self.rest = rest;
         Ok(head)
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> Result<u8, WireError> {
         Ok(u8::from_be_bytes(self.array()?))
     }
 
-    /// Two bytes.
+    /// Reads a two-byte integer.
     pub fn u16(&mut self) -> Result<u16, WireError> {
         Ok(u16::from_be_bytes(self.array()?))
     }
 
-    /// Four bytes.
+    /// Reads a four-byte integer.
     pub fn u32(&mut self) -> Result<u32, WireError> {
         Ok(u32::from_be_bytes(self.array()?))
     }
 
-    /// Eight bytes.
+    /// Reads an eight-byte integer.
     pub fn u64(&mut self) -> Result<u64, WireError> {
         Ok(u64::from_be_bytes(self.array()?))
     }
 
-    /// A number of one to ten bytes, seven bits each, the lowest first (LEB128), in the shortest
-    /// form.
+    /// Reads a LEB128 integer: one to ten bytes of seven bits each, least significant first. Only
+    /// the shortest encoding is accepted.
     pub fn varint(&mut self) -> Result<u64, WireError> {
         let mut value = 0;
         for shift in (0..u64::BITS).step_by(7) {
@@ -69,7 +69,7 @@ impl<'a> Reader<'a> {
         Err(WireError::Varint)
     }
 
-    /// A length of two bytes, at most `max`, and so many bytes.
+    /// Reads up to `max` bytes with a two-byte length prefix.
     pub fn bytes16(&mut self, max: usize) -> Result<&'a [u8], WireError> {
         let len = usize::from(self.u16()?);
         if len > max {
@@ -78,12 +78,12 @@ impl<'a> Reader<'a> {
         self.slice(len)
     }
 
-    /// What hasn't been read yet; the reader is then at the end.
+    /// Consumes and returns all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.rest)
     }
 
-    /// Refuses anything after what was read.
+    /// Fails if any unread bytes remain.
     pub fn end(self) -> Result<(), WireError> {
         if self.rest.is_empty() {
             Ok(())
@@ -100,32 +100,32 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts with room for `capacity` bytes.
+    /// Creates a writer with `capacity` bytes preallocated.
     pub fn with_capacity(capacity: usize) -> Self {
         Self { bytes: Vec::with_capacity(capacity) }
     }
 
-    /// One byte.
+    /// Writes one byte.
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.array(&[value])
     }
 
-    /// Two bytes.
+    /// Writes a two-byte integer.
     pub fn u16(&mut self, value: u16) -> &mut Self {
         self.array(&value.to_be_bytes())
     }
 
-    /// Four bytes.
+    /// Writes a four-byte integer.
     pub fn u32(&mut self, value: u32) -> &mut Self {
         self.array(&value.to_be_bytes())
     }
 
-    /// Eight bytes.
+    /// Writes an eight-byte integer.
     pub fn u64(&mut self, value: u64) -> &mut Self {
         self.array(&value.to_be_bytes())
     }
 
-    /// A number of one to ten bytes: see [`Reader::varint`].
+    /// Writes an integer in one to ten bytes: see [`Reader::varint`].
     pub fn varint(&mut self, mut value: u64) -> &mut Self {
         while value >= 0x80 {
             self.bytes.push(value.to_le_bytes()[0] | 0x80);
@@ -134,27 +134,27 @@ impl Writer {
         self.u8(value.to_le_bytes()[0])
     }
 
-    /// Bytes whose number the layout fixes.
+    /// Writes a fixed-size array.
     pub fn array<const N: usize>(&mut self, bytes: &[u8; N]) -> &mut Self {
         self.slice(bytes)
     }
 
-    /// Bytes whose number the reader learns otherwise.
+    /// Writes bytes without a length prefix; the reader must know the length otherwise.
     pub fn slice(&mut self, bytes: &[u8]) -> &mut Self {
         self.bytes.extend_from_slice(bytes);
         self
     }
 
-    /// A length of two bytes and the bytes.
+    /// Writes bytes with a two-byte length prefix.
     ///
     /// # Panics
-    /// If there are more than 65,535 of them: the caller bounds what it writes.
+    /// If there are more than 65,535 bytes. The caller must enforce that bound.
     pub fn bytes16(&mut self, bytes: &[u8]) -> &mut Self {
         self.u16(u16::try_from(bytes.len()).expect("the caller bounds what it writes"));
         self.slice(bytes)
     }
 
-    /// All that was written.
+    /// Returns the bytes written.
     pub fn finish(self) -> Vec<u8> {
         self.bytes
     }
@@ -165,7 +165,7 @@ pub fn to_cbor<T: Encode<()>>(value: &T) -> Vec<u8> {
     minicbor::to_vec(value).expect("encoding to memory does not fail")
 }
 
-/// Decodes one CBOR item and refuses anything after it.
+/// Decodes one CBOR item, and rejects trailing bytes.
 pub fn from_cbor<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, WireError> {
     let mut decoder = minicbor::Decoder::new(bytes);
     let value = decoder.decode().map_err(|_| WireError::Cbor)?;
@@ -175,8 +175,8 @@ pub fn from_cbor<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, WireError>
     }
 }
 
-/// The number of items in a CBOR sequence (RFC 8742), or an error if it isn't well-formed.
-/// Takes no memory for nested items, however deep.
+/// Counts the items in a CBOR sequence (RFC 8742), or fails if it is malformed. Uses no memory for
+/// nested items, however deep.
 pub fn count_cbor_sequence(bytes: &[u8]) -> Result<usize, WireError> {
     let mut decoder = minicbor::Decoder::new(bytes);
     let mut count = 0;
@@ -187,28 +187,28 @@ pub fn count_cbor_sequence(bytes: &[u8]) -> Result<usize, WireError> {
     Ok(count)
 }
 
-/// Why bytes aren't what they should be.
+/// An error decoding bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The layout goes on where the bytes end.
+    /// The input ends before the layout does.
     #[error("the bytes end too early")]
     TooShort,
     /// A length exceeds its bound.
     #[error("a length of {len} exceeds the bound of {max}")]
     TooLong {
-        /// Length named.
+        /// The declared length.
         len: usize,
-        /// Bound in force.
+        /// The maximum allowed.
         max: usize,
     },
-    /// The bytes go on where the layout ends.
+    /// The input continues after the end of the layout.
     #[error("{len} bytes follow the end")]
     Trailing {
-        /// How many.
+        /// Number of trailing bytes.
         len: usize,
     },
-    /// A variable-length number beyond 64 bits, or longer than it need be.
+    /// A variable-length integer exceeds 64 bits, or isn't in its shortest form.
     #[error("a number is too large, or longer than it need be")]
     Varint,
     /// Not well-formed CBOR, or not of the expected shape.
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(count_cbor_sequence(&[]), Ok(0));
         assert_eq!(count_cbor_sequence(&[0x01, 0x61, b'a', 0x80]), Ok(3));
         assert_eq!(count_cbor_sequence(&[0x62, b'a']), Err(WireError::Cbor));
-        // A hundred thousand nested arrays, open and closed.
+        // A hundred thousand nested arrays, first unterminated and then complete.
         let mut deep = vec![0x81; 100_000];
         assert_eq!(count_cbor_sequence(&deep), Err(WireError::Cbor));
         deep.push(0);

@@ -1,4 +1,4 @@
-//! What instances say of themselves.
+//! Fuzzes the announcements of service instances.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What streams of blobs carry.
+//! Fuzzes the frames of blob streams.
 
 #![no_main]
 

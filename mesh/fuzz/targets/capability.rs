@@ -1,4 +1,4 @@
-//! What is shown before a closed mesh lets anybody in.
+//! Fuzzes the capabilities that peers present to join a closed mesh.
 
 #![no_main]
 

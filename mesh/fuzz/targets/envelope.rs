@@ -1,4 +1,4 @@
-//! What gossip brings: an envelope is its own bytes.
+//! Fuzzes gossip envelopes: a decoded envelope must equal its input bytes.
 
 #![no_main]
 

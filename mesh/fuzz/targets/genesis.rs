@@ -1,4 +1,4 @@
-//! What a mesh begins with.
+//! Fuzzes the genesis of a mesh.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What neighbours say beside gossip, the roster's, directory's and finder's messages among it.
+//! Fuzzes link frames, including roster, directory and finder messages.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! References: decode and encode again.
+//! Fuzzes the decode/encode round trip of references.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What guards of a closed mesh say to each other.
+//! Fuzzes revocations and the access control messages of a closed mesh.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What sessions of services carry.
+//! Fuzzes the frames of service sessions.
 
 #![no_main]
 

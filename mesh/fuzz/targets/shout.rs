@@ -1,11 +1,11 @@
-//! What those say who look for blobs.
+//! Fuzzes the messages of blob searches.
 
 #![no_main]
 
-use aether_mesh::proto::blob::finder::Shout;
+use aether_mesh::proto::blob::finder::QueryMessage;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
-    let Ok(shout) = Shout::decode(data) else { return };
-    assert_eq!(Shout::decode(&shout.encode()), Ok(shout));
+    let Ok(query) = QueryMessage::decode(data) else { return };
+    assert_eq!(QueryMessage::decode(&query.encode()), Ok(query));
 });

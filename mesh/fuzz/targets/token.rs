@@ -1,4 +1,4 @@
-//! What people paste.
+//! Fuzzes the text tokens that users paste.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-// Aether's envelope, version 1: mesh/src/proto/envelope.rs describes it byte by byte.
+// Aether's envelope, version 1: mesh/src/pubsub/proto/envelope.rs describes it byte by byte.
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { blake3 } from '@noble/hashes/blake3.js'
 import { bytesToHex, concatBytes, utf8ToBytes } from '@noble/hashes/utils.js'

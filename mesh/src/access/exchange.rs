@@ -1,31 +1,31 @@
-//! The exchange at the begin of a connection, in the transport.
+//! The capability exchange, a transport upgrade at the start of a connection.
 //!
-//! It runs when the other's identity is proved and streams can be opened, on the connection's first
-//! stream, and ends before the swarm hears of the connection. Version 1:
+//! It runs on the connection's first stream, after authentication and multiplexing, and completes
+//! before the swarm sees the connection. Version 1:
 //!
-//! | who | bytes | says |
+//! | sender | bytes | content |
 //! |---|---|---|
 //! | dialer | 1 | version, 1 |
 //! | | 2, n | its capability, with its length, big endian |
-//! | listener | 1 | 0 if the dialer may come in; otherwise why not, and this is the end |
+//! | listener | 1 | 0 if the dialer is admitted; otherwise a refusal code, ending the exchange |
 //! | | 2, n | its own capability |
-//! | dialer | 1 | 0 if the listener is a member; otherwise why not, and this is the end |
+//! | dialer | 1 | 0 if the listener is a member; otherwise a refusal code, ending the exchange |
 //!
-//! | code | why not |
+//! | code | reason |
 //! |---|---|
-//! | 1 | no member: what was shown is no capability, another mesh's, another peer's or forged |
+//! | 1 | not a member: the capability is malformed, forged, or for another mesh or peer |
 //! | 2 | the capability has expired |
 //! | 3 | it was revoked |
-//! | 4 | it holds from a later time on |
-//! | 5 | the version isn't known |
+//! | 4 | it is not yet valid |
+//! | 5 | unknown version |
 //!
-//! An admin's node that refuses with code 2 or 3 may go on instead of ending there: with a
-//! capability that lets the other in, and its length (the rules 13 and 14 of
-//! [`proto::access`](crate::proto::access)). The other adopts it and shows it, with its length, and
-//! is told again whether it may come in. Nodes that don't know this end where they were refused.
+//! An admin node that refuses with code 2 or 3 may continue by sending a length-prefixed
+//! replacement capability (rules 13 and 14 of [`proto::access`](crate::proto::access)). The peer
+//! adopts it, presents it with its length, and receives a second verdict. Nodes without this
+//! extension stop at the refusal.
 //!
-//! A listener shows nothing of itself to who isn't a member, and only those whose capability an
-//! admin did sign learn more than that they are none.
+//! A listener reveals nothing about itself to non-members. Only peers whose capability an admin
+//! really signed get a more specific reason than "not a member".
 
 use std::{future::Future, io, pin::pin, time::Duration};
 
@@ -42,27 +42,27 @@ use libp2p::{
     },
 };
 
-use super::Door;
-use crate::{
-    identity::public_key,
-    proto::access::{Capability, MAX_CAPABILITY, Pass, Refusal},
+use super::{
+    Admission,
+    proto::{Capability, MAX_CAPABILITY, Pass, Refusal},
 };
+use crate::identity::public_key;
 
 const VERSION: u8 = 1;
-const WELCOME: u8 = 0;
+const ACCEPTED: u8 = 0;
 
-/// How long the exchange may take.
+/// Timeout for the whole exchange.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a refused peer has to read why.
+/// Time for a refused peer to read the reason.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Why a connection isn't made.
+/// An error in the exchange, which aborts the connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExchangeError {
     #[error("refused: {0}")]
     Refused(String),
     #[error("not let in: {0}")]
-    NotLetIn(Refusal),
+    NotAdmitted(Refusal),
     #[error("not let in: it shows no capability")]
     NoCapability,
     #[error("not let in: its key is not Ed25519, as every member's is")]
@@ -79,40 +79,40 @@ impl From<io::Error> for ExchangeError {
     }
 }
 
-/// Exchanges capabilities on a fresh connection, and gives it back if both ends are members.
+/// Exchanges capabilities on a new connection and returns it if both ends are members.
 pub(crate) async fn exchange(
-    door: Door,
+    admission: Admission,
     peer: PeerId,
     muxer: StreamMuxerBox,
     point: ConnectedPoint,
 ) -> Result<(PeerId, StreamMuxerBox), ExchangeError> {
-    // When both ends dial at once to punch a hole, one of the two dials as a listener.
+    // In a simultaneous open for hole punching, one of the dialers acts as the listener.
     let dials = matches!(point, ConnectedPoint::Dialer { role_override: Endpoint::Dialer, .. });
-    let result = match tokio::time::timeout(TIMEOUT, run(&door, peer, muxer, dials)).await {
+    let result = match tokio::time::timeout(TIMEOUT, run(&admission, peer, muxer, dials)).await {
         Ok(result) => result,
         Err(_) => Err(ExchangeError::Timeout),
     };
     if let Err(error) = &result {
-        report(&door, &peer, error);
+        log_failure(&admission, &peer, error);
     }
     result.map(|muxer| (peer, muxer))
 }
 
-/// Strangers come and go; a member that is refused is worth a line.
-fn report(door: &Door, peer: &PeerId, error: &ExchangeError) {
+/// Logs a failed exchange. Refusing a non-member is routine; refusing a member is not.
+fn log_failure(admission: &Admission, peer: &PeerId, error: &ExchangeError) {
     match error {
         ExchangeError::Refused(why) => {
-            // Each attempt fails alike: the first is worth a warning.
-            match door.refused(why) {
+            // Every attempt fails the same way, so warn only on the first.
+            match admission.on_refused(why) {
                 true => tracing::warn!(%peer, why, "a node of the mesh refused this one"),
                 false => tracing::debug!(%peer, why, "refused again"),
             }
         }
-        ExchangeError::NotLetIn(
+        ExchangeError::NotAdmitted(
             refusal @ (Refusal::Expired { .. } | Refusal::Revoked { .. } | Refusal::NotYet { .. }),
         ) => {
             let key = public_key(peer);
-            match key.is_some_and(|key| door.turned_away(key, *refusal)) {
+            match key.is_some_and(|key| admission.record_rejected(key, *refusal)) {
                 true => tracing::info!(%peer, %refusal, "refused a member"),
                 false => tracing::debug!(%peer, %refusal, "refused a member again"),
             }
@@ -122,7 +122,7 @@ fn report(door: &Door, peer: &PeerId, error: &ExchangeError) {
 }
 
 async fn run(
-    door: &Door,
+    admission: &Admission,
     peer: PeerId,
     mut muxer: StreamMuxerBox,
     dials: bool,
@@ -139,28 +139,28 @@ async fn run(
         false => muxer.poll_inbound_unpin(cx),
     });
     let stream = stream.await?;
-    let talk = async {
+    let handshake = async {
         let mut stream = stream;
         let result = match dials {
-            true => dial(door, &key, &mut stream).await,
-            false => listen(door, &key, &mut stream).await,
+            true => dial(admission, &key, &mut stream).await,
+            false => listen(admission, &key, &mut stream).await,
         };
-        if matches!(result, Err(ExchangeError::NotLetIn(_) | ExchangeError::NoCapability)) {
-            // Dropping the connection at once could overtake the answer.
-            let _ = tokio::time::timeout(LINGER, until_end(&mut stream)).await;
+        if matches!(result, Err(ExchangeError::NotAdmitted(_) | ExchangeError::NoCapability)) {
+            // Dropping the connection immediately could discard the reply.
+            let _ = tokio::time::timeout(LINGER, drain(&mut stream)).await;
         }
         result
     };
-    let shown = drive(&mut muxer, talk).await?;
-    door.let_in(key, shown);
+    let presented = drive(&mut muxer, handshake).await?;
+    admission.record_presented(key, presented);
     Ok(muxer)
 }
 
-/// Polls a future, and the connection that it needs. Streams that the other end opens meanwhile
-/// stay with the connection; an address that changes meanwhile is of no interest yet.
+/// Polls a future together with the connection that it uses. Inbound streams opened meanwhile stay
+/// queued in the connection; address changes are ignored.
 async fn drive<T>(
     muxer: &mut StreamMuxerBox,
-    talk: impl Future<Output = Result<T, ExchangeError>>,
+    handshake: impl Future<Output = Result<T, ExchangeError>>,
 ) -> Result<T, ExchangeError> {
     let background = poll_fn(|cx| {
         loop {
@@ -171,10 +171,10 @@ async fn drive<T>(
             }
         }
     });
-    // What has arrived is read before the loss of the connection is believed.
-    match select(pin!(talk), pin!(background)).await {
+    // Process received data before reporting the connection as lost.
+    match select(pin!(handshake), pin!(background)).await {
         Either::Left((result, _)) => result,
-        Either::Right((error, talk)) => match futures::FutureExt::now_or_never(talk) {
+        Either::Right((error, handshake)) => match futures::FutureExt::now_or_never(handshake) {
             Some(result) => result,
             None => Err(error.into()),
         },
@@ -182,20 +182,20 @@ async fn drive<T>(
 }
 
 async fn dial(
-    door: &Door,
+    admission: &Admission,
     peer: &PublicKey,
     stream: &mut SubstreamBox,
 ) -> Result<Capability, ExchangeError> {
-    let (own, pass) = door.own();
-    show(door, stream, &pass, [&[VERSION][..], &framed(&own)].concat()).await?;
-    let shown = judge(door, peer, stream).await?;
-    stream.write_all(&[WELCOME]).await?;
+    let (own, pass) = admission.own();
+    present(admission, stream, &pass, [&[VERSION][..], &framed(&own)].concat()).await?;
+    let presented = check_peer(admission, peer, stream).await?;
+    stream.write_all(&[ACCEPTED]).await?;
     stream.close().await?;
-    Ok(shown)
+    Ok(presented)
 }
 
 async fn listen(
-    door: &Door,
+    admission: &Admission,
     peer: &PublicKey,
     stream: &mut SubstreamBox,
 ) -> Result<Capability, ExchangeError> {
@@ -203,67 +203,69 @@ async fn listen(
         refuse(stream, 5).await?;
         return Err(ExchangeError::NoCapability);
     }
-    let shown = judge(door, peer, stream).await?;
-    let (own, pass) = door.own();
-    show(door, stream, &pass, [&[WELCOME][..], &framed(&own)].concat()).await?;
+    let presented = check_peer(admission, peer, stream).await?;
+    let (own, pass) = admission.own();
+    present(admission, stream, &pass, [&[ACCEPTED][..], &framed(&own)].concat()).await?;
     stream.close().await?;
-    Ok(shown)
+    Ok(presented)
 }
 
-/// Says what lets this node in, and shows what it is given instead if that is refused.
-async fn show(
-    door: &Door,
+/// Presents this node's capability and, if refused, any replacement that the peer issues.
+async fn present(
+    admission: &Admission,
     stream: &mut SubstreamBox,
     own: &Pass,
-    mut says: Vec<u8>,
+    mut message: Vec<u8>,
 ) -> Result<(), ExchangeError> {
-    let mut is_given = false;
+    let mut is_renewed = false;
     loop {
-        stream.write_all(&says).await?;
+        stream.write_all(&message).await?;
         stream.flush().await?;
         let code = match read_byte(stream).await? {
-            WELCOME => return Ok(()),
+            ACCEPTED => return Ok(()),
             code => code,
         };
         let refused = || ExchangeError::Refused(reason(code, own));
-        // Who has nothing to give ends the stream here.
-        let given = read_capability(stream).await.ok().flatten();
-        let given = given.filter(|given| !is_given && door.give(given)).ok_or_else(refused)?;
+        // A peer with no replacement to offer closes the stream here.
+        let renewed = read_capability(stream).await.ok().flatten();
+        let renewed = renewed
+            .filter(|renewed| !is_renewed && admission.accept_renewal(renewed))
+            .ok_or_else(refused)?;
         tracing::info!("an admin's node renewed the membership that members refused");
-        (is_given, says) = (true, framed(&given.encode()));
+        (is_renewed, message) = (true, framed(&renewed.encode()));
     }
 }
 
-/// Reads what the other shows, and tells it if that isn't enough. An admin's node may give it
-/// something better, which it shows then.
-async fn judge(
-    door: &Door,
+/// Reads and checks the peer's capability, replying with a refusal if it is invalid. An admin node
+/// may issue a replacement, which the peer then presents.
+async fn check_peer(
+    admission: &Admission,
     peer: &PublicKey,
     stream: &mut SubstreamBox,
 ) -> Result<Capability, ExchangeError> {
-    let Some(shown) = read_capability(stream).await? else {
+    let Some(presented) = read_capability(stream).await? else {
         refuse(stream, 1).await?;
         return Err(ExchangeError::NoCapability);
     };
-    let Err(refusal) = door.check(peer, &shown) else { return Ok(shown) };
-    if let Some(renewed) = door.readmit(peer, &shown) {
+    let Err(refusal) = admission.check(peer, &presented) else { return Ok(presented) };
+    if let Some(renewed) = admission.readmit(peer, &presented) {
         let renewed = renewed.encode();
         stream.write_all(&[&[code(&refusal)][..], &framed(&renewed)].concat()).await?;
         stream.flush().await?;
-        // One of an earlier release is gone by now.
+        // A peer of an earlier release has disconnected by now.
         let again = read_capability(stream).await.ok().flatten();
-        if let Some(again) = again.filter(|again| door.check(peer, again).is_ok()) {
+        if let Some(again) = again.filter(|again| admission.check(peer, again).is_ok()) {
             tracing::info!(peer = %crate::identity::peer_id(peer), %refusal, "renewed a member");
             return Ok(again);
         }
     }
-    // That the other is gone already changes nothing.
+    // The peer may already be gone, which doesn't change the result.
     let _ = refuse(stream, code(&refusal)).await;
-    Err(ExchangeError::NotLetIn(refusal))
+    Err(ExchangeError::NotAdmitted(refusal))
 }
 
-/// Waits until the other end has read and closed, or has sent far more than there is to say.
-async fn until_end(stream: &mut SubstreamBox) {
+/// Discards input until the peer closes the stream or has sent far too much.
+async fn drain(stream: &mut SubstreamBox) {
     let mut buffer = [0; 1024];
     for _ in 0..1024 {
         match stream.read(&mut buffer).await {
@@ -312,7 +314,7 @@ fn code(refusal: &Refusal) -> u8 {
     }
 }
 
-/// What a refusal means to the one who is refused.
+/// Explains a refusal code to the user of the refused node.
 fn reason(code: u8, own: &Pass) -> String {
     let text = match code {
         1 => "it takes this node for no member of its mesh; is it another mesh's node?",

@@ -1,4 +1,4 @@
-//! One download: runs the fetch protocol, and a task for each provider's stream.
+//! The download task, which runs the fetch protocol and spawns a task per provider stream.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -18,71 +18,67 @@ use tokio::{
 };
 
 use super::{
-    TICK,
     handle::GetError,
     metrics::Metrics,
+    proto::{
+        GROUP, Ranges,
+        fetch::{Blame, Config, Fetch, Input, Output, ProviderError, Reason, Stats},
+    },
     provider::{self, ToProvider},
     store::{BlobStatus, BlobStore, Download},
 };
 use crate::{
-    clock::Clock,
+    common::{clock::Clock, proto::budget::Fault},
+    driver::Command,
     identity::peer_id,
-    network::Command,
-    proto::{
-        blob::{
-            GROUP, Ranges,
-            fetch::{Blame, Config, Fetch, Input, Output, Reason, Stats, Trouble},
-        },
-        budget::Fault,
-    },
 };
 
-/// A download that has found nobody for so long is idle.
-const IDLE: Duration = Duration::from_secs(2);
+/// Time without any provider after which a download counts as idle.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Who waits for a blob, or for a part of it.
+/// A caller waiting for a blob, or for a range of it.
 #[derive(Debug)]
-pub(crate) struct Join {
-    /// Nodes to ask first.
+pub(crate) struct Waiter {
+    /// Providers to try first.
     pub(super) from: Vec<PublicKey>,
-    /// The collection that it is in: who holds that is likely to hold this.
+    /// The collection containing the blob. Its holders are likely to hold the blob too.
     pub(super) within: Option<BlobId>,
-    /// Bytes wanted; all of it if `None`.
+    /// The requested byte range, or `None` for the whole blob.
     pub(super) range: Option<Range<u64>>,
     /// Bytes held so far, and the size once it is proved.
     pub(super) progress: Option<watch::Sender<(u64, Option<u64>)>>,
-    /// How long to look for somebody who has it; as long as the fetch does if `None`.
+    /// Timeout for finding a provider. If `None`, the fetch's own timeout applies.
     pub(super) look_for: Option<Duration>,
     pub(super) done: oneshot::Sender<Result<(), GetError>>,
 }
 
-/// What the driver tells a download.
+/// A message from the driver to a download task.
 #[derive(Debug)]
 pub(super) enum ToDownload {
-    Join(Join),
+    Join(Waiter),
     Found { peer: PublicKey, preferred: bool },
 }
 
-/// What a download tells the driver.
+/// An event from a download task to the driver.
 #[derive(Debug)]
 pub(super) enum FromDownload {
-    /// Look for more providers.
-    Want(BlobId),
+    /// The download needs more providers.
+    WantProviders(BlobId),
     Useless {
         id: BlobId,
         peer: PublicKey,
     },
-    /// It has ended.
+    /// The download has ended.
     Ended {
         id: BlobId,
-        /// Whether the blob is whole.
+        /// Whether the blob is complete.
         is_whole: bool,
-        /// Who came just when nobody else wanted it any more: for them it begins anew.
-        late: Vec<Join>,
+        /// Waiters that joined just as the download was cancelled. It is restarted for them.
+        late: Vec<Waiter>,
     },
 }
 
-/// What a download is made of.
+/// The dependencies of a download task.
 pub(super) struct Parts {
     pub(super) id: BlobId,
     pub(super) within: Option<BlobId>,
@@ -92,8 +88,8 @@ pub(super) struct Parts {
     pub(super) store: BlobStore,
     pub(super) network: mpsc::Sender<Command>,
     pub(super) protocol: StreamProtocol,
-    pub(super) told: mpsc::Sender<FromDownload>,
-    /// Whether there is nobody to ask.
+    pub(super) events: mpsc::Sender<FromDownload>,
+    /// Whether no provider is available.
     pub(super) is_idle: Arc<AtomicBool>,
 }
 
@@ -101,25 +97,25 @@ pub(super) struct DownloadTask {
     parts: Parts,
     fetch: Fetch,
     size: Option<u64>,
-    /// Keeps what is held from being evicted.
+    /// Protects the partial blob from eviction.
     in_use: Option<Download>,
-    joined: BTreeMap<u64, Join>,
-    /// Until when those among them wait who don't wait as long as the fetch does.
-    patience: BTreeMap<u64, Time>,
-    /// When there was last somebody who may have the blob.
-    sourced: Time,
+    waiters: BTreeMap<u64, Waiter>,
+    /// Deadlines of the waiters that have their own search timeout.
+    deadlines: BTreeMap<u64, Time>,
+    /// The last time a potential provider was known.
+    last_source_at: Time,
     next_reader: u64,
     providers: BTreeMap<PublicKey, Provider>,
     next_stream: u64,
     streams: JoinSet<()>,
     inputs: Inputs,
-    /// What the driver is to be told.
-    news: VecDeque<FromDownload>,
-    counted: Stats,
+    /// Events not yet sent to the driver.
+    pending_events: VecDeque<FromDownload>,
+    last_stats: Stats,
     ended: Option<Result<(), GetError>>,
 }
 
-/// What streams say, each with its number.
+/// The channel for inputs from provider streams, each tagged with its stream number.
 type Inputs = (mpsc::Sender<(u64, Input)>, mpsc::Receiver<(u64, Input)>);
 
 struct Provider {
@@ -128,61 +124,61 @@ struct Provider {
 }
 
 impl DownloadTask {
-    /// Goes on where an earlier download has ended: looks at what is held, which may take time.
+    /// Resumes any earlier download. Checks the stored groups, which may be slow.
     pub(super) fn open(parts: Parts) -> Self {
         let held = held(&parts.store, &parts.id);
         let size = held.as_ref().map(|(size, _)| *size);
         Self {
-            sourced: parts.clock.now(),
-            patience: BTreeMap::new(),
+            last_source_at: parts.clock.now(),
+            deadlines: BTreeMap::new(),
             fetch: Fetch::new(parts.config.clone(), parts.id, held),
             in_use: size.and_then(|size| parts.store.begin(parts.id, size).ok()),
             parts,
             size,
-            joined: BTreeMap::new(),
+            waiters: BTreeMap::new(),
             next_reader: 0,
             providers: BTreeMap::new(),
             next_stream: 0,
             streams: JoinSet::new(),
             inputs: mpsc::channel(64),
-            news: VecDeque::new(),
-            counted: Stats::default(),
+            pending_events: VecDeque::new(),
+            last_stats: Stats::default(),
             ended: None,
         }
     }
 
-    /// Runs until the blob is here, nobody wants it any more, or it can't be had.
+    /// Runs until the blob is complete, no waiter is left, or the fetch fails.
     pub(super) async fn run(mut self, mut asked: mpsc::Receiver<ToDownload>) {
-        // It was begun for somebody, who is in the queue.
+        // The waiter that started this download is already in the queue.
         match asked.recv().await {
             None => return,
-            Some(first) => self.on_asked(first),
+            Some(first) => self.on_message(first),
         }
-        let mut look = self.parts.clock.now() + TICK;
+        let mut next_check = self.parts.clock.now() + TICK;
         loop {
-            for event in std::mem::take(&mut self.news) {
-                if self.parts.told.send(event).await.is_err() {
+            for event in std::mem::take(&mut self.pending_events) {
+                if self.parts.events.send(event).await.is_err() {
                     return;
                 }
             }
             if self.ended.is_some() {
                 break;
             }
-            let wake = self.fetch.poll_timeout().into_iter().chain([look]).min();
+            let wake = self.fetch.poll_timeout().into_iter().chain([next_check]).min();
             tokio::select! {
                 asked = asked.recv() => match asked {
                     None => return,
-                    Some(asked) => self.on_asked(asked),
+                    Some(asked) => self.on_message(asked),
                 },
                 Some((stream, input)) = self.inputs.1.recv() => self.on_stream(stream, input),
                 Some(_) = self.streams.join_next(), if !self.streams.is_empty() => {}
                 () = self.parts.clock.sleep_until(wake) => {
                     self.handle(Input::Timeout);
                     let now = self.parts.clock.now();
-                    if now >= look {
-                        look = now + TICK;
-                        self.look_for_sources(now);
-                        self.look_for_readers();
+                    if now >= next_check {
+                        next_check = now + TICK;
+                        self.check_sources(now);
+                        self.check_waiters();
                     }
                 }
             }
@@ -190,9 +186,9 @@ impl DownloadTask {
         self.end(asked).await;
     }
 
-    fn on_asked(&mut self, asked: ToDownload) {
+    fn on_message(&mut self, asked: ToDownload) {
         match asked {
-            ToDownload::Join(join) => self.join(join),
+            ToDownload::Join(waiter) => self.join(waiter),
             ToDownload::Found { peer, preferred } => {
                 self.handle(Input::Found { peer, preferred });
             }
@@ -209,74 +205,74 @@ impl DownloadTask {
         });
         self.in_use = None;
         let (id, is_whole) = (self.parts.id, result.is_ok());
-        // Who joins from now on is told by the driver, which begins anew.
+        // Waiters that join from now on are handled by the driver, which starts a new download.
         asked.close();
         let mut late = Vec::new();
         while let Some(left) = asked.recv().await {
-            if let ToDownload::Join(join) = left {
-                late.push(join);
+            if let ToDownload::Join(waiter) = left {
+                late.push(waiter);
             }
         }
-        let mut joined: Vec<Join> = self.joined.into_values().collect();
+        let mut waiters: Vec<Waiter> = self.waiters.into_values().collect();
         if !matches!(result, Err(GetError::Cancelled)) {
-            joined.append(&mut late);
+            waiters.append(&mut late);
         }
-        let _ = self.parts.told.send(FromDownload::Ended { id, is_whole, late }).await;
-        for join in joined {
-            let _ = join.done.send(result.clone());
+        let _ = self.parts.events.send(FromDownload::Ended { id, is_whole, late }).await;
+        for waiter in waiters {
+            let _ = waiter.done.send(result.clone());
         }
     }
 
-    fn join(&mut self, join: Join) {
+    fn join(&mut self, waiter: Waiter) {
         let reader = self.next_reader;
         self.next_reader += 1;
-        // Patience begins with the first input.
+        // The fetch's timeout starts with its first input.
         self.handle(Input::Timeout);
-        for peer in &join.from {
+        for peer in &waiter.from {
             self.handle(Input::Found { peer: *peer, preferred: true });
         }
-        if let Some(range) = &join.range {
+        if let Some(range) = &waiter.range {
             let groups = range.start / GROUP..range.end.div_ceil(GROUP).max(1);
             self.handle(Input::Want { reader, groups });
         }
-        let until = join.look_for.map(|patience| self.parts.clock.now() + patience);
-        self.patience.extend(until.map(|until| (reader, until)));
-        self.joined.insert(reader, join);
-        self.look_for_readers();
+        let until = waiter.look_for.map(|timeout| self.parts.clock.now() + timeout);
+        self.deadlines.extend(until.map(|until| (reader, until)));
+        self.waiters.insert(reader, waiter);
+        self.check_waiters();
     }
 
-    /// While nobody is known who may have the blob, those whose patience is over are told so.
-    fn look_for_sources(&mut self, now: Time) {
+    /// Fails waiters whose deadline has passed, as long as no potential provider is known.
+    fn check_sources(&mut self, now: Time) {
         if self.fetch.has_source() {
-            self.sourced = now;
+            self.last_source_at = now;
         }
-        let since = now.since(self.sourced);
-        self.parts.is_idle.store(since >= IDLE, Ordering::Relaxed);
-        self.patience.retain(|reader, _| self.joined.contains_key(reader));
+        let since = now.since(self.last_source_at);
+        self.parts.is_idle.store(since >= IDLE_AFTER, Ordering::Relaxed);
+        self.deadlines.retain(|reader, _| self.waiters.contains_key(reader));
         if since == Duration::ZERO {
             return;
         }
-        let tired = self.patience.iter().filter(|(_, until)| **until <= now);
-        for reader in tired.map(|(reader, _)| *reader).collect::<Vec<_>>() {
-            self.patience.remove(&reader);
-            if let Some(join) = self.joined.remove(&reader) {
+        let expired = self.deadlines.iter().filter(|(_, until)| **until <= now);
+        for reader in expired.map(|(reader, _)| *reader).collect::<Vec<_>>() {
+            self.deadlines.remove(&reader);
+            if let Some(waiter) = self.waiters.remove(&reader) {
                 self.handle(Input::Unwant { reader });
                 let peers = self.fetch.troubles();
-                let _ = join.done.send(Err(no_providers(self.parts.id, &peers)));
+                let _ = waiter.done.send(Err(no_providers(self.parts.id, &peers)));
             }
         }
     }
 
-    /// Serves those whose part is here, and forgets those who don't wait any more.
-    fn look_for_readers(&mut self) {
-        self.joined.retain(|_, join| !join.done.is_closed());
-        if self.joined.is_empty() {
+    /// Completes waiters whose range has arrived, and drops waiters that have gone away.
+    fn check_waiters(&mut self) {
+        self.waiters.retain(|_, waiter| !waiter.done.is_closed());
+        if self.waiters.is_empty() {
             return self.handle(Input::Cancel);
         }
         let partial: Vec<u64> = self
-            .joined
+            .waiters
             .iter()
-            .filter(|(_, join)| join.range.is_some())
+            .filter(|(_, waiter)| waiter.range.is_some())
             .map(|(reader, _)| *reader)
             .collect();
         if partial.is_empty() {
@@ -287,17 +283,18 @@ impl DownloadTask {
         };
         let held: Ranges = held.into_iter().collect();
         for reader in partial {
-            let Some(range) = self.joined.get(&reader).and_then(|join| join.range.clone()) else {
+            let Some(range) = self.waiters.get(&reader).and_then(|waiter| waiter.range.clone())
+            else {
                 continue;
             };
             let groups = range.start / GROUP..range.end.min(size).div_ceil(GROUP);
             let is_here = self.size.is_some() && held.gaps(groups).next().is_none();
-            if is_here && let Some(join) = self.joined.remove(&reader) {
+            if is_here && let Some(waiter) = self.waiters.remove(&reader) {
                 self.handle(Input::Unwant { reader });
-                let _ = join.done.send(Ok(()));
+                let _ = waiter.done.send(Ok(()));
             }
         }
-        if self.joined.is_empty() {
+        if self.waiters.is_empty() {
             self.handle(Input::Cancel);
         }
     }
@@ -313,14 +310,14 @@ impl DownloadTask {
             | Input::Lost { peer } => Some(*peer),
             _ => None,
         };
-        // Nothing of a closed stream counts.
+        // Ignore inputs from closed streams.
         let is_current =
             peer.is_none_or(|peer| self.providers.get(&peer).is_some_and(|p| p.stream == stream));
         if is_current {
             let is_gain = matches!(input, Input::Verified { .. });
             self.handle(input);
-            if is_gain && self.joined.values().any(|join| join.range.is_some()) {
-                self.look_for_readers();
+            if is_gain && self.waiters.values().any(|waiter| waiter.range.is_some()) {
+                self.check_waiters();
             }
         }
     }
@@ -328,33 +325,33 @@ impl DownloadTask {
     fn handle(&mut self, input: Input) {
         self.fetch.handle(self.parts.clock.now(), input);
         while let Some(output) = self.fetch.poll_output() {
-            self.act(output);
+            self.on_output(output);
         }
         let stats = self.fetch.stats();
         let bytes = |now: u64, before: u64| (now - before) * GROUP;
-        self.parts.metrics.fetched.inc_by(bytes(stats.verified, self.counted.verified));
-        self.parts.metrics.excess.inc_by(bytes(stats.excess, self.counted.excess));
-        self.counted = stats;
+        self.parts.metrics.fetched.inc_by(bytes(stats.verified, self.last_stats.verified));
+        self.parts.metrics.excess.inc_by(bytes(stats.excess, self.last_stats.excess));
+        self.last_stats = stats;
     }
 
-    fn act(&mut self, output: Output) {
+    fn on_output(&mut self, output: Output) {
         let id = self.parts.id;
         match output {
             Output::Open { peer } => self.open_stream(peer),
             Output::Close { peer } => drop(self.providers.remove(&peer)),
             Output::Ask { peer, ask, size, groups } => {
-                self.tell(peer, ToProvider::Ask { ask, size, groups });
+                self.send_to(peer, ToProvider::Ask { ask, size, groups });
             }
-            Output::Cancel { peer, ask } => self.tell(peer, ToProvider::Cancel { ask }),
+            Output::Cancel { peer, ask } => self.send_to(peer, ToProvider::Cancel { ask }),
             Output::Proved { size } => {
                 self.size = Some(size);
                 self.in_use = self.parts.store.begin(id, size).ok();
-                self.report(0);
+                self.report_progress(0);
             }
             Output::Blame { peer, blame } => self.blame(peer, blame),
-            Output::Useless { peer } => self.tell_of(|id| FromDownload::Useless { id, peer }),
-            Output::WantProviders => self.tell_of(FromDownload::Want),
-            Output::Progress { held, .. } => self.report(held),
+            Output::Useless { peer } => self.emit(|id| FromDownload::Useless { id, peer }),
+            Output::WantProviders => self.emit(FromDownload::WantProviders),
+            Output::Progress { held, .. } => self.report_progress(held),
             Output::Done => self.ended = Some(Ok(())),
             Output::Failed(failure) => {
                 self.ended = Some(Err(match failure.reason {
@@ -366,9 +363,9 @@ impl DownloadTask {
         }
     }
 
-    fn report(&self, groups: u64) {
+    fn report_progress(&self, groups: u64) {
         let bytes = self.size.map_or(groups * GROUP, |size| (groups * GROUP).min(size));
-        for progress in self.joined.values().filter_map(|join| join.progress.as_ref()) {
+        for progress in self.waiters.values().filter_map(|waiter| waiter.progress.as_ref()) {
             progress.send_replace((bytes, self.size));
         }
     }
@@ -381,59 +378,62 @@ impl DownloadTask {
             store: self.parts.store.clone(),
             network: self.parts.network.clone(),
             protocol: self.parts.protocol.clone(),
-            told: self.inputs.0.clone(),
+            inputs: self.inputs.0.clone(),
         };
         self.streams.spawn(provider::run(parts, peer, self.next_stream, asked));
         self.providers.insert(peer, Provider { stream: self.next_stream, queue });
     }
 
-    fn tell(&mut self, peer: PublicKey, what: ToProvider) {
+    fn send_to(&mut self, peer: PublicKey, message: ToProvider) {
         let Some(provider) = self.providers.get(&peer) else { return };
-        if provider.queue.try_send(what).is_err() {
-            // Its task has ended, and says so, or is stuck.
+        if provider.queue.try_send(message).is_err() {
+            // The stream's task has either ended, which it reports itself, or is stuck.
             let stream = provider.stream;
             let _ = self.inputs.0.try_send((stream, Input::Lost { peer }));
         }
     }
 
-    /// What is told of the blob is told of its collection, and before: whoever holds that helps
-    /// with all that is in it.
-    fn tell_of(&mut self, what: impl Fn(BlobId) -> FromDownload) {
+    /// Queues an event for the blob's collection and then for the blob, because a holder of the
+    /// collection can help with all of its files.
+    fn emit(&mut self, message: impl Fn(BlobId) -> FromDownload) {
         let both = [self.parts.within, Some(self.parts.id)];
-        self.news.extend(both.into_iter().flatten().map(what));
+        self.pending_events.extend(both.into_iter().flatten().map(message));
     }
 
     fn blame(&mut self, peer: PublicKey, blame: Blame) {
         let id = self.parts.id;
         tracing::warn!(peer = %peer_id(&peer), blob = %id, %blame, "a provider lied");
-        self.tell_of(|id| FromDownload::Useless { id, peer });
+        self.emit(|id| FromDownload::Useless { id, peer });
         let fault = match blame {
             Blame::WrongBytes | Blame::FalseSize => Fault::Forged,
-            // An honest one may have lost it meanwhile.
+            // An honest provider may have lost the data in the meantime.
             Blame::FalseClaim => return,
             Blame::Protocol => Fault::Malformed,
         };
-        // A full queue spares it once.
+        // If the queue is full, this penalty is skipped.
         let _ = self.parts.network.try_send(Command::Penalize { peer, fault });
     }
 }
 
-fn no_providers(id: BlobId, peers: &[(PublicKey, Trouble)]) -> GetError {
+fn no_providers(id: BlobId, peers: &[(PublicKey, ProviderError)]) -> GetError {
     let peers = peers.iter().map(|(peer, why)| (peer_id(peer), *why)).collect();
     GetError::NoProviders { id, peers: Arc::new(peers) }
 }
 
-/// What the store holds of a blob under a proved size.
+/// Returns the size and stored groups of a partial blob, if its size is proved.
 fn held(store: &BlobStore, id: &BlobId) -> Option<(u64, Ranges)> {
     let BlobStatus::Partial { size, proved: true, .. } = store.status(id) else { return None };
-    // Looks at what a crash has left, and holds on to it meanwhile.
+    // Verifies the data left by a crash, and protects it from eviction meanwhile.
     let download = store.begin(*id, size).ok()?;
-    let mut held: Ranges = std::iter::once(0..crate::proto::blob::groups_of(size)).collect();
+    let mut held: Ranges = std::iter::once(0..crate::blobs::proto::groups_of(size)).collect();
     for gap in download.missing() {
         held.remove(gap);
     }
     Some((size, held))
 }
+
+/// Interval between checks of served blobs and waiting callers.
+pub(super) const TICK: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
@@ -442,13 +442,13 @@ mod tests {
 
     fn join(done: oneshot::Sender<Result<(), GetError>>) -> ToDownload {
         let (from, look_for) = (Vec::new(), None);
-        ToDownload::Join(Join { from, within: None, range: None, progress: None, look_for, done })
+        ToDownload::Join(Waiter { from, within: None, range: None, progress: None, look_for, done })
     }
 
     #[tokio::test]
     async fn who_comes_as_others_give_up_is_not_cancelled_with_them() {
         let (network, _) = mpsc::channel(1);
-        let (told, mut events) = mpsc::channel(8);
+        let (sender, mut events) = mpsc::channel(8);
         let task = DownloadTask::open(Parts {
             id: BlobId::of(b"nobody has it"),
             within: None,
@@ -458,11 +458,11 @@ mod tests {
             store: BlobStore::temporary(Options::default()).unwrap(),
             network,
             protocol: StreamProtocol::new("/blob"),
-            told,
+            events: sender,
             is_idle: Arc::default(),
         });
         let (queue, asked) = mpsc::channel(8);
-        // The first has gone before it is heard.
+        // The first waiter is gone before its request is received.
         queue.send(join(oneshot::channel().0)).await.unwrap();
         let (done, mut waits) = oneshot::channel();
         queue.send(join(done)).await.unwrap();

@@ -1,4 +1,4 @@
-//! What a program holds of a node's blobs.
+//! The public handle to a node's blobs.
 
 use std::{
     fmt,
@@ -18,50 +18,50 @@ use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    download::Join,
-    driver::Request,
+    download::Waiter,
+    proto::fetch::ProviderError,
     store::{
         AddError, Added, BlobInfo, BlobStatus, BlobStore, Collection, ExportError, Pin, PinError,
-        Reach, ReadError, RemoveError,
+        PinScope, ReadError, RemoveError,
     },
+    task::Request,
 };
 use crate::{
+    common::handle::{Closed, KeepAlive},
     identity::public_key,
-    node::{Closed, Node},
-    proto::blob::fetch::Trouble,
 };
 
-/// Files of a collection that are fetched at a time.
-const AT_ONCE: usize = 8;
+/// Maximum number of a collection's files fetched concurrently.
+const MAX_CONCURRENT_FILES: usize = 8;
 
-/// Most bytes that one [`Blobs::read`] gives.
+/// Maximum number of bytes returned by one [`Blobs::read`].
 pub const MAX_READ: u64 = 64 * 1024 * 1024;
 
-/// The blobs of a node: content called by its BLAKE3 hash.
+/// A handle to a node's blobs: content addressed by its BLAKE3 hash.
 ///
-/// **Promise.** What comes out has the hash that was asked for: each group of 16 KiB is verified
-/// before it is written, and again when it is read or sent. Whoever sends a wrong byte is named in
-/// the log, scored down and not asked again. A download goes on where an earlier one has ended, of
-/// this run or of one before. What is [added](Self::add_path) is synced to disk before its id is
-/// told. The node serves what it holds, in parts too, to every node of the mesh.
+/// **Promise.** Returned content always matches the requested hash: each 16 KiB group is verified
+/// before it is written, and again when it is read or sent. A peer that sends a wrong byte is
+/// logged, penalized and not used again. Downloads resume where they stopped, even after a restart.
+/// [Added](Self::add_path) content is synced to disk before its id is returned. The node serves its
+/// blobs, including partial ones, to every node of the mesh.
 ///
-/// **Bounds.** The store has a quota (`blobs.store` in [`Config`](crate::Config)); what isn't
-/// pinned is evicted to keep it. Nothing is kept over a restart without a data folder.
+/// **Bounds.** The store has a quota (`blobs.store` in [`Config`](crate::Config)), enforced by
+/// evicting unpinned blobs. Without a data folder, nothing survives a restart.
 ///
-/// **Cost.** A look by gossip and a stream to each of up to 8 holders; a hundredth more bytes than
-/// the content has, for hashes.
+/// **Cost.** One gossip query and a stream to each of up to 8 holders. Hashes add 1% to the bytes
+/// transferred.
 ///
 /// Cloning is cheap.
 #[derive(Clone)]
 pub struct Blobs {
-    /// Whoever has the blobs keeps the node running.
-    _node: Node,
     store: BlobStore,
     requests: mpsc::Sender<Request>,
     /// See [`within`](Self::within).
     within: Option<BlobId>,
     /// See [`look_for`](Self::look_for).
     look_for: Option<Duration>,
+    /// Dropped after the store, since it may signal that the data folder is released.
+    _node: KeepAlive,
 }
 
 impl fmt::Debug for Blobs {
@@ -70,42 +70,42 @@ impl fmt::Debug for Blobs {
     }
 }
 
-/// Runs what blocks. A panic in it is passed on.
+/// Runs `work` on a blocking thread, propagating any panic.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and nobody will see this.
+        // The runtime is shutting down, so the result will never be observed.
         Err(_) => std::future::pending().await,
     }
 }
 
 impl Blobs {
-    pub(crate) fn new(node: Node, store: BlobStore, requests: mpsc::Sender<Request>) -> Self {
+    pub(crate) fn new(node: KeepAlive, store: BlobStore, requests: mpsc::Sender<Request>) -> Self {
         Self { _node: node, store, requests, within: None, look_for: None }
     }
 
-    /// The same, for the files of a [`Collection`]: one that isn't here is first asked of those
-    /// that hold the collection. To look for it among all nodes takes half a second.
+    /// Returns a handle for the files of a [`Collection`]: a missing file is first requested from
+    /// the collection's holders. Searching all nodes for it takes half a second.
     pub fn within(&self, collection: BlobId) -> Self {
         Self { within: Some(collection), ..self.clone() }
     }
 
-    /// The same, where what isn't here is looked for at most so long: then, while nobody is known
-    /// who may have it, it counts as not to be had. Otherwise that takes two minutes, for whoever
-    /// has it may be on the way.
-    pub fn look_for(&self, patience: Duration) -> Self {
-        Self { look_for: Some(patience), ..self.clone() }
+    /// Returns a handle with a search timeout: after it, fetching a missing blob fails if no
+    /// potential provider is known. The default is two minutes, because a holder may be about to
+    /// come online.
+    pub fn look_for(&self, timeout: Duration) -> Self {
+        Self { look_for: Some(timeout), ..self.clone() }
     }
 
-    /// The store on disk, whose calls block.
+    /// Returns the on-disk store. Its methods block.
     pub fn store(&self) -> &BlobStore {
         &self.store
     }
 
-    /// Adds a file, or a folder as a [`Collection`]. `progress` hears how many bytes are done.
+    /// Adds a file, or a folder as a [`Collection`]. `progress` receives the bytes read so far.
     ///
-    /// Cancelling doesn't stop it.
+    /// Dropping the future doesn't stop the operation.
     pub async fn add_path(
         &self,
         path: impl Into<PathBuf>,
@@ -113,41 +113,47 @@ impl Blobs {
     ) -> Result<Added, AddError> {
         let (store, path) = (self.store.clone(), path.into());
         let added = blocking(move || store.add_path(&path, &mut progress)).await?;
-        self.held(&added).await;
+        self.announce(&added).await;
         Ok(added)
     }
 
-    /// Adds what is in memory.
+    /// Adds bytes from memory.
     pub async fn add_bytes(&self, bytes: impl Into<Bytes>) -> Result<Added, AddError> {
         let (store, bytes) = (self.store.clone(), bytes.into());
         let added = blocking(move || store.add_bytes(&bytes)).await?;
-        self.held(&added).await;
+        self.announce(&added).await;
         Ok(added)
     }
 
-    /// Adds all that a reader gives. Cancelling doesn't stop it.
+    /// Adds a reader's entire content. Dropping the future doesn't stop the operation.
     pub async fn add_reader(
         &self,
         mut reader: impl Read + Send + 'static,
     ) -> Result<Added, AddError> {
         let store = self.store.clone();
         let added = blocking(move || store.add_reader(&mut reader, &mut |_| {})).await?;
-        self.held(&added).await;
+        self.announce(&added).await;
         Ok(added)
     }
 
-    async fn held(&self, added: &Added) {
-        // The node has stopped, and tells nobody any more.
+    async fn announce(&self, added: &Added) {
+        // This only fails if the node has stopped, and then there is nothing to announce.
         let _ = self.requests.send(Request::Hold { id: added.id() }).await;
     }
 
-    /// Has a blob here, whole; the download begins when the result is awaited.
-    pub fn get(&self, id: BlobId) -> Getting {
-        Getting { blobs: self.clone(), id, from: Vec::new(), progress: None, with_content: false }
+    /// Fetches a complete blob. The download starts when the result is awaited.
+    pub fn get(&self, id: BlobId) -> GetBuilder {
+        GetBuilder {
+            blobs: self.clone(),
+            id,
+            from: Vec::new(),
+            progress: None,
+            with_content: false,
+        }
     }
 
-    /// Reads bytes of a blob, from offset to offset, and fetches only the groups that they are in,
-    /// if they aren't here. What lies beyond the blob's end is left out. At most 64 MiB at a time.
+    /// Reads a byte range of a blob, fetching only the missing groups that cover it. The range is
+    /// truncated at the end of the blob. At most 64 MiB can be read at a time.
     pub async fn read(&self, id: BlobId, range: Range<u64>) -> Result<Bytes, GetError> {
         let len = range.end.saturating_sub(range.start);
         if len > MAX_READ {
@@ -168,8 +174,8 @@ impl Blobs {
         }
     }
 
-    /// Has a part of a blob here, asked of this node before others.
-    pub(crate) async fn have(
+    /// Fetches a byte range of a blob, trying `from` first.
+    pub(crate) async fn fetch_range(
         &self,
         id: BlobId,
         range: Range<u64>,
@@ -191,13 +197,13 @@ impl Blobs {
         let (done, ended) = oneshot::channel();
         let from = from.iter().filter_map(public_key).collect();
         let (within, look_for) = (self.within, self.look_for);
-        let join = Join { from, within, range, progress, look_for, done };
-        self.requests.send(Request::Get { id, join }).await.map_err(|_| Closed)?;
+        let join = Waiter { from, within, range, progress, look_for, done };
+        self.requests.send(Request::Get { id, waiter: join }).await.map_err(|_| Closed)?;
         ended.await.map_err(|_| Closed)?
     }
 
-    /// Writes a blob, or the files of a collection, to a path where nothing is yet. All of it must
-    /// be here: [`get`](Self::get) it first.
+    /// Writes a blob, or the files of a collection, to a path that doesn't exist yet. The content
+    /// must be complete: [`get`](Self::get) it first.
     pub async fn export(
         &self,
         id: BlobId,
@@ -213,40 +219,40 @@ impl Blobs {
         .await
     }
 
-    /// The names and hashes in a collection that is here.
+    /// Returns the names and hashes in a locally stored collection.
     pub async fn collection(&self, id: BlobId) -> Result<Collection, ExportError> {
         let store = self.store.clone();
         blocking(move || store.collection(&id)).await
     }
 
-    /// What is here of a blob.
+    /// Returns how much of a blob is stored locally.
     pub fn status(&self, id: &BlobId) -> BlobStatus {
         self.store.status(id)
     }
 
-    /// All blobs that something is here of, ascending by id.
+    /// Lists all complete and partial blobs, in ascending order of id.
     pub fn list(&self) -> Vec<BlobInfo> {
         self.store.list()
     }
 
-    /// Keeps a blob from being evicted, under a name of the program's own.
-    pub async fn pin(&self, id: BlobId, name: &str, reach: Reach) -> Result<(), PinError> {
+    /// Protects a blob from eviction, under a name chosen by the caller.
+    pub async fn pin(&self, id: BlobId, name: &str, reach: PinScope) -> Result<(), PinError> {
         let (store, name) = (self.store.clone(), name.to_owned());
         blocking(move || store.pin(id, &name, reach)).await
     }
 
-    /// Takes a pin away.
+    /// Removes a pin.
     pub async fn unpin(&self, id: BlobId, name: &str) -> Result<(), PinError> {
         let (store, name) = (self.store.clone(), name.to_owned());
         blocking(move || store.unpin(&id, &name)).await
     }
 
-    /// All pins.
+    /// Lists all pins.
     pub fn pins(&self) -> Vec<Pin> {
         self.store.pins()
     }
 
-    /// Removes a blob that nobody uses and no pin needs.
+    /// Removes a blob that is neither in use nor pinned.
     pub async fn remove(&self, id: BlobId) -> Result<(), RemoveError> {
         let store = self.store.clone();
         blocking(move || store.remove(&id)).await?;
@@ -276,10 +282,10 @@ fn read(store: &BlobStore, id: &BlobId, range: &Range<u64>) -> Result<Bytes, Rea
     Ok(buffer.into())
 }
 
-/// A download that hasn't begun.
+/// A builder for a download, which starts when awaited.
 #[must_use = "a download begins when it is awaited"]
 #[derive(Debug)]
-pub struct Getting {
+pub struct GetBuilder {
     blobs: Blobs,
     id: BlobId,
     from: Vec<PeerId>,
@@ -287,27 +293,27 @@ pub struct Getting {
     with_content: bool,
 }
 
-impl Getting {
-    /// Asks this node before others.
+impl GetBuilder {
+    /// Tries `peer` before other providers.
     pub fn from(mut self, peer: PeerId) -> Self {
         self.from.push(peer);
         self
     }
 
-    /// Tells how many bytes are here, and of how many once that is proved.
+    /// Reports the bytes stored so far, and the total size once it is proved.
     pub fn progress(mut self, progress: watch::Sender<(u64, Option<u64>)>) -> Self {
         self.progress = Some(progress);
         self
     }
 
-    /// If the blob is a collection, has its files here, too.
+    /// Also fetches the files if the blob is a collection.
     pub fn with_content(mut self) -> Self {
         self.with_content = true;
         self
     }
 
     async fn run(self) -> Result<u64, GetError> {
-        let size = self.one(&self.blobs, self.id, self.progress.clone()).await?;
+        let size = self.fetch_one(&self.blobs, self.id, self.progress.clone()).await?;
         if !self.with_content {
             return Ok(size);
         }
@@ -316,8 +322,8 @@ impl Getting {
         let mut files = Vec::with_capacity(collection.len());
         files.extend(collection.iter().map(|(_, entry)| entry.id));
         let within = self.blobs.within(self.id);
-        let sizes = stream::iter(files).map(|id| self.one(&within, id, None));
-        let sizes = sizes.buffer_unordered(AT_ONCE);
+        let sizes = stream::iter(files).map(|id| self.fetch_one(&within, id, None));
+        let sizes = sizes.buffer_unordered(MAX_CONCURRENT_FILES);
         let count = |done: u64, of_file: u64| {
             let done = done + of_file;
             if let Some(progress) = &self.progress {
@@ -328,14 +334,14 @@ impl Getting {
         sizes.try_fold(0, count).await
     }
 
-    /// One blob, and its size.
-    async fn one(
+    /// Fetches one blob and returns its size.
+    async fn fetch_one(
         &self,
         blobs: &Blobs,
         id: BlobId,
         progress: Option<watch::Sender<(u64, Option<u64>)>>,
     ) -> Result<u64, GetError> {
-        // One that is evicted as soon as it is here is fetched once more, and not for ever.
+        // A blob that is evicted as soon as it completes is fetched again, but only once.
         for _ in 0..2 {
             if let BlobStatus::Complete { size } = blobs.status(&id) {
                 if let Some(progress) = &progress {
@@ -352,42 +358,42 @@ impl Getting {
     }
 }
 
-impl IntoFuture for Getting {
+impl IntoFuture for GetBuilder {
     type Output = Result<u64, GetError>;
     type IntoFuture = pin::Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Waits until the blob is here and synced, and gives its size in bytes. Cancelling stops the
-    /// download unless somebody else waits for it; what has come stays.
+    /// Waits until the blob is stored and synced, and returns its size in bytes. Cancelling stops
+    /// the download unless another caller is waiting for it. Received data is retained.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
     }
 }
 
-/// Why a blob isn't here.
+/// An error fetching or reading a blob.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GetError {
-    /// Nobody sends it.
-    #[error("nobody who can be reached sends the blob {id}{}", tell(peers))]
+    /// No reachable peer provides the blob.
+    #[error("nobody who can be reached sends the blob {id}{}", describe(peers))]
     NoProviders {
         /// The blob.
         id: BlobId,
-        /// What went wrong with those that were asked.
-        peers: Arc<Vec<(PeerId, Trouble)>>,
+        /// The error for each provider that was tried.
+        peers: Arc<Vec<(PeerId, ProviderError)>>,
     },
-    /// It can't be written: the log says why.
+    /// The blob can't be written. The cause is logged.
     #[error("the blob can't be kept: see to the disk and the quota, and try again")]
     Store,
-    /// What is on disk can't be read.
+    /// The stored data can't be read.
     #[error("{0}")]
     File(String),
-    /// More than can be read at a time.
+    /// The range is too large for a single read.
     #[error("{len} bytes are too many to read at once; the most is {MAX_READ}")]
     TooMuch {
-        /// Bytes asked for.
+        /// The number of bytes requested.
         len: u64,
     },
-    /// Nobody waits for it any more.
+    /// No caller is waiting for the download any more.
     #[error("the download was cancelled")]
     Cancelled,
     /// The node has stopped.
@@ -395,10 +401,10 @@ pub enum GetError {
     Closed(#[from] Closed),
 }
 
-fn tell(peers: &[(PeerId, Trouble)]) -> String {
+fn describe(peers: &[(PeerId, ProviderError)]) -> String {
     let mut text = String::new();
-    for (peer, trouble) in peers.iter().take(3) {
-        text.push_str(&format!("; {peer} {trouble}"));
+    for (peer, error) in peers.iter().take(3) {
+        text.push_str(&format!("; {peer} {error}"));
     }
     text
 }

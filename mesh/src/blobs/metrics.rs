@@ -1,4 +1,4 @@
-//! What blobs count.
+//! Blob metrics.
 
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -9,11 +9,11 @@ use crate::metrics::{Reason, Registrar};
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
-    /// Bytes of groups that were verified and kept.
+    /// Bytes of groups that were verified and stored.
     pub(super) fetched: Counter,
-    /// Bytes of groups that were verified, though they were held.
+    /// Bytes of verified groups that were already stored.
     pub(super) excess: Counter,
-    /// Bytes written to others.
+    /// Bytes sent to peers.
     pub(super) served: Counter,
     downloads: Family<Reason, Counter>,
     pub(super) stored: Gauge,

@@ -1,4 +1,4 @@
-//! One stream to a node that we fetch from: asks go out, pieces come in and are verified.
+//! A stream to a provider: sends requests, and receives and verifies pieces.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -7,55 +7,59 @@ use bytes::Bytes;
 use libp2p::StreamProtocol;
 use tokio::sync::mpsc;
 
-use super::store::{BeginError, BlobStore, Download, ProveError, WriteError};
-use crate::{
-    framed::{Framed, Happened, Pipe},
-    identity::peer_id,
-    network::Command,
-    proto::blob::{
+use super::{
+    proto::{
         Ranges,
         fetch::{Blame, Input},
         first_piece,
-        frame::{Frame, Why},
+        frame::{EndReason, Frame},
         last_group,
     },
-    streams,
+    store::{BeginError, BlobStore, Download, ProveError, WriteError},
+};
+use crate::{
+    driver::Command,
+    identity::peer_id,
+    streams::{
+        self,
+        framed::{Framed, IoEvent, Pipe},
+    },
 };
 
-/// Pieces that are read ahead of the verification.
-const AHEAD: usize = 4;
+/// Maximum number of pieces read ahead of verification.
+const MAX_UNVERIFIED: usize = 4;
 
-/// Asks and cancellations that wait to be taken by a stream's task.
+/// Capacity of a stream task's queue of requests and cancellations.
 pub(super) const QUEUE: usize = 64;
 
-/// What a download wants of a provider.
+/// A message from a download task to a provider stream.
 #[derive(Debug)]
 pub(super) enum ToProvider {
     Ask { ask: u32, size: u64, groups: Ranges },
     Cancel { ask: u32 },
 }
 
-/// What a provider's stream is made of.
+/// The dependencies of a provider stream.
 #[derive(Clone, Debug)]
 pub(super) struct Parts {
     pub(super) id: BlobId,
     pub(super) store: BlobStore,
     pub(super) network: mpsc::Sender<Command>,
     pub(super) protocol: StreamProtocol,
-    /// For each stream, so that what a closed one still says is told apart.
-    pub(super) told: mpsc::Sender<(u64, Input)>,
+    /// Inputs carry the stream number, so that late ones from a closed stream are recognized.
+    pub(super) inputs: mpsc::Sender<(u64, Input)>,
 }
 
-/// An ask that isn't finished.
+/// An outstanding request.
 #[derive(Debug)]
-struct Ask {
+struct PendingRequest {
     number: u32,
     size: u64,
     left: Ranges,
     is_cancelled: bool,
 }
 
-/// A piece that isn't verified.
+/// A piece awaiting verification.
 #[derive(Debug)]
 struct Piece {
     ask: u32,
@@ -64,24 +68,24 @@ struct Piece {
     encoding: Bytes,
 }
 
-struct Provider {
+struct ProviderStream {
     parts: Parts,
     peer: PublicKey,
     number: u64,
     framed: Framed,
-    asks: VecDeque<Ask>,
+    asks: VecDeque<PendingRequest>,
     pieces: VecDeque<Piece>,
-    /// What is to be told once so many pieces are verified: those that came before it.
+    /// Events to report, each with the number of earlier pieces that must be verified first.
     events: VecDeque<(u64, Input)>,
-    /// Pieces that came to be verified, and those that were.
+    /// The numbers of pieces queued for verification and verified so far.
     received: u64,
     verified: u64,
-    /// Under the size that this provider claims.
+    /// The download, opened with the size that this provider claims.
     download: Option<Download>,
-    is_over: bool,
+    is_closed: bool,
 }
 
-/// Opens the stream, and runs until the download drops the queue or the stream is over.
+/// Opens the stream and runs until the download drops the queue or the stream closes.
 pub(super) async fn run(
     parts: Parts,
     peer: PublicKey,
@@ -93,7 +97,7 @@ pub(super) async fn run(
         Ok(stream) => stream,
         Err(error) => {
             tracing::debug!(peer = %peer_id(&peer), %error, "a provider isn't reached");
-            let _ = parts.told.send((number, Input::Lost { peer })).await;
+            let _ = parts.inputs.send((number, Input::Lost { peer })).await;
             return;
         }
     };
@@ -110,7 +114,7 @@ async fn run_on(
 ) {
     let mut framed = Framed::new(pipe);
     framed.push(&Frame::Get(parts.id));
-    let provider = Provider {
+    let provider = ProviderStream {
         parts,
         peer,
         number,
@@ -121,20 +125,20 @@ async fn run_on(
         received: 0,
         verified: 0,
         download: None,
-        is_over: false,
+        is_closed: false,
     };
     provider.run(queue).await;
 }
 
-type Verified = (Option<Download>, Result<(), Verdict>);
+type Verified = (Option<Download>, Result<(), PieceError>);
 
-/// What is wrong with a piece, or with us.
-enum Verdict {
+/// The reason a piece wasn't stored: the provider's fault or a local failure.
+enum PieceError {
     Blame(Blame),
     Store(String),
 }
 
-impl Provider {
+impl ProviderStream {
     async fn run(mut self, mut queue: mpsc::Receiver<ToProvider>) {
         let mut verifying: Option<(Piece, tokio::task::JoinHandle<Verified>)> = None;
         loop {
@@ -143,14 +147,14 @@ impl Provider {
             {
                 verifying = Some(self.verify(piece));
             }
-            let may_read = !self.is_over && self.pieces.len() < AHEAD;
+            let may_read = !self.is_closed && self.pieces.len() < MAX_UNVERIFIED;
             tokio::select! {
-                happened = self.framed.run(may_read), if !self.is_over => {
+                happened = self.framed.run(may_read), if !self.is_closed => {
                     self.on_stream(happened);
                 }
-                asked = queue.recv() => match asked {
+                message = queue.recv() => match message {
                     None => return,
-                    Some(asked) => self.on_asked(asked),
+                    Some(message) => self.on_message(message),
                 },
                 verified = wait(&mut verifying) => {
                     let Some((piece, verified)) = verified else { return };
@@ -159,39 +163,44 @@ impl Provider {
                     }
                 }
             }
-            if !self.tell().await {
+            if !self.flush_events().await {
                 return;
             }
         }
     }
 
-    /// Tells what doesn't wait for a piece. False if nobody listens, or the stream is over.
-    async fn tell(&mut self) -> bool {
+    /// Sends the events that await no piece. Returns false if the receiver or stream is gone.
+    async fn flush_events(&mut self) -> bool {
         while self.events.front().is_some_and(|(before, _)| *before <= self.verified) {
             let Some((_, event)) = self.events.pop_front() else { break };
             let is_last = matches!(event, Input::Lost { .. } | Input::Wrong { .. });
-            if self.parts.told.send((self.number, event)).await.is_err() || is_last {
+            if self.parts.inputs.send((self.number, event)).await.is_err() || is_last {
                 return false;
             }
         }
         true
     }
 
-    /// Tells this behind what is to be verified.
-    fn note(&mut self, event: Input) {
+    /// Queues an event behind the pieces awaiting verification.
+    fn queue_event(&mut self, event: Input) {
         self.events.push_back((self.received, event));
     }
 
-    fn wrong(&mut self, fault: Blame) {
-        self.is_over = true;
-        self.note(Input::Wrong { peer: self.peer, fault });
+    fn fail(&mut self, fault: Blame) {
+        self.is_closed = true;
+        self.queue_event(Input::Wrong { peer: self.peer, fault });
     }
 
-    fn on_asked(&mut self, asked: ToProvider) {
-        match asked {
+    fn on_message(&mut self, message: ToProvider) {
+        match message {
             ToProvider::Ask { ask, size, groups } => {
                 self.framed.push(&Frame::Ask { ask, groups: groups.clone() });
-                self.asks.push_back(Ask { number: ask, size, left: groups, is_cancelled: false });
+                self.asks.push_back(PendingRequest {
+                    number: ask,
+                    size,
+                    left: groups,
+                    is_cancelled: false,
+                });
             }
             ToProvider::Cancel { ask } => {
                 self.framed.push(&Frame::Cancel { ask });
@@ -203,19 +212,19 @@ impl Provider {
         }
     }
 
-    fn on_stream(&mut self, happened: Happened) {
+    fn on_stream(&mut self, happened: IoEvent) {
         match happened {
-            Happened::Sent(_) => {}
-            Happened::Closed => {
-                self.is_over = true;
-                self.note(Input::Lost { peer: self.peer });
+            IoEvent::Sent(_) => {}
+            IoEvent::Closed => {
+                self.is_closed = true;
+                self.queue_event(Input::Lost { peer: self.peer });
             }
-            Happened::Received => {
-                while !self.is_over {
+            IoEvent::Received => {
+                while !self.is_closed {
                     match self.framed.next() {
                         Ok(None) => return,
                         Ok(Some(frame)) => self.on_frame(frame),
-                        Err(_) => self.wrong(Blame::Protocol),
+                        Err(_) => self.fail(Blame::Protocol),
                     }
                 }
             }
@@ -225,13 +234,13 @@ impl Provider {
     fn on_frame(&mut self, frame: Frame) {
         let peer = self.peer;
         match frame {
-            Frame::Held { size, groups } => self.note(Input::Held { peer, size, groups }),
-            Frame::NotHeld => self.note(Input::NotHeld { peer }),
+            Frame::Held { size, groups } => self.queue_event(Input::Held { peer, size, groups }),
+            Frame::NotHeld => self.queue_event(Input::NotHeld { peer }),
             Frame::Piece { ask, encoding } => self.on_piece(ask, encoding),
             Frame::End { ask, why } => self.on_end(ask, why),
             Frame::Busy { ask, retry_after } => self.on_busy(ask, retry_after),
             Frame::Get(_) | Frame::Ask { .. } | Frame::Cancel { .. } => {
-                self.wrong(Blame::Protocol);
+                self.fail(Blame::Protocol);
             }
         }
     }
@@ -241,7 +250,7 @@ impl Provider {
         let Some((first, groups)) =
             first.and_then(|first| first_piece(&first.left).map(|piece| (first, piece)))
         else {
-            return self.wrong(Blame::Protocol);
+            return self.fail(Blame::Protocol);
         };
         first.left.remove(groups.clone());
         let (size, is_cancelled, is_done) = (first.size, first.is_cancelled, first.left.is_empty());
@@ -254,13 +263,13 @@ impl Provider {
         }
     }
 
-    fn on_end(&mut self, ask: u32, why: Why) {
+    fn on_end(&mut self, ask: u32, why: EndReason) {
         let Some(at) = self.asks.iter().position(|known| known.number == ask) else {
-            return self.wrong(Blame::Protocol);
+            return self.fail(Blame::Protocol);
         };
         let ended = self.asks.remove(at);
         if ended.is_some_and(|ended| !ended.is_cancelled) {
-            self.note(Input::Ended { peer: self.peer, ask, why });
+            self.queue_event(Input::Ended { peer: self.peer, ask, why });
         }
     }
 
@@ -269,10 +278,10 @@ impl Provider {
         let is_cancelled =
             known.and_then(|at| self.asks.remove(at)).is_some_and(|known| known.is_cancelled);
         if ask != 0 && known.is_none() {
-            return self.wrong(Blame::Protocol);
+            return self.fail(Blame::Protocol);
         }
         if !is_cancelled {
-            self.note(Input::Busy { peer: self.peer, ask, retry_after });
+            self.queue_event(Input::Busy { peer: self.peer, ask, retry_after });
         }
     }
 
@@ -281,31 +290,31 @@ impl Provider {
         let (size, groups, encoding) = (piece.size, piece.groups.clone(), piece.encoding.clone());
         let verifying = tokio::task::spawn_blocking(move || {
             let mut download = download;
-            let verdict = write(&store, id, size, groups, &encoding, &mut download);
-            (download, verdict)
+            let result = write(&store, id, size, groups, &encoding, &mut download);
+            (download, result)
         });
         (piece, verifying)
     }
 
-    /// False if nobody listens, or nothing more is to be verified.
-    async fn on_verified(&mut self, piece: &Piece, (download, verdict): Verified) -> bool {
+    /// Reports a piece's result. Returns false if the receiver is gone or the piece failed.
+    async fn on_verified(&mut self, piece: &Piece, (download, result): Verified) -> bool {
         self.download = download;
         self.verified += 1;
         let peer = self.peer;
-        let event = match verdict {
+        let event = match result {
             Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups.clone() },
-            Err(Verdict::Blame(fault)) => Input::Wrong { peer, fault },
-            Err(Verdict::Store(error)) => {
+            Err(PieceError::Blame(fault)) => Input::Wrong { peer, fault },
+            Err(PieceError::Store(error)) => {
                 tracing::error!(blob = %self.parts.id, error, "a blob can't be written");
                 Input::StoreFailed
             }
         };
-        let goes_on = matches!(event, Input::Verified { .. });
-        self.parts.told.send((self.number, event)).await.is_ok() && goes_on
+        let is_verified = matches!(event, Input::Verified { .. });
+        self.parts.inputs.send((self.number, event)).await.is_ok() && is_verified
     }
 }
 
-/// What was verified, if something is being verified. A panic in the store ends the stream.
+/// Waits for the verification in progress, if any. A panic in the store ends the stream.
 async fn wait(
     verifying: &mut Option<(Piece, tokio::task::JoinHandle<Verified>)>,
 ) -> Option<(Piece, Verified)> {
@@ -323,20 +332,20 @@ fn write(
     groups: Range<u64>,
     encoding: &[u8],
     download: &mut Option<Download>,
-) -> Result<(), Verdict> {
+) -> Result<(), PieceError> {
     if download.is_none() {
         let last = last_group(size);
         if groups == (last..last + 1) {
             store.prove(id, size, encoding).map_err(|error| match error {
-                ProveError::Wrong { .. } => Verdict::Blame(Blame::WrongBytes),
-                ProveError::Write(error) => judge(&error),
+                ProveError::Wrong { .. } => PieceError::Blame(Blame::WrongBytes),
+                ProveError::Write(error) => classify(&error),
             })?;
         }
         let begun = store.begin(id, size).map_err(|error| match error {
             BeginError::OtherSize { proved: true, .. } | BeginError::TooLarge { .. } => {
-                Verdict::Blame(Blame::FalseSize)
+                PieceError::Blame(Blame::FalseSize)
             }
-            error => Verdict::Store(error.to_string()),
+            error => PieceError::Store(error.to_string()),
         })?;
         *download = Some(begun);
         if groups == (last..last + 1) {
@@ -344,19 +353,20 @@ fn write(
         }
     }
     let Some(download) = download else { return Ok(()) };
-    let mut writer = download.writer(groups).map_err(|error| Verdict::Store(error.to_string()))?;
+    let mut writer =
+        download.writer(groups).map_err(|error| PieceError::Store(error.to_string()))?;
     let written = writer.push(encoding).and_then(|()| writer.finish());
-    written.map_err(|error| judge(&error))
+    written.map_err(|error| classify(&error))
 }
 
-fn judge(error: &WriteError) -> Verdict {
+fn classify(error: &WriteError) -> PieceError {
     match error {
         WriteError::Wrong { .. } | WriteError::TooLong { .. } | WriteError::TooShort => {
-            Verdict::Blame(Blame::WrongBytes)
+            PieceError::Blame(Blame::WrongBytes)
         }
-        WriteError::Superseded => Verdict::Blame(Blame::FalseSize),
-        WriteError::Quota(error) => Verdict::Store(error.to_string()),
-        WriteError::File(error) => Verdict::Store(error.to_string()),
+        WriteError::Superseded => PieceError::Blame(Blame::FalseSize),
+        WriteError::Quota(error) => PieceError::Store(error.to_string()),
+        WriteError::File(error) => PieceError::Store(error.to_string()),
     }
 }
 

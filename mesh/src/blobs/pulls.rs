@@ -1,73 +1,79 @@
-//! Who has fetched what from here of late, for a node that stops: those who were told of a large
-//! message are to have it before its author is gone.
+//! Tracks which peers recently fetched which blobs, for graceful shutdown: peers notified of a
+//! large message should have it before its author leaves.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use aether_core::{BlobId, PublicKey, Time};
 use tokio::sync::oneshot;
 
-use crate::{proto::blob::serve::StreamId, topic::PULL_PATIENCE};
+use super::proto::serve::StreamId;
 
-/// Fetches that are remembered.
+/// Timeout for pulling a large message.
+pub(crate) const PULL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of completed fetches remembered.
 const MAX_DONE: usize = 4096;
 
-/// What is waited for, and by whom.
+/// A request to be notified once enough peers have fetched some blobs.
 #[derive(Debug)]
-pub(crate) struct Awaited {
-    /// Blobs, and how many nodes are to have fetched each.
+pub(crate) struct PullWaiter {
+    /// The blobs, each with the number of nodes that should fetch it.
     pub(crate) blobs: Vec<(BlobId, usize)>,
     pub(crate) until: Time,
-    /// Is told those that not so many have.
+    /// Receives the blobs that too few nodes have fetched.
     pub(crate) reply: oneshot::Sender<BTreeSet<BlobId>>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Pulls {
-    /// Whose each open stream is, and for which blob.
+pub(super) struct PullTracker {
+    /// The peer and blob of each open stream.
     streams: BTreeMap<StreamId, (PublicKey, Option<BlobId>)>,
-    /// Who has closed a stream for which blob, and until when that is remembered.
+    /// Streams closed by their peer: the record's expiry, the blob and the peer.
     done: VecDeque<(Time, BlobId, PublicKey)>,
-    awaited: Option<Awaited>,
+    waiter: Option<PullWaiter>,
 }
 
-impl Pulls {
-    pub(super) fn opened(&mut self, stream: StreamId, peer: PublicKey) {
+impl PullTracker {
+    pub(super) fn on_opened(&mut self, stream: StreamId, peer: PublicKey) {
         self.streams.insert(stream, (peer, None));
     }
 
-    pub(super) fn asked(&mut self, stream: StreamId, id: BlobId) {
+    pub(super) fn on_get(&mut self, stream: StreamId, id: BlobId) {
         if let Some((_, asked)) = self.streams.get_mut(&stream) {
             *asked = Some(id);
         }
     }
 
-    /// Its peer has ended a stream: it has what it wanted, or wants it no more.
-    pub(super) fn closed(&mut self, stream: StreamId, now: Time) {
+    /// Records that the peer closed a stream: it has the data or no longer wants it.
+    pub(super) fn on_remote_close(&mut self, stream: StreamId, now: Time) {
         let Some((peer, Some(id))) = self.streams.remove(&stream) else { return };
         while self.done.front().is_some_and(|(until, ..)| *until <= now)
             || self.done.len() >= MAX_DONE
         {
             self.done.pop_front();
         }
-        self.done.push_back((now + PULL_PATIENCE, id, peer));
+        self.done.push_back((now + PULL_TIMEOUT, id, peer));
     }
 
-    /// This node has ended a stream.
-    pub(super) fn ended(&mut self, stream: StreamId) {
+    /// Forgets a stream that this node closed.
+    pub(super) fn on_local_close(&mut self, stream: StreamId) {
         self.streams.remove(&stream);
     }
 
-    pub(super) fn wait(&mut self, awaited: Awaited) {
-        self.awaited = Some(awaited);
+    pub(super) fn wait(&mut self, waiter: PullWaiter) {
+        self.waiter = Some(waiter);
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        self.awaited.as_ref().map(|awaited| awaited.until)
+        self.waiter.as_ref().map(|waiter| waiter.until)
     }
 
-    /// Tells who waits, once all is fetched or the time is over.
-    pub(super) fn see_to(&mut self, now: Time) {
-        let Some(Awaited { blobs, until, .. }) = &self.awaited else { return };
+    /// Replies to the waiter once all blobs are fetched or its deadline has passed.
+    pub(super) fn check(&mut self, now: Time) {
+        let Some(PullWaiter { blobs, until, .. }) = &self.waiter else { return };
         let fetched = |id: &BlobId| {
             let by = self.done.iter().filter(|(_, done, _)| done == id);
             by.map(|(.., peer)| *peer).collect::<BTreeSet<PublicKey>>().len()
@@ -75,9 +81,9 @@ impl Pulls {
         let left = blobs.iter().filter(|(id, readers)| fetched(id) < *readers);
         let left: BTreeSet<BlobId> = left.map(|(id, _)| *id).collect();
         if (left.is_empty() || *until <= now)
-            && let Some(awaited) = self.awaited.take()
+            && let Some(waiter) = self.waiter.take()
         {
-            let _ = awaited.reply.send(left);
+            let _ = waiter.reply.send(left);
         }
     }
 }
@@ -94,31 +100,31 @@ mod tests {
     fn who_waits_hears_once_all_have_fetched_or_the_time_is_over() {
         let peer = |n: u8| SecretKey::from_bytes([n; 32]).public();
         let [one, other] = [b"one", b"two"].map(|content| BlobId::of(content));
-        let mut pulls = Pulls::default();
-        let ask = |blobs: &[(BlobId, usize)], pulls: &mut Pulls| {
+        let mut pulls = PullTracker::default();
+        let ask = |blobs: &[(BlobId, usize)], pulls: &mut PullTracker| {
             let (reply, answer) = oneshot::channel();
             let until = Time::ZERO + Duration::from_secs(2);
-            pulls.wait(Awaited { blobs: blobs.to_vec(), until, reply });
-            pulls.see_to(Time::ZERO);
+            pulls.wait(PullWaiter { blobs: blobs.to_vec(), until, reply });
+            pulls.check(Time::ZERO);
             answer
         };
         for stream in 1..=3 {
-            pulls.opened(stream, peer(u8::try_from(stream).unwrap().min(2)));
-            pulls.asked(stream, one);
+            pulls.on_opened(stream, peer(u8::try_from(stream).unwrap().min(2)));
+            pulls.on_get(stream, one);
         }
-        pulls.closed(1, Time::ZERO);
+        pulls.on_remote_close(1, Time::ZERO);
         let mut both = ask(&[(one, 2)], &mut pulls);
         assert!(both.try_recv().is_err(), "one of two has it");
-        // What this node ends itself was fetched by nobody.
-        pulls.ended(3);
-        pulls.see_to(Time::ZERO);
+        // A stream closed by this node doesn't count as a fetch.
+        pulls.on_local_close(3);
+        pulls.check(Time::ZERO);
         assert!(both.try_recv().is_err());
-        pulls.closed(2, Time::ZERO);
-        pulls.see_to(Time::ZERO);
+        pulls.on_remote_close(2, Time::ZERO);
+        pulls.check(Time::ZERO);
         assert_eq!(both.try_recv().unwrap(), BTreeSet::new());
         let mut late = ask(&[(one, 2), (other, 1)], &mut pulls);
         assert_eq!(pulls.poll_timeout(), Some(Time::ZERO + Duration::from_secs(2)));
-        pulls.see_to(Time::ZERO + Duration::from_secs(2));
+        pulls.check(Time::ZERO + Duration::from_secs(2));
         assert_eq!(late.try_recv().unwrap(), BTreeSet::from([other]));
     }
 }

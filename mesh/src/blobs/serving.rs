@@ -1,42 +1,42 @@
-//! One stream of a peer that fetches from us.
+//! The task serving one inbound blob stream.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::{
-    framed::{Framed, Happened},
-    proto::blob::{
-        frame::{Frame, FrameError, MAX_ASKS},
-        serve::StreamId,
-    },
-    streams::Stream,
+use super::proto::{
+    frame::{Frame, FrameError, MAX_ASKS},
+    serve::StreamId,
+};
+use crate::streams::{
+    Stream,
+    framed::{self, Framed, IoEvent},
 };
 
-/// Frames that wait to be taken by a stream's task: more than the protocol ever leaves unwritten.
+/// Capacity of a stream task's queue: more frames than the protocol ever leaves unwritten.
 pub(super) const QUEUE: usize = 256;
 
-/// What the driver wants written.
+/// Data from the driver to write to the stream.
 #[derive(Debug)]
 pub(super) enum ToStream {
     Frame(Frame),
-    /// A piece, by its head and its encoding.
+    /// A piece, as its frame header and its encoding.
     Piece {
         head: [u8; 9],
         encoding: Bytes,
     },
 }
 
-/// What a stream has done.
+/// An event from a stream task to the driver.
 #[derive(Debug)]
 pub(super) enum FromStream {
     Frame(Frame),
     Malformed(FrameError),
-    /// So many frames are written.
+    /// This many frames were written.
     Written(usize),
     Closed,
 }
 
-/// The head of a piece's frame.
+/// Encodes the header of a piece frame.
 pub(super) fn piece_head(ask: u32, len: usize) -> [u8; 9] {
     let mut head = [0; 9];
     let length = u32::try_from(len + 5).expect("a piece has a bound");
@@ -46,12 +46,12 @@ pub(super) fn piece_head(ask: u32, len: usize) -> [u8; 9] {
     head
 }
 
-/// Runs until the driver has dropped the queue and all is written, or the stream is over.
+/// Runs until the driver drops the queue and all frames are written, or the stream closes.
 pub(super) async fn run(
     number: StreamId,
     stream: Stream,
     mut queue: mpsc::Receiver<ToStream>,
-    told: mpsc::Sender<(StreamId, FromStream)>,
+    events: mpsc::Sender<(StreamId, FromStream)>,
 ) {
     let mut framed = Framed::new(Box::new(stream));
     let mut is_reading = true;
@@ -60,15 +60,15 @@ pub(super) async fn run(
         let may_read = is_reading && unwritten <= MAX_ASKS;
         let event = tokio::select! {
             happened = framed.run(may_read) => match happened {
-                Happened::Sent(count) => {
+                IoEvent::Sent(count) => {
                     unwritten -= count;
                     Some(FromStream::Written(count))
                 }
-                Happened::Closed => Some(FromStream::Closed),
-                Happened::Received => None,
+                IoEvent::Closed => Some(FromStream::Closed),
+                IoEvent::Received => None,
             },
-            asked = queue.recv() => {
-                match asked {
+            message = queue.recv() => {
+                match message {
                     None => break,
                     Some(ToStream::Frame(frame)) => framed.push(&frame),
                     Some(ToStream::Piece { head, encoding }) => {
@@ -79,13 +79,13 @@ pub(super) async fn run(
                 continue;
             }
         };
-        let is_over = matches!(event, Some(FromStream::Closed));
+        let is_closed = matches!(event, Some(FromStream::Closed));
         if let Some(event) = event
-            && told.send((number, event)).await.is_err()
+            && events.send((number, event)).await.is_err()
         {
             return;
         }
-        if is_over {
+        if is_closed {
             return;
         }
         while is_reading {
@@ -97,12 +97,29 @@ pub(super) async fn run(
                     FromStream::Malformed(error)
                 }
             };
-            if told.send((number, event)).await.is_err() {
+            if events.send((number, event)).await.is_err() {
                 return;
             }
         }
     }
     framed.finish().await;
+}
+
+impl framed::Frame for Frame {
+    type Error = FrameError;
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn decode(buffer: &mut bytes::BytesMut) -> Result<Option<Self>, FrameError> {
+        Self::decode(buffer)
+    }
+
+    /// Every frame counts as one, regardless of its size.
+    fn weight(&self) -> usize {
+        1
+    }
 }
 
 #[cfg(test)]

@@ -1,44 +1,44 @@
-//! The blob store: content by its BLAKE3 hash, in a folder.
+//! The blob store: a folder of content addressed by BLAKE3 hash.
 //!
 //! The rules:
 //!
-//! 1. **Nothing wrong comes out.** Whatever is read, exported or served is hashed on its way from
-//!    the disk, up to the id. A chunk group that doesn't verify is dropped from what is held, and
-//!    the error says so, so that it is fetched again. Damaged hashes of a whole blob are made anew
-//!    from its content.
-//! 2. **Nothing wrong goes in.** A download is verified group by group, 16 KiB each, before
-//!    anything is written (bao; BLAKE3 paper, section 6.4).
-//! 3. **Whole or not there.** Content that is added gets its name when it is complete and synced,
-//!    with its outboard in the same file.
-//! 4. **A download survives.** Killing the process at any moment loses at most the group that is
-//!    being written. After a power loss, what didn't reach the disk is found by its hash.
-//! 5. **A claimed size reserves and destroys nothing.** Room is made for what is verified. A proved
-//!    size takes the place of a claimed one, and what was held is kept as far as it verifies.
-//! 6. **The quota holds** for all on disk, counted in blocks of 4 KiB. Room is made by evicting
-//!    what is neither pinned nor in use, by [`Eviction`]; if that isn't enough, nothing is evicted.
-//! 7. **The disk doesn't fill up** as long as something may go: [`Options::reserve`].
+//! 1. **Verified reads.** Data that is read, exported or served is verified against the id as it
+//!    leaves the disk. A chunk group that fails verification is dropped and reported in the error,
+//!    so that it is fetched again. Damaged hashes of a complete blob are rebuilt from its content.
+//! 2. **Verified writes.** A download is verified in groups of 16 KiB before anything is written
+//!    (bao; BLAKE3 paper, section 6.4).
+//! 3. **Atomic adds.** Added content gets its final name once it is complete and synced, with its
+//!    outboard in the same file.
+//! 4. **Resumable downloads.** Killing the process at any moment loses at most the group being
+//!    written. After a power loss, hashing detects the data that didn't reach the disk.
+//! 5. **A claimed size reserves and destroys nothing.** Space is reserved only for verified data. A
+//!    proved size replaces a claimed one, and stored groups are retained if they still verify.
+//! 6. **The quota holds** for everything on disk, counted in 4 KiB blocks. Space is freed by
+//!    evicting blobs that are neither pinned nor in use, as chosen by [`Eviction`]. If that
+//!    wouldn't free enough, nothing is evicted.
+//! 7. **The disk doesn't fill up** while anything can be evicted: see [`Options::reserve`].
 //!
-//! The layout of the folder is in [`folder`], the sync rule of downloads in [`held`].
+//! See [`folder`] for the on-disk layout and [`held`] for the sync rule of downloads.
 //!
-//! Calls block on the disk: call them from threads that may. No lock is held while content is
-//! hashed, written or synced, so calls for different blobs and several for one go on at once.
+//! Methods block on disk I/O, so call them from blocking threads. No lock is held while content is
+//! hashed, written or synced, so calls run concurrently, even for the same blob.
 
 mod add;
-mod behind;
+mod bitmap;
 mod blob;
-mod change;
 mod collection;
 mod error;
 mod export;
 mod folder;
-mod held;
 mod index;
 mod pins;
 mod policy;
 mod read;
 mod runs;
+mod transitions;
 mod tree;
 mod write;
+mod writeback;
 
 #[cfg(test)]
 mod tests;
@@ -60,30 +60,30 @@ pub use self::{
         AddError, BeginError, ExportError, FileError, OpenError, PinError, ProveError,
         QuotaExceeded, ReadError, RemoveError, WriteError,
     },
-    pins::{Pin, Reach},
+    pins::{Pin, PinScope},
     policy::Eviction,
     read::{Encoder, Reader},
     tree::{GROUP, MAX_SIZE, encoded_len, groups},
     write::{Download, Writer},
 };
 use self::{
-    blob::{Blob, InUse, Part, State},
-    folder::{Folder, Found, Kind},
+    blob::{Blob, BlobGuard, PartialBlob, State},
+    folder::{FileInfo, Folder, Kind},
     index::{Index, MAX_QUOTA},
 };
 
-/// Hears how many bytes are done so far.
+/// A callback that receives the number of bytes processed so far.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
 
-/// How a store is opened.
+/// Options for opening a store.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Bytes on disk that blobs may take, content and outboards. No bound by default.
+    /// Maximum bytes on disk for content and outboards. Unlimited by default.
     pub quota: u64,
-    /// Bytes that the disk is to have free: while it has less, what is neither pinned nor in use
-    /// makes room for what comes. 128 MiB by default, twice what the node's store needs to go on.
+    /// Bytes to leave free on the disk. Below this, new data evicts blobs that are neither pinned
+    /// nor in use. Defaults to 128 MiB, twice what the node's store needs to keep working.
     pub reserve: u64,
-    /// What goes first when there is no room.
+    /// The eviction policy.
     pub eviction: Eviction,
 }
 
@@ -93,23 +93,23 @@ impl Default for Options {
     }
 }
 
-/// What is here of a blob.
+/// The local availability of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BlobStatus {
-    /// Nothing.
+    /// Nothing is stored.
     Absent,
-    /// Some chunk groups.
+    /// Some chunk groups are stored.
     Partial {
         /// Size in bytes, as claimed.
         size: u64,
         /// Whether the last group is held, which proves the size.
         proved: bool,
-        /// Runs of chunk groups that are held, ascending. After a restart of the machine they are
-        /// checked when the download goes on.
+        /// Runs of stored chunk groups, ascending. After a reboot they are verified when the
+        /// download resumes.
         held: Vec<Range<u64>>,
     },
-    /// All of it.
+    /// The whole blob is stored.
     Complete {
         /// Size in bytes.
         size: u64,
@@ -119,27 +119,27 @@ pub enum BlobStatus {
 /// A blob in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobInfo {
-    /// Its id.
+    /// The blob's id.
     pub id: BlobId,
-    /// What is here of it.
+    /// The blob's local availability.
     pub status: BlobStatus,
-    /// Bytes that it takes on disk, about.
+    /// Approximate disk usage in bytes.
     pub on_disk: u64,
-    /// Whether a pin keeps it, its own or a collection's.
+    /// Whether the blob is pinned, directly or through a collection.
     pub pinned: bool,
 }
 
 #[derive(Debug)]
 struct Inner {
     index: Mutex<Index>,
-    /// Pins are set one at a time.
+    /// Serializes changes to pins.
     pinning: Mutex<()>,
-    /// Goes last: with it the lock, and the folder if it's temporary.
+    /// Dropped last: releases the lock, and removes the folder if it is temporary.
     folder: Folder,
 }
 
-/// A store of blobs in a folder. Clones are handles to the same store, which closes with the last
-/// of them and of what they gave out.
+/// A store of blobs in a folder. Clones share the same store, which closes once all clones and all
+/// handles obtained from them are dropped.
 #[derive(Clone)]
 pub struct BlobStore {
     inner: Arc<Inner>,
@@ -152,16 +152,16 @@ impl fmt::Debug for BlobStore {
 }
 
 impl BlobStore {
-    /// Opens a store, and makes it if the folder is empty or there is none. What a crash left
-    /// behind is removed, and blobs are evicted if the quota is lower than what is there.
+    /// Opens a store, creating it if the folder is empty or missing. Removes files left by a crash,
+    /// and evicts blobs if the content exceeds the quota.
     ///
-    /// **Cost.** A look at each file's length and time; partial blobs' bits and pinned collections
-    /// are read.
+    /// **Cost.** Reads each file's length and modification time, the bitmaps of partial blobs, and
+    /// pinned collections.
     pub fn open(path: &Path, options: Options) -> Result<Self, OpenError> {
         Self::with_folder(Folder::open(path, None)?, options)
     }
 
-    /// A store in a folder of its own, which goes away with it.
+    /// Creates a store in a temporary folder, which is removed when the store closes.
     pub fn temporary(options: Options) -> Result<Self, OpenError> {
         let folder = aether_store::files::temporary_dir("aether-blobs-");
         let folder = folder.map_err(FileError::at(std::env::temp_dir()))?;
@@ -184,19 +184,21 @@ impl BlobStore {
         }
         let inner = Inner { index: Mutex::new(index), pinning: Mutex::new(()), folder };
         let store = Self { inner: Arc::new(inner) };
-        store.keep_all_children();
+        store.pin_all_children();
         let mut index = store.inner.index();
         index.loaded();
-        let doomed = index.shrink(quota, &store.inner.folder)?;
-        drop((index, doomed));
+        let trash = index.shrink(quota, &store.inner.folder)?;
+        drop((index, trash));
         Ok(store)
     }
 
-    fn keep_all_children(&self) {
+    fn pin_all_children(&self) {
         let pinned: Vec<BlobId> = self.inner.index().pins().map(|(id, _, _)| *id).collect();
         for id in pinned {
-            if let Some(in_use) = InUse::existing(&self.inner, &id).filter(InUse::is_whole) {
-                in_use.keep_children();
+            if let Some(in_use) =
+                BlobGuard::existing(&self.inner, &id).filter(BlobGuard::is_complete)
+            {
+                in_use.pin_children();
             }
         }
     }
@@ -205,13 +207,13 @@ impl BlobStore {
         self.inner.folder.path()
     }
 
-    /// What is here of a blob.
+    /// Returns how much of a blob is stored.
     pub fn status(&self, id: &BlobId) -> BlobStatus {
         let blob = self.inner.index().blob(id).cloned();
         blob.map_or(BlobStatus::Absent, |blob| status(&blob.lock().state))
     }
 
-    /// All blobs that something is here of, ascending by id.
+    /// Lists all complete and partial blobs, in ascending order of id.
     pub fn list(&self) -> Vec<BlobInfo> {
         let index = self.inner.index();
         let blobs: Vec<_> =
@@ -227,35 +229,35 @@ impl BlobStore {
         infos.filter(|info| info.status != BlobStatus::Absent).collect()
     }
 
-    /// Bytes that are taken on disk, about, with what is being written.
+    /// Returns the approximate disk usage in bytes, including writes in progress.
     pub fn used(&self) -> u64 {
         self.inner.index().used()
     }
 
-    /// Of [`used`](Self::used), what can't be evicted now: pinned, in use, or being written.
+    /// Returns the unevictable part of [`used`](Self::used): pinned, in use or being written.
     pub fn kept(&self) -> u64 {
         self.inner.index().kept()
     }
 
-    /// The quota in bytes.
+    /// Returns the quota in bytes.
     pub fn quota(&self) -> u64 {
         self.inner.index().quota()
     }
 
-    /// Removes a blob that nobody uses and no pin needs.
+    /// Removes a blob that is neither in use nor pinned.
     pub fn remove(&self, id: &BlobId) -> Result<(), RemoveError> {
         let mut index = self.inner.index();
-        match index.needed_by(id) {
+        match index.usage(id) {
             None => return Err(RemoveError::Absent),
             Some((_, true)) => return Err(RemoveError::Pinned),
             Some((1.., _)) => return Err(RemoveError::InUse),
             Some((0, false)) => {}
         }
-        let doomed = self.inner.folder.take_all(id);
-        let doomed = doomed.map_err(FileError::at(self.inner.folder.file(id, Kind::Whole)))?;
-        index.forget(id);
+        let trash = self.inner.folder.trash_all(id);
+        let trash = trash.map_err(FileError::at(self.inner.folder.file(id, Kind::Complete)))?;
+        index.remove(id);
         drop(index);
-        drop(doomed);
+        drop(trash);
         Ok(self.inner.folder.sync_names()?)
     }
 }
@@ -263,31 +265,31 @@ impl BlobStore {
 fn status(state: &State) -> BlobStatus {
     match state {
         State::Absent => BlobStatus::Absent,
-        State::Part(part) => BlobStatus::Partial {
+        State::Partial(part) => BlobStatus::Partial {
             size: part.size,
             proved: part.is_proved(),
             held: part.held.iter().collect(),
         },
-        State::Whole { size } => BlobStatus::Complete { size: *size },
+        State::Complete { size } => BlobStatus::Complete { size: *size },
     }
 }
 
-/// Blobs in the folder, the least recently used first. Leftovers are removed.
+/// Returns the blobs in the folder, least recently used first, and removes leftover files.
 fn recover(folder: &Folder) -> Result<Vec<(std::time::SystemTime, Arc<Blob>)>, OpenError> {
     let mut blobs = Vec::new();
     for (id, files) in folder.scan()? {
-        let found = match files.get(&Kind::Whole) {
-            Some(whole) => size_of_whole(whole.len).map(|size| (State::Whole { size }, whole)),
+        let found = match files.get(&Kind::Complete) {
+            Some(whole) => size_of_whole(whole.len).map(|size| (State::Complete { size }, whole)),
             None => recover_part(folder, &id, &files)?,
         };
         let keep: &[Kind] = match &found {
-            Some((State::Whole { .. }, _)) => &[Kind::Whole],
+            Some((State::Complete { .. }, _)) => &[Kind::Complete],
             Some(_) => &[Kind::Part, Kind::Tree, Kind::Held],
             None => &[],
         };
         for kind in files.keys().filter(|kind| !keep.contains(kind)) {
             tracing::warn!(blob = %id, ?kind, "an unfinished or torn file is removed");
-            let removed = folder.take_away(&id, *kind);
+            let removed = folder.trash(&id, *kind);
             drop(removed.map_err(FileError::at(folder.file(&id, *kind)))?);
         }
         blobs.extend(found.map(|(state, file)| (file.modified, Blob::new(id, state))));
@@ -299,29 +301,29 @@ fn recover(folder: &Folder) -> Result<Vec<(std::time::SystemTime, Arc<Blob>)>, O
 fn recover_part<'a>(
     folder: &Folder,
     id: &BlobId,
-    files: &'a BTreeMap<Kind, Found>,
-) -> Result<Option<(State, &'a Found)>, FileError> {
+    files: &'a BTreeMap<Kind, FileInfo>,
+) -> Result<Option<(State, &'a FileInfo)>, FileError> {
     let kinds = [Kind::Part, Kind::Tree, Kind::Held].map(|kind| files.get(&kind));
     let [Some(part), Some(_), Some(_)] = kinds else { return Ok(None) };
     let path = folder.file(id, Kind::Held);
-    let read = std::fs::File::open(&path).and_then(|file| held::read(&file));
+    let read = std::fs::File::open(&path).and_then(|file| bitmap::read(&file));
     let Some((header, held)) = read.map_err(FileError::at(path))? else { return Ok(None) };
     if held.count() == 0 {
         return Ok(None);
     }
-    let new = Part { held, is_checked: header.is_checked, ..Part::new(header.size) };
-    Ok(Some((State::Part(new), part)))
+    let new = PartialBlob { held, is_checked: header.is_checked, ..PartialBlob::new(header.size) };
+    Ok(Some((State::Partial(new), part)))
 }
 
-/// The size of a blob whose file has this length: content, and 64 bytes for each group but one.
+/// Derives a blob's size from its file length: content plus 64 bytes for each group but one.
 fn size_of_whole(len: u64) -> Option<u64> {
     let groups = len.saturating_sub(GROUP).div_ceil(GROUP + tree::PAIR) + 1;
     let size = len.checked_sub((groups - 1) * tree::PAIR)?;
     (tree::groups(size) == groups && size <= MAX_SIZE).then_some(size)
 }
 
-impl InUse {
-    fn is_whole(&self) -> bool {
-        matches!(self.blob.lock().state, State::Whole { .. })
+impl BlobGuard {
+    fn is_complete(&self) -> bool {
+        matches!(self.blob.lock().state, State::Complete { .. })
     }
 }

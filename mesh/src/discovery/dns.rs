@@ -1,6 +1,6 @@
 //! DNS as a source of peers.
 //!
-//! For a name `example.org` three records are asked, side by side:
+//! For the name `example.org`, three records are queried concurrently:
 //!
 //! - TXT at `_dnsaddr.example.org`: `dnsaddr=<multiaddress>` (multiformats' dnsaddr), one per
 //!   record; an address that ends in another `/dnsaddr/name` is followed, at most [`MAX_DEPTH`]
@@ -8,11 +8,11 @@
 //! - SRV at `_aether._udp.example.org` (RFC 2782): QUIC at that host and port;
 //! - SRV at `_aether._tcp.example.org`: TCP at that host and port.
 //!
-//! At most [`MAX_ADDRESSES`] addresses are taken from one name. A name with a peer id, as in
-//! `/dnsaddr/example.org/p2p/<peer id>`, leads to that peer alone.
+//! One name yields at most [`MAX_ADDRESSES`] addresses. A name with a peer id, as in
+//! `/dnsaddr/example.org/p2p/<peer id>`, resolves to that peer only.
 //!
-//! Who is asked is said by the user, or else by the system. The system's servers change when a
-//! machine moves to another network: they are read again while names are resolved.
+//! Queries go to the configured server, or else to the system's. The system's servers change when a
+//! machine moves to another network, so they are reloaded as names are resolved.
 
 use std::{
     io,
@@ -32,19 +32,19 @@ use hickory_resolver::{
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use serde::{Deserialize, Serialize};
 
-use crate::clock::Clock;
+use crate::common::clock::Clock;
 
-/// How often the system's servers are read, at most.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum interval between reloads of the system's servers.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 const MAX_DEPTH: usize = 3;
 const MAX_ADDRESSES: usize = 64;
 
-/// Whom to ask, and how.
+/// The resolver's servers and options.
 type Settings = (ResolverConfig, ResolverOpts);
 
-/// Asks this server alone.
-fn only(server: SocketAddr) -> Settings {
+/// Returns settings that query only `server`.
+fn single_server(server: SocketAddr) -> Settings {
     let mut connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
     for connection in &mut connections {
         connection.port = server.port();
@@ -53,18 +53,18 @@ fn only(server: SocketAddr) -> Settings {
     (ResolverConfig::from_parts(None, Vec::new(), vec![server]), ResolverOpts::default())
 }
 
-/// Whether names can be looked up.
+/// The status of the DNS server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NameServer {
-    /// Nothing was looked up yet.
+    /// No query has been made yet.
     #[default]
     Unasked,
-    /// The system names none.
+    /// The system has no DNS server configured.
     Missing,
-    /// It didn't answer the last question.
+    /// The server didn't answer the last query.
     Silent,
-    /// It answers.
+    /// The server answered the last query.
     Answers,
 }
 
@@ -74,23 +74,23 @@ fn build((config, options): Settings) -> Result<Arc<TokioResolver>, NetError> {
     Ok(Arc::new(builder.build()?))
 }
 
-/// The system's settings: `/etc/resolv.conf`, or what macOS and Windows have in its place.
-struct Source {
+/// The system's settings: `/etc/resolv.conf`, or its equivalent on macOS and Windows.
+struct SystemConfig {
     read: Box<dyn Fn() -> io::Result<Settings> + Send>,
-    /// What was read last, as text: settings can't be compared otherwise.
+    /// The last settings read, as text, since they can't be compared directly.
     last: String,
     clock: Clock,
-    looked: Time,
+    loaded_at: Time,
 }
 
-impl Source {
-    /// The settings, if they have changed.
-    fn look(&mut self) -> Option<Settings> {
+impl SystemConfig {
+    /// Reloads the settings and returns them if they changed.
+    fn reload(&mut self) -> Option<Settings> {
         let now = self.clock.now();
-        if now < self.looked + LOOK_INTERVAL {
+        if now < self.loaded_at + RELOAD_INTERVAL {
             return None;
         }
-        self.looked = now;
+        self.loaded_at = now;
         let read = (self.read)();
         let before = std::mem::replace(&mut self.last, format!("{read:?}"));
         (before != self.last).then(|| or_hosts_file(read))
@@ -107,52 +107,55 @@ fn or_hosts_file(read: io::Result<Settings>) -> Settings {
     })
 }
 
-/// Resolves names to the addresses of nodes, and knows who resolves names at all.
+/// Resolves names to node addresses and tracks the DNS servers in use.
 #[derive(Clone)]
 pub(crate) struct Dns(Arc<Mutex<Servers>>);
 
 struct Servers {
-    /// None if the user has named a server.
-    source: Option<Source>,
+    /// `None` if the user configured a server.
+    source: Option<SystemConfig>,
     settings: Settings,
-    /// Goes up when the settings change.
+    /// Incremented when the settings change.
     version: u64,
     resolver: Arc<TokioResolver>,
-    /// What the last question has shown.
-    shown: NameServer,
+    /// The server status as of the last query.
+    status: NameServer,
 }
 
 impl Dns {
-    /// Asks this server, or those of the system.
+    /// Creates a resolver that queries `server`, or else the system's servers.
     pub(crate) fn new(server: Option<SocketAddr>) -> io::Result<Self> {
         match server {
-            Some(server) => Self::with(None, only(server)),
-            None => Self::following(|| read_system_conf().map_err(io::Error::other)),
+            Some(server) => Self::with(None, single_server(server)),
+            None => Self::with_reload(|| read_system_conf().map_err(io::Error::other)),
         }
     }
 
-    fn following(read: impl Fn() -> io::Result<Settings> + Send + 'static) -> io::Result<Self> {
+    fn with_reload(read: impl Fn() -> io::Result<Settings> + Send + 'static) -> io::Result<Self> {
         let (first, clock) = (read(), Clock::start());
         let (read, last) = (Box::new(read), format!("{first:?}"));
-        Self::with(Some(Source { read, last, clock, looked: clock.now() }), or_hosts_file(first))
+        Self::with(
+            Some(SystemConfig { read, last, clock, loaded_at: clock.now() }),
+            or_hosts_file(first),
+        )
     }
 
-    fn with(source: Option<Source>, settings: Settings) -> io::Result<Self> {
+    fn with(source: Option<SystemConfig>, settings: Settings) -> io::Result<Self> {
         let resolver = build(settings.clone()).map_err(io::Error::other)?;
-        let shown = NameServer::Unasked;
-        Ok(Self(Arc::new(Mutex::new(Servers { source, settings, version: 0, resolver, shown }))))
+        let status = NameServer::Unasked;
+        Ok(Self(Arc::new(Mutex::new(Servers { source, settings, version: 0, resolver, status }))))
     }
 
-    /// The servers of now.
+    /// Returns the current servers, reloading them if due.
     fn servers(&self) -> MutexGuard<'_, Servers> {
         let mut servers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(settings) = servers.source.as_mut().and_then(Source::look) {
+        if let Some(settings) = servers.source.as_mut().and_then(SystemConfig::reload) {
             match build(settings.clone()) {
                 Ok(resolver) => {
                     tracing::info!("the DNS servers of this machine have changed");
                     servers.version += 1;
                     (servers.settings, servers.resolver) = (settings, resolver);
-                    servers.shown = NameServer::Unasked;
+                    servers.status = NameServer::Unasked;
                 }
                 Err(error) => tracing::warn!(%error, "can't use the DNS servers of this machine"),
             }
@@ -160,7 +163,7 @@ impl Dns {
         servers
     }
 
-    /// Whom to ask now, with a number that goes up when that changes.
+    /// Returns the current settings and a version that increases when they change.
     pub(crate) fn settings(&self) -> (u64, Settings) {
         let servers = self.servers();
         (servers.version, servers.settings.clone())
@@ -170,31 +173,31 @@ impl Dns {
         Arc::clone(&self.servers().resolver)
     }
 
-    /// What the last question has shown.
-    pub(crate) fn server(&self) -> NameServer {
+    /// Returns the server status as of the last query.
+    pub(crate) fn status(&self) -> NameServer {
         let servers = self.servers();
         match servers.settings.0.name_servers().is_empty() {
             true => NameServer::Missing,
-            false => servers.shown,
+            false => servers.status,
         }
     }
 
-    /// Notes whether there was an answer. That a name isn't there is one.
-    fn note<T>(&self, result: Result<T, NetError>) -> Option<T> {
-        self.servers().shown = match &result {
+    /// Records whether the server answered. A negative answer counts.
+    fn record<T>(&self, result: Result<T, NetError>) -> Option<T> {
+        self.servers().status = match &result {
             Ok(_) | Err(NetError::Dns(_)) => NameServer::Answers,
             Err(_) => NameServer::Silent,
         };
         result.ok()
     }
 
-    /// Finds out whether a host's name can be looked up: who dials it isn't told why it fails.
-    pub(crate) async fn try_host(&self, name: &str) {
-        self.note(self.resolver().lookup_ip(name).await);
+    /// Resolves a host name to update the server status, since dials don't report why they fail.
+    pub(crate) async fn probe_host(&self, name: &str) {
+        self.record(self.resolver().lookup_ip(name).await);
     }
 
-    /// All addresses that a name leads to, of one peer alone if it is named. A record that doesn't
-    /// resolve or doesn't parse is skipped: one typo in a zone doesn't cost the others.
+    /// Resolves a name to addresses, restricted to `peer` if set. Records that don't resolve or
+    /// parse are skipped, so that one typo in a zone doesn't affect the rest.
     pub(crate) async fn resolve(&self, name: &str, peer: Option<PeerId>) -> Vec<Multiaddr> {
         let (mut found, udp, tcp) =
             tokio::join!(self.dnsaddr(name, peer), self.srv(name, "udp"), self.srv(name, "tcp"));
@@ -228,7 +231,7 @@ impl Dns {
 
     async fn txt(&self, name: &str) -> Vec<Multiaddr> {
         let lookup = self.resolver().lookup(format!("_dnsaddr.{name}."), RecordType::TXT).await;
-        let Some(lookup) = self.note(lookup) else { return Vec::new() };
+        let Some(lookup) = self.record(lookup) else { return Vec::new() };
         let mut found = Vec::new();
         for record in lookup.answers().iter().take(MAX_ADDRESSES) {
             let RData::TXT(txt) = &record.data else { continue };
@@ -249,7 +252,7 @@ impl Dns {
         let name = format!("_aether._{transport}.{name}.");
         let resolver = self.resolver();
         let lookup = resolver.lookup(name, RecordType::SRV).await;
-        let Some(lookup) = self.note(lookup) else { return Vec::new() };
+        let Some(lookup) = self.record(lookup) else { return Vec::new() };
         let mut found = Vec::new();
         for record in lookup.answers().iter().take(MAX_ADDRESSES) {
             let RData::SRV(srv) = &record.data else { continue };
@@ -266,7 +269,7 @@ impl Dns {
     }
 }
 
-/// The address as one of this peer, if one is named; `None` if it is another's.
+/// Binds the address to `peer`, if set. Returns `None` if it names a different peer.
 fn pinned(address: Multiaddr, peer: Option<PeerId>) -> Option<Multiaddr> {
     let Some(peer) = peer else { return Some(address) };
     let (bare, found) = super::split_peer(address);
@@ -290,7 +293,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// The servers of a system: a file that holds the address of one, or isn't there yet.
+    /// A fake system configuration: a file, initially missing, with one server's address.
     pub(crate) struct Resolvers(tempfile::TempDir);
 
     impl Resolvers {
@@ -308,11 +311,12 @@ pub(crate) mod tests {
 
         pub(crate) fn dns(&self) -> Dns {
             let path = self.path();
-            Dns::following(move || Ok(only(fs::read_to_string(&path)?.parse().unwrap()))).unwrap()
+            Dns::with_reload(move || Ok(single_server(fs::read_to_string(&path)?.parse().unwrap())))
+                .unwrap()
         }
     }
 
-    /// A DNS server on loopback for one zone, in which `at` is 127.0.0.1 and a node.
+    /// Starts a loopback DNS server for one zone, in which `at` is 127.0.0.1 and a node.
     pub(crate) async fn zone(zone: &str) -> (Server<Catalog>, SocketAddr) {
         let origin = Name::from_str(zone).unwrap();
         let mut handler: InMemoryZoneHandler =

@@ -1,9 +1,9 @@
 //! mDNS that carries the mesh id, so that a node dials only members of its own mesh.
 //!
-//! libp2p's mDNS announces listen addresses under one service name for all of libp2p. This
-//! behaviour wraps it: each address goes out with `/http-path/aether%2F<mesh>` before the peer id,
-//! and what comes in is passed on only with the same mark, without it. A program that doesn't know
-//! the mark can't dial such an address by mistake.
+//! libp2p's mDNS announces listen addresses under one service name for all of libp2p. This wrapper
+//! inserts the mark `/http-path/aether%2F<mesh>` before the peer id of each announced address. It
+//! accepts only addresses with the same mark, and strips it. A program unaware of the mark can't
+//! dial such an address by mistake.
 
 use std::{
     pin::Pin,
@@ -24,34 +24,34 @@ use libp2p::{
 };
 use tokio::time::Sleep;
 
-/// How long a node waits for an address of its own before it looks for others.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Maximum wait for a listen address before the first query.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a network may be quiet before a node asks. Upstream waits five minutes, and no event
-/// tells that a switch has begun to forward.
+/// Query interval on a quiet network. Upstream's five minutes are too long, because no event
+/// signals that a switch has started forwarding.
 const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Nodes of this mesh that were seen on the local network.
+/// Nodes of this mesh discovered on the local network.
 #[derive(Debug)]
-pub(crate) struct Seen(pub(crate) Vec<(PeerId, Multiaddr)>);
+pub(crate) struct Discovered(pub(crate) Vec<(PeerId, Multiaddr)>);
 
 pub(crate) struct MeshMdns {
     inner: mdns::tokio::Behaviour,
     mark: String,
-    /// Whether the wrapped behaviour is polled. It then asks others, and so itself: without an
-    /// address to answer with, nodes that start at the same time could miss each other until it
-    /// asks again.
-    has_begun: bool,
-    /// Until it is polled without one: a node may listen nowhere, and look for others all the same.
-    patience: Pin<Box<Sleep>>,
+    /// Whether the inner behaviour is polled, which makes it query all nodes, itself included.
+    /// Without an address to answer with, nodes that start together could miss each other until the
+    /// next query.
+    has_started: bool,
+    /// Deadline for starting without an address: a node with no listeners still discovers peers.
+    start_timer: Pin<Box<Sleep>>,
 }
 
 impl MeshMdns {
     pub(crate) fn new(mesh: &MeshId, local: PeerId) -> std::io::Result<Self> {
         let config = mdns::Config { query_interval: QUERY_INTERVAL, ..mdns::Config::default() };
         let inner = mdns::tokio::Behaviour::new(config, local)?;
-        let patience = Box::pin(tokio::time::sleep(PATIENCE));
-        Ok(Self { inner, mark: mark(mesh), has_begun: false, patience })
+        let start_timer = Box::pin(tokio::time::sleep(START_TIMEOUT));
+        Ok(Self { inner, mark: mark(mesh), has_started: false, start_timer })
     }
 }
 
@@ -63,7 +63,7 @@ fn marked(address: &Multiaddr, mark: &str) -> Multiaddr {
     address.clone().with(Protocol::HttpPath(mark.to_owned().into()))
 }
 
-/// The address without mark and peer id, if it has this mark.
+/// Strips the mark and the peer id. Returns `None` if the mark doesn't match.
 fn unmarked(address: Multiaddr, mark: &str) -> Option<Multiaddr> {
     let (mut address, _) = super::split_peer(address);
     match address.pop()? {
@@ -74,7 +74,7 @@ fn unmarked(address: Multiaddr, mark: &str) -> Option<Multiaddr> {
 
 impl NetworkBehaviour for MeshMdns {
     type ConnectionHandler = <mdns::tokio::Behaviour as NetworkBehaviour>::ConnectionHandler;
-    type ToSwarm = Seen;
+    type ToSwarm = Discovered;
 
     fn handle_established_inbound_connection(
         &mut self,
@@ -86,7 +86,7 @@ impl NetworkBehaviour for MeshMdns {
         self.inner.handle_established_inbound_connection(connection, peer, local, remote)
     }
 
-    // The wrapped behaviour would offer marked addresses for dialing: it isn't asked.
+    // The inner behaviour isn't consulted for dial addresses: it would return marked ones.
     fn handle_established_outbound_connection(
         &mut self,
         connection: ConnectionId,
@@ -101,7 +101,7 @@ impl NetworkBehaviour for MeshMdns {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
             FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }) => {
-                self.has_begun |= super::reach(addr) > super::Reach::Machine;
+                self.has_started |= super::scope(addr) > super::Scope::Machine;
                 let addr = &marked(addr, &self.mark);
                 let event = NewListenAddr { listener_id, addr };
                 self.inner.on_swarm_event(FromSwarm::NewListenAddr(event));
@@ -129,14 +129,14 @@ impl NetworkBehaviour for MeshMdns {
         cx: &mut Context<'_>,
     ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
         // The swarm polls again after each event, such as a new address.
-        if !self.has_begun && self.patience.as_mut().poll(cx).is_pending() {
+        if !self.has_started && self.start_timer.as_mut().poll(cx).is_pending() {
             return Poll::Pending;
         }
-        self.has_begun = true;
+        self.has_started = true;
         loop {
             let event = std::task::ready!(self.inner.poll(cx));
             if let ToSwarm::GenerateEvent(event) = event {
-                // What expires is forgotten by the dialer's own rule.
+                // Expiry is ignored: the dialer evicts addresses by its own rules.
                 let mdns::Event::Discovered(found) = event else { continue };
                 let ours = found
                     .into_iter()
@@ -145,7 +145,7 @@ impl NetworkBehaviour for MeshMdns {
                 if seen.is_empty() {
                     continue;
                 }
-                return Poll::Ready(ToSwarm::GenerateEvent(Seen(seen)));
+                return Poll::Ready(ToSwarm::GenerateEvent(Discovered(seen)));
             }
             return Poll::Ready(event.map_out(|_| unreachable!("events are handled above")));
         }
@@ -163,7 +163,7 @@ mod tests {
         let mark_of = |name| mark(&Genesis::open(name).unwrap().mesh_id());
         let address: Multiaddr = "/ip4/192.0.2.1/udp/4001/quic-v1".parse().unwrap();
         let sent = marked(&address, &mark_of("ours")).with(Protocol::P2p(PeerId::random()));
-        // Through its text form, as in a TXT record.
+        // Round-trip through text, as in a TXT record.
         let received: Multiaddr = sent.to_string().parse().unwrap();
         assert_eq!(unmarked(received.clone(), &mark_of("ours")), Some(address.clone()));
         assert_eq!(unmarked(received, &mark_of("others")), None);

@@ -1,60 +1,61 @@
-//! What stands between this node and the Internet, judged by what peers and dials show.
+//! NAT and firewall detection, from observed addresses and dial results.
 //!
 //! Rules:
 //!
-//! 1. All connections by QUIC leave from the sockets that listen. Peers that see more ports than
-//!    there are sockets stand behind a symmetric NAT (RFC 4787: address-dependent mapping).
-//! 2. A port that is a socket's own, or that two peers see alike, is kept.
-//! 3. One peer that sees another port shows neither.
-//! 4. UDP is blocked if a connection by TCP was faster than one by QUIC, which had a head start,
-//!    and none by QUIC is there.
-//! 5. TCP is blocked but for port 443 if all connections go there, and dials elsewhere fail.
+//! 1. All QUIC connections originate from the listening sockets. If peers observe more ports than
+//!    there are sockets, the NAT is symmetric (RFC 4787: address-dependent mapping).
+//! 2. The NAT keeps ports if an observed port matches a socket's, or two peers observe the same
+//!    one.
+//! 3. A single peer that observes a different port is inconclusive.
+//! 4. UDP is blocked if a TCP dial beat a QUIC dial, which had a head start, and no QUIC connection
+//!    exists.
+//! 5. TCP is restricted to port 443 if all connections use that port and dials to others fail.
 
 use std::collections::BTreeSet;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use serde::{Deserialize, Serialize};
 
-use super::{Reach, is_relayed, reach};
+use super::{Scope, is_relayed, scope};
 
-/// Whether others get through to a node.
+/// A node's reachability from the Internet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reachability {
-    /// It isn't known yet: too few peers have seen it.
+    /// Not known yet: too few peers have observed the node.
     #[default]
     Unknown,
-    /// Everybody reaches it.
+    /// Directly reachable by all peers.
     Public,
-    /// It is behind a firewall, or a NAT that gives all its connections the same port: others get
-    /// through by hole punching.
+    /// Behind a firewall, or a NAT that maps all connections to the same port. Peers connect by
+    /// hole punching.
     PortKeeping,
-    /// It is behind a NAT that gives each connection another port: others need a relay.
+    /// Behind a NAT that maps each connection to a different port. Peers need a relay.
     Symmetric,
 }
 
-/// What the network lets out, as far as it has shown.
+/// The outbound traffic that the network permits, as observed so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outward {
-    /// Whether UDP gets through, if that is known.
+pub struct Egress {
+    /// Whether UDP is permitted, if known.
     pub udp: Option<bool>,
-    /// Whether nothing gets through but TCP to port 443.
+    /// Whether only TCP to port 443 is permitted.
     pub https_alone: bool,
 }
 
-/// By what a public address is dialed.
+/// The transport used to dial a public address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum PathKind {
     Udp,
     Tcp,
-    /// TCP to port 443, which firewalls let out that let nothing else out.
+    /// TCP to port 443, which even restrictive firewalls permit.
     Https,
 }
 
-impl Way {
-    /// `None` for what leads through a relay, or not out of this network.
+impl PathKind {
+    /// Classifies an address. Returns `None` if it is relayed or not global.
     pub(crate) fn of(address: &Multiaddr) -> Option<Self> {
-        if is_relayed(address) || reach(address) != Reach::Global {
+        if is_relayed(address) || scope(address) != Scope::Global {
             return None;
         }
         address.iter().find_map(|part| match part {
@@ -66,8 +67,8 @@ impl Way {
     }
 }
 
-/// Judges by rules 1 to 3: `sockets` are the ports that this node listens on by UDP, `seen` those
-/// that peers see its connections come from.
+/// Applies rules 1 to 3. `sockets` are this node's UDP listen ports, and `seen` the source ports
+/// that peers observe.
 pub(crate) fn mapping(sockets: &BTreeSet<u16>, seen: &[(PeerId, u16)]) -> Reachability {
     let ports: BTreeSet<u16> = seen.iter().map(|(_, port)| *port).collect();
     if ports.len() > sockets.len().max(1) {
@@ -83,15 +84,17 @@ pub(crate) fn mapping(sockets: &BTreeSet<u16>, seen: &[(PeerId, u16)]) -> Reacha
     }
 }
 
-/// Judges by rules 4 and 5: `links` says by what each direct connection goes, and whether it was
-/// faster than QUIC; `failed` by what dials failed.
-pub(crate) fn outward(links: &[(Way, bool)], failed: &BTreeSet<Way>) -> Outward {
-    let any = |way| links.iter().any(|(link, _)| *link == way);
-    let https_alone =
-        any(Way::Https) && !any(Way::Tcp) && !any(Way::Udp) && failed.contains(&Way::Tcp);
+/// Applies rules 4 and 5. `links` has each direct connection's kind and whether it beat QUIC;
+/// `failed` has the kinds of failed dials.
+pub(crate) fn egress(links: &[(PathKind, bool)], failed: &BTreeSet<PathKind>) -> Egress {
+    let any = |kind| links.iter().any(|(link, _)| *link == kind);
+    let https_alone = any(PathKind::Https)
+        && !any(PathKind::Tcp)
+        && !any(PathKind::Udp)
+        && failed.contains(&PathKind::Tcp);
     let is_blocked = https_alone || links.iter().any(|(_, was_faster)| *was_faster);
-    let udp = if any(Way::Udp) { Some(true) } else { is_blocked.then_some(false) };
-    Outward { udp, https_alone }
+    let udp = if any(PathKind::Udp) { Some(true) } else { is_blocked.then_some(false) };
+    Egress { udp, https_alone }
 }
 
 #[cfg(test)]
@@ -114,36 +117,43 @@ mod tests {
         // Two sockets have two ports behind any NAT.
         assert_eq!(judged(&[4001, 4002], &[50_000, 50_001]), Reachability::Unknown);
         assert_eq!(judged(&[4001, 4002], &[50_000, 50_001, 50_002]), Reachability::Symmetric);
-        // Who listens nowhere dials from one socket.
+        // A node without listeners dials from one socket.
         assert_eq!(judged(&[], &[50_000, 50_001]), Reachability::Symmetric);
-        // One peer that is connected twice is one witness.
+        // A peer with two connections counts as one observer.
         let twice = [(peers[0], 50_000), (peers[0], 50_000)];
         assert_eq!(mapping(&BTreeSet::from([4001]), &twice), Reachability::Unknown);
     }
 
     #[test]
     fn what_is_blocked_shows_by_what_gets_through() {
-        let judged = |links: &[(Way, bool)], failed: &[Way]| {
-            let outward = outward(links, &failed.iter().copied().collect());
+        let judged = |links: &[(PathKind, bool)], failed: &[PathKind]| {
+            let outward = egress(links, &failed.iter().copied().collect());
             (outward.udp, outward.https_alone)
         };
-        assert_eq!(judged(&[], &[Way::Udp, Way::Tcp]), (None, false), "the others may be away");
-        assert_eq!(judged(&[(Way::Tcp, false)], &[Way::Udp]), (None, false));
-        assert_eq!(judged(&[(Way::Tcp, true)], &[]), (Some(false), false));
-        assert_eq!(judged(&[(Way::Tcp, true), (Way::Udp, false)], &[]), (Some(true), false));
-        assert_eq!(judged(&[(Way::Https, false)], &[]), (None, false));
-        assert_eq!(judged(&[(Way::Https, false)], &[Way::Tcp]), (Some(false), true));
-        assert!(!judged(&[(Way::Https, true), (Way::Tcp, true)], &[Way::Tcp]).1);
+        assert_eq!(
+            judged(&[], &[PathKind::Udp, PathKind::Tcp]),
+            (None, false),
+            "the others may be away"
+        );
+        assert_eq!(judged(&[(PathKind::Tcp, false)], &[PathKind::Udp]), (None, false));
+        assert_eq!(judged(&[(PathKind::Tcp, true)], &[]), (Some(false), false));
+        assert_eq!(
+            judged(&[(PathKind::Tcp, true), (PathKind::Udp, false)], &[]),
+            (Some(true), false)
+        );
+        assert_eq!(judged(&[(PathKind::Https, false)], &[]), (None, false));
+        assert_eq!(judged(&[(PathKind::Https, false)], &[PathKind::Tcp]), (Some(false), true));
+        assert!(!judged(&[(PathKind::Https, true), (PathKind::Tcp, true)], &[PathKind::Tcp]).1);
     }
 
     #[test]
-    fn ways_are_told_by_public_addresses() {
-        let way = |text: &str| Way::of(&text.parse().unwrap());
+    fn paths_are_classified_by_public_addresses() {
+        let kind = |text: &str| PathKind::of(&text.parse().unwrap());
         let peer = PeerId::random();
-        assert_eq!(way("/ip4/203.0.113.1/udp/443/quic-v1"), Some(Way::Udp));
-        assert_eq!(way("/dns4/example.org/tcp/443/ws"), Some(Way::Https));
-        assert_eq!(way("/ip4/203.0.113.1/tcp/4001"), Some(Way::Tcp));
-        assert_eq!(way("/ip4/192.168.1.1/tcp/4001"), None);
-        assert_eq!(way(&format!("/ip4/203.0.113.1/tcp/4001/p2p/{peer}/p2p-circuit")), None);
+        assert_eq!(kind("/ip4/203.0.113.1/udp/443/quic-v1"), Some(PathKind::Udp));
+        assert_eq!(kind("/dns4/example.org/tcp/443/ws"), Some(PathKind::Https));
+        assert_eq!(kind("/ip4/203.0.113.1/tcp/4001"), Some(PathKind::Tcp));
+        assert_eq!(kind("/ip4/192.168.1.1/tcp/4001"), None);
+        assert_eq!(kind(&format!("/ip4/203.0.113.1/tcp/4001/p2p/{peer}/p2p-circuit")), None);
     }
 }

@@ -1,12 +1,12 @@
-//! Relays: through whom a node is reached that can't be reached itself.
+//! Relay selection for nodes that aren't directly reachable.
 //!
 //! Rules:
 //!
-//! 1. Relays that the user named are always listened through.
-//! 2. A node without a public address by IPv4 listens through up to [`MAX_FOUND`] relays among the
-//!    peers that it is connected to. Once it has such an address it gives them up.
-//! 3. One that refuses, or is lost, is tried again after a while, twice as long each time: 5
-//!    seconds at first, 5 minutes at most. One that was found is forgotten when its peer is gone.
+//! 1. The node always listens through configured relays.
+//! 2. A node without a public IPv4 address listens through up to [`MAX_DISCOVERED`] relays among
+//!    its connected peers. It releases them once it has such an address.
+//! 3. A relay that refuses or is lost is retried with a backoff that doubles from 5 seconds up to 5
+//!    minutes. A discovered relay is removed when its peer disconnects.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,35 +15,35 @@ use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use super::split_peer;
 
-/// Relays that are listened through, beside those that were named.
-const MAX_FOUND: usize = 2;
-/// Relays that are known.
+/// Maximum discovered relays to listen through, in addition to configured ones.
+const MAX_DISCOVERED: usize = 2;
+/// Maximum relays tracked.
 const MAX_KNOWN: usize = 64;
-const FIRST_WAIT: Duration = Duration::from_secs(5);
-const LONGEST_WAIT: Duration = Duration::from_secs(300);
+const MIN_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
-    /// By address, which ends in the relay's peer id.
+    /// Relays by address, which ends in the relay's peer id.
     known: BTreeMap<Multiaddr, Relay>,
 }
 
 #[derive(Debug, Default)]
 struct Relay {
-    is_named: bool,
+    is_configured: bool,
     listener: Option<ListenerId>,
     failures: u32,
     until: Time,
 }
 
 impl Relays {
-    pub(crate) fn new(named: impl IntoIterator<Item = Multiaddr>) -> Self {
-        let relay = || Relay { is_named: true, ..Relay::default() };
-        Self { known: named.into_iter().map(|address| (address, relay())).collect() }
+    pub(crate) fn new(configured: impl IntoIterator<Item = Multiaddr>) -> Self {
+        let relay = || Relay { is_configured: true, ..Relay::default() };
+        Self { known: configured.into_iter().map(|address| (address, relay())).collect() }
     }
 
-    /// A connected peer relays for others.
-    pub(crate) fn found(&mut self, address: Multiaddr) {
+    /// Adds a connected peer that offers relaying.
+    pub(crate) fn on_discovered(&mut self, address: Multiaddr) {
         let peer = split_peer(address.clone()).1;
         let is_new = !self.known.keys().any(|known| split_peer(known.clone()).1 == peer);
         if is_new && self.known.len() < MAX_KNOWN {
@@ -51,65 +51,69 @@ impl Relays {
         }
     }
 
-    /// A peer isn't connected any more.
-    pub(crate) fn gone(&mut self, peer: &PeerId) {
+    /// Removes a disconnected peer, unless it is a configured relay.
+    pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         self.known.retain(|address, relay| {
-            relay.is_named || split_peer(address.clone()).1.as_ref() != Some(peer)
+            relay.is_configured || split_peer(address.clone()).1.as_ref() != Some(peer)
         });
     }
 
-    /// Those to listen through now.
+    /// Returns the relays to start listening through.
     pub(crate) fn due(&self, now: Time, is_public: bool) -> Vec<Multiaddr> {
-        let found = |relay: &&Relay| !relay.is_named && relay.listener.is_some();
-        let room = MAX_FOUND.saturating_sub(self.known.values().filter(found).count());
-        let room = if is_public { 0 } else { room };
+        let found = |relay: &&Relay| !relay.is_configured && relay.listener.is_some();
+        let capacity = MAX_DISCOVERED.saturating_sub(self.known.values().filter(found).count());
+        let capacity = if is_public { 0 } else { capacity };
         let ready =
             |(_, relay): &(&Multiaddr, &Relay)| relay.listener.is_none() && relay.until <= now;
-        let (named, mut found): (Vec<_>, Vec<_>) =
-            self.known.iter().filter(ready).partition(|(_, relay)| relay.is_named);
+        let (configured, mut found): (Vec<_>, Vec<_>) =
+            self.known.iter().filter(ready).partition(|(_, relay)| relay.is_configured);
         found.sort_by_key(|(_, relay)| relay.failures);
-        named.into_iter().chain(found.into_iter().take(room)).map(|(a, _)| a.clone()).collect()
+        configured
+            .into_iter()
+            .chain(found.into_iter().take(capacity))
+            .map(|(a, _)| a.clone())
+            .collect()
     }
 
-    /// Those to listen through no more.
+    /// Returns the relay listeners that are no longer needed.
     pub(crate) fn surplus(&self, is_public: bool) -> Vec<ListenerId> {
-        let found = self.known.values().filter(|relay| is_public && !relay.is_named);
+        let found = self.known.values().filter(|relay| is_public && !relay.is_configured);
         found.filter_map(|relay| relay.listener).collect()
     }
 
-    pub(crate) fn begun(&mut self, address: &Multiaddr, listener: ListenerId) {
+    pub(crate) fn on_listening(&mut self, address: &Multiaddr, listener: ListenerId) {
         if let Some(relay) = self.known.get_mut(address) {
             relay.listener = Some(listener);
         }
     }
 
-    /// A relay has taken this node on.
-    pub(crate) fn accepted(&mut self, listener: ListenerId) {
+    /// Records that a relay accepted this node's reservation.
+    pub(crate) fn on_accepted(&mut self, listener: ListenerId) {
         if let Some(relay) = self.known.values_mut().find(|r| r.listener == Some(listener)) {
             relay.failures = 0;
         }
     }
 
-    /// A listener has ended. Returns its relay, if it was through one.
-    pub(crate) fn ended(&mut self, now: Time, listener: ListenerId) -> Option<Multiaddr> {
+    /// Records a closed listener. Returns its relay, if it had one.
+    pub(crate) fn on_closed(&mut self, now: Time, listener: ListenerId) -> Option<Multiaddr> {
         let mut all = self.known.iter().filter(|(_, relay)| relay.listener == Some(listener));
         let address = all.next()?.0.clone();
-        self.refused(now, &address);
+        self.on_refused(now, &address);
         Some(address)
     }
 
-    /// It can't be listened there.
-    pub(crate) fn refused(&mut self, now: Time, address: &Multiaddr) {
+    /// Backs off after listening through a relay failed.
+    pub(crate) fn on_refused(&mut self, now: Time, address: &Multiaddr) {
         if let Some(relay) = self.known.get_mut(address) {
             relay.listener = None;
-            let wait = FIRST_WAIT.saturating_mul(1 << relay.failures.min(16));
-            relay.until = now + wait.min(LONGEST_WAIT);
+            let wait = MIN_BACKOFF.saturating_mul(1 << relay.failures.min(16));
+            relay.until = now + wait.min(MAX_BACKOFF);
             relay.failures = relay.failures.saturating_add(1);
         }
     }
 
-    /// This node's network has changed: what failed may be possible now.
-    pub(crate) fn try_again(&mut self) {
+    /// Resets all backoffs after a change of this node's network.
+    pub(crate) fn reset_backoff(&mut self) {
         for relay in self.known.values_mut() {
             relay.until = Time::ZERO;
         }
@@ -127,25 +131,25 @@ mod tests {
 
     #[test]
     fn a_node_without_a_public_address_listens_through_two_that_it_knows() {
-        let (named, found) = (relay(1).1, [relay(2), relay(3), relay(4)]);
-        let mut relays = Relays::new([named.clone()]);
+        let (configured, found) = (relay(1).1, [relay(2), relay(3), relay(4)]);
+        let mut relays = Relays::new([configured.clone()]);
         for (_, address) in &found {
-            relays.found(address.clone());
-            relays.found(address.clone());
+            relays.on_discovered(address.clone());
+            relays.on_discovered(address.clone());
         }
         let due = relays.due(Time::ZERO, false);
         assert_eq!(due.len(), 3);
-        assert!(due.contains(&named));
+        assert!(due.contains(&configured));
         let listeners: Vec<ListenerId> = due.iter().map(|_| ListenerId::next()).collect();
         for (address, listener) in due.iter().zip(&listeners) {
-            relays.begun(address, *listener);
+            relays.on_listening(address, *listener);
         }
         assert_eq!(relays.due(Time::ZERO, false), []);
         assert_eq!(relays.surplus(false), []);
         assert_eq!(relays.surplus(true).len(), 2, "the named one stays");
-        // The peer of one is gone, and another takes its place.
+        // One relay disconnects, and another replaces it.
         let lost = found.iter().find(|(_, address)| due.contains(address)).unwrap();
-        relays.gone(&lost.0);
+        relays.on_disconnected(&lost.0);
         assert_eq!(relays.due(Time::ZERO, false).len(), 1);
         assert_eq!(relays.due(Time::ZERO, true), []);
     }
@@ -157,8 +161,8 @@ mod tests {
         let (mut now, mut waits) = (Time::ZERO, Vec::new());
         for _ in 0..8 {
             let listener = ListenerId::next();
-            relays.begun(&address, listener);
-            assert_eq!(relays.ended(now, listener), Some(address.clone()));
+            relays.on_listening(&address, listener);
+            assert_eq!(relays.on_closed(now, listener), Some(address.clone()));
             let begun = now;
             while relays.due(now, true).is_empty() {
                 now = now + Duration::from_secs(1);
@@ -166,8 +170,8 @@ mod tests {
             waits.push(now.since(begun).as_secs());
         }
         assert_eq!(waits, [5, 10, 20, 40, 80, 160, 300, 300]);
-        relays.refused(now, &address);
-        relays.try_again();
+        relays.on_refused(now, &address);
+        relays.reset_backoff();
         assert_eq!(relays.due(now, true), [address]);
     }
 }

@@ -1,40 +1,45 @@
-//! What a node is told before it starts, and why it doesn't start.
+//! The node builder and startup errors.
 
 use std::{net::SocketAddr, path::PathBuf};
 
 use aether_core::{Genesis, GenesisError, SecretKey};
 use libp2p::Multiaddr;
 
-use super::{Node, Opened, start};
+use super::{
+    Node,
+    credentials::{JoinOptions, select_credentials},
+    start::start,
+    storage::Storage,
+};
 use crate::{
-    access::{self, EnterError, TokenError},
+    access::{EnterError, TokenError},
     config::{Config, Roles},
     identity::{self, IdentityError},
 };
 
-/// Why a node doesn't start.
+/// An error starting a node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SpawnError {
-    /// The mesh's name can't be one.
+    /// The mesh name is invalid.
     #[error(transparent)]
     Genesis(#[from] GenesisError),
-    /// An address that isn't one.
+    /// An address is invalid.
     #[error("{text:?} is no multiaddress, such as /ip4/192.0.2.1/udp/4001/quic-v1")]
     Address {
-        /// What was given.
+        /// The invalid input.
         text: String,
     },
-    /// Settings that can't work together.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
-    /// No identity.
+    /// The identity can't be loaded or created.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// An invite that isn't one.
+    /// The invite token is invalid.
     #[error(transparent)]
     Token(TokenError),
-    /// The mesh is closed, and the node isn't let in.
+    /// The node can't join the closed mesh.
     #[error(transparent)]
     Access(#[from] EnterError),
     /// The data folder can't be used.
@@ -42,37 +47,37 @@ pub enum SpawnError {
     Store {
         /// The folder.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Can't listen where it should.
+    /// Listening on an address failed.
     #[error("can't listen on {address}; is the port in use, or the address not this machine's?")]
     Listen {
         /// The address.
         address: Multiaddr,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The system refuses something else.
+    /// Another system error occurred during network setup.
     #[error("can't set up the network")]
     Network(#[from] std::io::Error),
 }
 
-/// Settings before the start. What isn't set is the preset's.
+/// A builder for a node. Unset options default to the preset's values.
 #[derive(Debug)]
 pub struct Builder {
     config: Result<Config, SpawnError>,
     key: Option<SecretKey>,
-    pub(super) given: access::Given,
+    pub(super) join: JoinOptions,
 }
 
 impl Builder {
-    /// Starts from settings that were put together otherwise.
+    /// Creates a builder from an existing configuration.
     pub fn from_config(config: Config) -> Self {
-        Self { config: Ok(config), key: None, given: access::Given::default() }
+        Self { config: Ok(config), key: None, join: JoinOptions::default() }
     }
 
-    pub(super) fn change(
+    pub(super) fn try_configure(
         mut self,
         change: impl FnOnce(&mut Config) -> Result<(), SpawnError>,
     ) -> Self {
@@ -84,41 +89,41 @@ impl Builder {
         self
     }
 
-    /// The open mesh of this name, instead of `aether`.
+    /// Joins the open mesh of this name instead of `aether`.
     #[must_use]
     pub fn mesh(self, name: &str) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.genesis = Genesis::open(name)?;
             Ok(())
         })
     }
 
-    /// Keeps identity, address book and counters in this folder.
+    /// Stores the identity, address book and counters in this folder.
     #[must_use]
     pub fn data(self, folder: impl Into<PathBuf>) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.data = Some(folder.into());
             Ok(())
         })
     }
 
-    /// This identity, instead of the data folder's or a fresh one.
+    /// Uses this identity instead of the data folder's or a new one.
     #[must_use]
     pub fn key(mut self, key: SecretKey) -> Self {
         self.key = Some(key);
         self
     }
 
-    /// Begins with this node: a multiaddress, best with a peer id at its end.
+    /// Adds a bootstrap node: a multiaddress, preferably ending in a peer id.
     #[must_use]
     pub fn seed(self, address: impl ToString) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.seeds.push(parse(&address.to_string())?);
             Ok(())
         })
     }
 
-    /// Begins with these nodes.
+    /// Adds several bootstrap nodes.
     #[must_use]
     pub fn seeds<A: ToString>(self, addresses: impl IntoIterator<Item = A>) -> Self {
         addresses.into_iter().fold(self, Self::seed)
@@ -127,58 +132,58 @@ impl Builder {
     /// Listens on these addresses, instead of the preset's.
     #[must_use]
     pub fn listen<A: ToString>(self, addresses: impl IntoIterator<Item = A>) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             let parsed = addresses.into_iter().map(|address| parse(&address.to_string()));
             config.listen = parsed.collect::<Result<_, _>>()?;
             Ok(())
         })
     }
 
-    /// Asks DNS for nodes under this name: `_dnsaddr` TXT and `_aether._udp`/`_tcp` SRV records.
+    /// Discovers nodes under a DNS name: `_dnsaddr` TXT and `_aether._udp`/`_tcp` SRV records.
     #[must_use]
     pub fn dns(self, name: &str) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.dns.push(name.to_owned());
             Ok(())
         })
     }
 
-    /// Asks this DNS server, instead of the system's.
+    /// Uses this DNS server instead of the system's.
     #[must_use]
     pub fn dns_server(self, server: SocketAddr) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.dns_server = Some(server);
             Ok(())
         })
     }
 
-    /// What the node does for others.
+    /// Sets the services that the node provides to peers.
     #[must_use]
     pub fn roles(self, roles: Roles) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             config.roles = roles;
             Ok(())
         })
     }
 
-    /// Any other setting.
+    /// Changes any other setting.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(&mut Config)) -> Self {
-        self.change(|config| {
+        self.try_configure(|config| {
             change(config);
             Ok(())
         })
     }
 
-    /// Speaks these versions of the link protocol: for tests of nodes that are a release apart.
+    /// Sets the supported link protocol versions, for tests of nodes a release apart.
     #[doc(hidden)]
     #[must_use]
     pub fn link_versions(self, versions: Vec<u32>) -> Self {
         self.configure(|config| config.link_versions = versions)
     }
 
-    /// Neither encrypts what goes over TCP nor proves who is at its other end: for the bench, which
-    /// tells what that costs. Only nodes that do the same are reached by TCP.
+    /// Disables encryption and authentication on TCP, so that benchmarks can measure their cost.
+    /// Over TCP the node then reaches only nodes with the same setting.
     #[cfg(feature = "bench")]
     #[doc(hidden)]
     #[must_use]
@@ -186,7 +191,7 @@ impl Builder {
         self.configure(|config| config.is_plain = true)
     }
 
-    /// Starts the node. When this returns it listens.
+    /// Starts the node. It is listening when this returns.
     pub async fn spawn(self) -> Result<Node, SpawnError> {
         let mut config = self.config?;
         config.check().map_err(SpawnError::Config)?;
@@ -195,11 +200,11 @@ impl Builder {
             (None, Some(data)) => identity::load_or_create(&data.join("identity.key"))?,
             (None, None) => identity::generate()?,
         };
-        let entry = access::enter(&mut config, self.given, &key)?;
+        let credentials = select_credentials(&mut config, self.join, &key)?;
         let storage = config.clone();
-        let opened = tokio::task::spawn_blocking(move || Opened::open(&storage));
+        let opened = tokio::task::spawn_blocking(move || Storage::open(&storage));
         let opened = opened.await.map_err(std::io::Error::other)??;
-        start(config, key, entry, opened).await
+        start(config, key, credentials, opened).await
     }
 }
 

@@ -1,7 +1,7 @@
-//! Where a node listens.
+//! Listener setup.
 //!
-//! A free port is last time's, where that is still free: others who remember the node find it again
-//! after both were restarted.
+//! Port 0 reuses the previous run's port if it is still free, so that peers that stored the address
+//! find the node again after both have restarted.
 
 use std::{
     collections::BTreeMap,
@@ -19,15 +19,15 @@ use libp2p::{
 use socket2::{Domain, Socket, Type};
 
 use super::SpawnError;
-use crate::behaviour::{Behaviour, BehaviourEvent};
+use crate::net::behaviour::{Behaviour, BehaviourEvent};
 
-/// How long a start waits for its listeners to be ready.
+/// Time that startup waits for the listeners to be ready.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// What the swarm may tell until then; after more the start waits no longer.
+/// Maximum swarm events buffered meanwhile; beyond it, startup stops waiting.
 const MAX_EARLY: usize = 1024;
 
-/// The ports that the node had, by the address that it was told to listen on. One record of the log
-/// `ports`: a CBOR map from the address as text to the port.
+/// The previous run's ports, by configured listen address. Stored as one record of the log `ports`:
+/// a CBOR map from the address as text to the port.
 pub(super) struct Ports {
     store: Store,
     log: Log,
@@ -35,15 +35,15 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    /// Reads them. What can't be read is forgotten.
+    /// Loads the ports, ignoring an unreadable record.
     pub(super) fn open(store: &Store) -> Result<Self, LogError> {
         let opened = store.log("ports")?;
         let last = opened.records.last().and_then(|record| from_cbor(record).ok());
         Ok(Self { store: store.clone(), log: opened.log, last: last.unwrap_or_default() })
     }
 
-    /// The address with last time's port, if any port will do.
-    fn again(&self, address: &Multiaddr) -> Option<Multiaddr> {
+    /// Returns `address` with the previous run's port, if its port is 0.
+    fn with_last_port(&self, address: &Multiaddr) -> Option<Multiaddr> {
         let last = *self.last.get(&address.to_string())?;
         let (0, address) = (port(address)?, address.clone()) else { return None };
         address.replace(1, |part| match part {
@@ -52,10 +52,10 @@ impl Ports {
         })
     }
 
-    /// Remembers what the listeners have got. Not waited for: it is a convenience.
-    fn remember(&mut self, got: impl Iterator<Item = (Multiaddr, u16)>) {
+    /// Saves the bound ports. Best effort: the write isn't awaited.
+    fn save(&mut self, bound: impl Iterator<Item = (Multiaddr, u16)>) {
         let now: BTreeMap<String, u16> =
-            got.map(|(address, port)| (address.to_string(), port)).collect();
+            bound.map(|(address, port)| (address.to_string(), port)).collect();
         if now == self.last {
             return;
         }
@@ -73,9 +73,9 @@ fn port(address: &Multiaddr) -> Option<u16> {
     }
 }
 
-/// libp2p's TCP listeners share a port with whoever listens there already (`SO_REUSEPORT`, for hole
-/// punching), and half the connections would go astray in silence: a port is tried without first.
-fn refuse_taken_port(address: &Multiaddr) -> io::Result<()> {
+/// Test-binds a port without `SO_REUSEPORT`. libp2p's TCP listeners set that option for hole
+/// punching, so they would silently share a port in use and lose half of the connections.
+fn check_port_free(address: &Multiaddr) -> io::Result<()> {
     let mut parts = address.iter();
     let ip = match parts.next() {
         Some(Protocol::Ip4(ip)) => IpAddr::V4(ip),
@@ -90,11 +90,11 @@ fn refuse_taken_port(address: &Multiaddr) -> io::Result<()> {
     let address = SocketAddr::new(ip, port);
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {
-        // As libp2p does: IPv4 has a listener of its own on the same port.
+        // As in libp2p: IPv4 has its own listener on the same port.
         socket.set_only_v6(true)?;
     }
     if kind == Type::STREAM && cfg!(unix) {
-        // Connections of the port's last owner that are being forgotten don't hold it.
+        // Don't let the previous owner's lingering connections block the port.
         socket.set_reuse_address(true)?;
     }
     socket.bind(&address.into())
@@ -105,11 +105,11 @@ fn has_ip6() -> bool {
     UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
-/// Listens on all addresses, and waits until each listener is ready, so that whoever asks for the
-/// node's addresses gets them. Returns all that the swarm told meanwhile: nodes that were found, or
-/// that have connected already, are told of once.
+/// Listens on all addresses and waits for each listener, so that the node's addresses are known on
+/// return. Returns the swarm events received meanwhile, since discovered and connected peers are
+/// reported only once.
 ///
-/// All interfaces by IPv6 is no address on a host without it, and is left out beside others.
+/// On a host without IPv6, the IPv6 wildcard is skipped if other addresses are configured.
 pub(super) async fn listen(
     swarm: &mut Swarm<Behaviour>,
     addresses: &[Multiaddr],
@@ -124,27 +124,28 @@ pub(super) async fn listen(
             tracing::info!(%address, "not listened on: this host has no IPv6");
             continue;
         }
-        let again = ports.again(address).filter(|again| refuse_taken_port(again).is_ok());
-        let listener = match again.and_then(|again| swarm.listen_on(again).ok()) {
+        let previous =
+            ports.with_last_port(address).filter(|previous| check_port_free(previous).is_ok());
+        let listener = match previous.and_then(|previous| swarm.listen_on(previous).ok()) {
             Some(listener) => listener,
             None => listen_on(swarm, address)?,
         };
         listeners.push((listener, address.clone()));
     }
     let early = ready(swarm, &listeners).await?;
-    let got = early.iter().filter_map(|event| match event {
+    let bound = early.iter().filter_map(|event| match event {
         SwarmEvent::NewListenAddr { listener_id, address } => {
-            Some((told(&listeners, *listener_id)?.clone(), port(address)?))
+            Some((configured(&listeners, *listener_id)?.clone(), port(address)?))
         }
         _ => None,
     });
-    ports.remember(got);
+    ports.save(bound);
     Ok(early)
 }
 
 fn listen_on(swarm: &mut Swarm<Behaviour>, address: &Multiaddr) -> Result<ListenerId, SpawnError> {
     let failed = |source| SpawnError::Listen { address: address.clone(), source };
-    refuse_taken_port(address).map_err(failed)?;
+    check_port_free(address).map_err(failed)?;
     swarm.listen_on(address.clone()).map_err(|error| match error {
         libp2p::TransportError::MultiaddrNotSupported(_) => {
             failed(io::Error::other("no transport of this node listens there"))
@@ -153,8 +154,8 @@ fn listen_on(swarm: &mut Swarm<Behaviour>, address: &Multiaddr) -> Result<Listen
     })
 }
 
-/// Where the node was told to listen with this listener.
-fn told(listeners: &[(ListenerId, Multiaddr)], listener: ListenerId) -> Option<&Multiaddr> {
+/// Returns the address that a listener was configured with.
+fn configured(listeners: &[(ListenerId, Multiaddr)], listener: ListenerId) -> Option<&Multiaddr> {
     listeners.iter().find(|(known, _)| *known == listener).map(|(_, address)| address)
 }
 
@@ -172,14 +173,14 @@ async fn ready(
                 waiting.retain(|listener| listener != listener_id);
             }
             if let SwarmEvent::ListenerClosed { listener_id, reason: Err(source), .. } = event {
-                let Some(address) = told(listeners, listener_id) else { continue };
+                let Some(address) = configured(listeners, listener_id) else { continue };
                 return Err(SpawnError::Listen { address: address.clone(), source });
             }
             early.push(event);
         }
         Ok(())
     };
-    // An interface without an address is no reason not to start.
+    // An interface without an address doesn't prevent startup.
     tokio::time::timeout(LISTEN_TIMEOUT, ready).await.unwrap_or(Ok(()))?;
     if !waiting.is_empty() {
         tracing::warn!("some listeners are not ready yet");
@@ -197,7 +198,7 @@ mod tests {
     fn ip4_and_ip6_share_a_port_and_two_programs_do_not() {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = other.local_addr().unwrap().port();
-        let check = |text: String| refuse_taken_port(&text.parse().unwrap());
+        let check = |text: String| check_port_free(&text.parse().unwrap());
         assert!(check(format!("/ip4/127.0.0.1/tcp/{taken}")).is_err());
         assert!(check(format!("/ip4/0.0.0.0/tcp/{taken}")).is_err());
         assert!(check(format!("/ip4/127.0.0.1/udp/{taken}/quic-v1")).is_ok());
@@ -212,13 +213,17 @@ mod tests {
         let address: Multiaddr = "/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap();
         let fixed: Multiaddr = "/ip4/127.0.0.1/tcp/4001".parse().unwrap();
         let mut ports = Ports::open(&store).unwrap();
-        assert_eq!(ports.again(&address), None);
-        ports.remember([(address.clone(), 41_000), (fixed.clone(), 4001)].into_iter());
-        // What was written before is there once this is.
+        assert_eq!(ports.with_last_port(&address), None);
+        ports.save([(address.clone(), 41_000), (fixed.clone(), 4001)].into_iter());
+        // This commit makes the earlier writes visible.
         store.commit(Batch::new(), Durability::Synced).wait().unwrap();
         let ports = Ports::open(&store).unwrap();
-        let again = "/ip4/127.0.0.1/udp/41000/quic-v1".parse().unwrap();
-        assert_eq!(ports.again(&address), Some(again));
-        assert_eq!(ports.again(&fixed), None, "it was asked for, and isn't ours to choose");
+        let previous = "/ip4/127.0.0.1/udp/41000/quic-v1".parse().unwrap();
+        assert_eq!(ports.with_last_port(&address), Some(previous));
+        assert_eq!(
+            ports.with_last_port(&fixed),
+            None,
+            "it was asked for, and isn't ours to choose"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What a program calls.
+//! The client API for calling services.
 
 use std::{
     collections::BTreeMap,
@@ -25,56 +25,66 @@ use tracing::Instrument as _;
 
 use super::{
     Context, Failure,
-    balancing::{Answer, NewCall, OneOfMany, Request},
-    calling::Item,
-};
-use crate::{
-    clock::Clock,
-    identity::{peer_id, public_key},
-    node::{Closed, Node},
-    proto::service::{
+    client_task::{NewCall, PeerResult, Request, Responder},
+    outbound::Item,
+    proto::{
         balancer::{AttemptId, BreakerState, Hedge, OwnerKey, Target, View},
         frame::{CallError, MAX_NAME, Trace},
     },
+    task,
+};
+use crate::{
+    common::{
+        clock::Clock,
+        handle::{Closed, KeepAlive, request},
+    },
+    identity::{peer_id, public_key},
 };
 
-/// How long a call takes at most if nothing else is said.
+/// The deadline of a call that doesn't set one.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Items of a streamed reply that lie unread: more than its window has room for.
+/// Capacity of a streamed reply's item queue: more items than its window can hold.
 const MAX_UNREAD: usize = 8192;
 
 /// A client of one service, wherever in the mesh it is served.
 ///
-/// **Promise.** Each call ends once, by its deadline at the latest. It goes to a live instance: the
-/// better of two drawn at random, by measured latency and calls in flight. A call that certainly
-/// wasn't begun (its instance is gone or overloaded) is tried on another; one that may have been
-/// begun is tried again only if it is [`idempotent`](Calling::idempotent). Retries and hedges
-/// together stay within a fifth of the calls and some more a second, so that a service in trouble
-/// isn't stormed. An instance that fails again and again is left alone for a while, and tried again
-/// by itself.
+/// **Promise.** Each call ends exactly once, by its deadline at the latest. It goes to the better
+/// of two random live instances, by measured latency and calls in flight. A call that certainly
+/// didn't start (its instance is gone or overloaded) is retried on another. A call that may have
+/// started is retried only if it is [`idempotent`](CallBuilder::idempotent). Retries and hedges
+/// together are limited to 20% of calls plus a few per second, to avoid retry storms. An instance
+/// that fails repeatedly is excluded for a while, then probed automatically.
 ///
-/// **Order.** None between calls.
+/// **Order.** Calls are not ordered relative to each other.
 ///
-/// **Waiting.** A call made while no instance is known waits for one to be found, and one made
-/// while all are busy for its turn, unless it [fails fast](Calling::fail_fast). It fails at its
-/// deadline; a stream of items that was given none waits 10 seconds to be begun.
+/// **Waiting.** If no instance is known, a call waits for one to be found. If all are busy, it is
+/// queued unless it [fails fast](CallBuilder::fail_fast). A waiting call fails at its deadline; a
+/// streaming call without one waits 10 seconds to start.
 ///
-/// **Cost.** A round trip on a stream that is kept per instance; the first call opens it.
+/// **Cost.** One round trip on a persistent stream per instance, opened by the first call.
 ///
-/// Cloning is cheap; all clients of one service on a node share what they know.
+/// Cloning is cheap. All clients of one service on a node share their state.
 #[derive(Clone)]
 pub struct Client {
-    node: Node,
     service: Arc<str>,
-    queue: Arc<OnceCell<Queue>>,
+    shared: Arc<Shared>,
 }
 
-/// The way to the client's task.
+/// State shared by the clones of a client.
+struct Shared {
+    driver: mpsc::Sender<task::Request>,
+    /// Maximum size of encoded arguments, in bytes.
+    max_request: usize,
+    queue: OnceCell<ClientChannel>,
+    node: KeepAlive,
+}
+
+/// The channel to the client task.
 #[derive(Clone, Debug)]
-pub(crate) struct Queue {
+pub(crate) struct ClientChannel {
     pub(super) requests: mpsc::Sender<Request>,
-    /// The next call's number.
+    /// The next call id.
     pub(super) ids: Arc<AtomicU64>,
     pub(super) clock: Clock,
 }
@@ -86,16 +96,22 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    pub(crate) fn new(node: Node, service: &str) -> Self {
-        Self { node, service: service.into(), queue: Arc::default() }
+    pub(crate) fn new(
+        service: &str,
+        driver: mpsc::Sender<task::Request>,
+        max_request: usize,
+        node: KeepAlive,
+    ) -> Self {
+        let shared = Shared { driver, max_request, queue: OnceCell::new(), node };
+        Self { service: service.into(), shared: Arc::new(shared) }
     }
 
-    /// The service's name.
+    /// Returns the service's name.
     pub fn service(&self) -> &str {
         &self.service
     }
 
-    /// A call of an endpoint, made when the result is awaited:
+    /// Prepares a call to an endpoint. The call is made when the result is awaited:
     ///
     /// ```no_run
     /// # #[cfg(feature = "net")]
@@ -104,14 +120,14 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn call<R>(&self, endpoint: &str, arguments: &impl Serialize) -> Calling<R> {
+    pub fn call<R>(&self, endpoint: &str, arguments: &impl Serialize) -> CallBuilder<R> {
         let mut body = Vec::new();
         let encoded = ciborium::into_writer(arguments, &mut body);
         let body = match encoded {
             Ok(()) => Ok(body.into()),
             Err(error) => Err(CallFailed::Encode { reason: error.to_string() }),
         };
-        Calling {
+        CallBuilder {
             client: self.clone(),
             endpoint: endpoint.into(),
             body,
@@ -124,23 +140,20 @@ impl Client {
         }
     }
 
-    /// The instances that are known here, as this client sees them.
+    /// Returns this client's view of the known instances.
     pub async fn instances(&self) -> Result<Vec<ServiceInstance>, Closed> {
-        let (reply, answer) = oneshot::channel();
-        let queue = self.queue().await?;
-        queue.requests.send(Request::Instances { reply }).await.map_err(|_| Closed)?;
-        answer.await.map_err(|_| Closed)
+        request(&self.queue().await?.requests, |reply| Request::Instances { reply }).await
     }
 
-    async fn queue(&self) -> Result<&Queue, Closed> {
-        let open = || self.node.open_client(self.service.clone());
-        self.queue.get_or_try_init(open).await
+    async fn queue(&self) -> Result<&ClientChannel, Closed> {
+        let open = |reply| task::Request::Client { service: self.service.clone(), reply };
+        self.shared.queue.get_or_try_init(|| request(&self.shared.driver, open)).await
     }
 }
 
-/// A call that isn't made yet.
+/// A builder for a call, which is made when awaited.
 #[must_use = "a call is made when it is awaited"]
-pub struct Calling<R> {
+pub struct CallBuilder<R> {
     client: Client,
     endpoint: Arc<str>,
     body: Result<Bytes, CallFailed>,
@@ -152,52 +165,51 @@ pub struct Calling<R> {
     kind: PhantomData<fn() -> R>,
 }
 
-impl<R> fmt::Debug for Calling<R> {
+impl<R> fmt::Debug for CallBuilder<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Calling({:?}, {:?})", self.client.service, self.endpoint)
     }
 }
 
-impl<R> Calling<R> {
-    /// How long the call takes at most, retries included; 10 seconds otherwise. A stream of items
-    /// has so long to be begun, and a day to end. It travels with the call, and what its handler
-    /// calls in turn ends no later.
+impl<R> CallBuilder<R> {
+    /// Sets the maximum duration of the call, including retries. The default is 10 seconds; for a
+    /// stream, 10 seconds to start and a day to finish. The deadline is sent with the call and also
+    /// bounds the handler's nested calls.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self
     }
 
-    /// The call does the same when it is done twice: it may be tried again though a first try may
-    /// have been begun.
+    /// Marks the call as safe to execute twice, so it may be retried even if an earlier attempt may
+    /// have started.
     pub fn idempotent(mut self) -> Self {
         self.idempotent = true;
         self
     }
 
-    /// Fails with [`CallFailed::Overloaded`] as soon as all instances are known to be busy. Without
-    /// this the call waits until one is free, and fails so at its deadline.
+    /// Fails with [`CallFailed::Overloaded`] as soon as all instances are known to be busy. By
+    /// default the call waits for a free instance, and fails with that error at its deadline.
     pub fn fail_fast(mut self) -> Self {
         self.fails_fast = true;
         self
     }
 
-    /// Asks a second instance if the first hasn't answered in a while, and takes the first answer.
-    /// Only an [`idempotent`](Self::idempotent) call with one reply is hedged.
+    /// Calls a second instance if the first is slow, and uses the first reply. Only
+    /// [`idempotent`](Self::idempotent) calls with a single reply are hedged.
     pub fn hedge(mut self, hedge: Hedge) -> Self {
         self.hedge = hedge;
         self
     }
 
-    /// Asks the instance that owns this key, by rendezvous hashing over the live ones, or the next
-    /// in rank if that one can't be asked. All clients that know the same instances agree.
+    /// Calls the instance that owns `key` by rendezvous hashing over the live instances, or the
+    /// next in rank if the owner is unavailable. Clients that know the same instances agree.
     pub fn owner(mut self, key: impl AsRef<[u8]>) -> Self {
         self.target = Target::Owner(OwnerKey::new(key.as_ref()));
         self
     }
 
-    /// Asks the instance of this node and no other, once: what comes of it is the caller's to
-    /// judge. Fails at once if that instance is busy, or if others are known to serve and this node
-    /// isn't.
+    /// Calls only the instance on `peer`, once, leaving any failure to the caller. Fails at once if
+    /// that instance is busy, or if the service has known instances but none on that node.
     pub fn peer(mut self, peer: &PeerId) -> Self {
         match public_key(peer) {
             Some(peer) => self.target = Target::Peer(peer),
@@ -209,30 +221,30 @@ impl<R> Calling<R> {
         self
     }
 
-    /// The call as the client's task takes it, and what cancels it when it is dropped.
-    async fn start(mut self, answer: Answer) -> Result<Guard, CallFailed> {
+    /// Submits the call to the client task, and returns a guard that cancels it on drop.
+    async fn start(mut self, responder: Responder) -> Result<CancelGuard, CallFailed> {
         let body = self.body?;
         for name in [&self.client.service, &self.endpoint] {
             if name.is_empty() || name.len() > MAX_NAME {
                 return Err(CallFailed::Name { name: name.to_string() });
             }
         }
-        let max = self.client.node.config().services.caller.max_request;
+        let max = self.client.shared.max_request;
         if body.len() > max {
             return Err(CallFailed::TooLarge { len: body.len(), max });
         }
         let queue = self.client.queue().await?.clone();
-        let is_stream = matches!(answer, Answer::Items(..));
+        let is_stream = matches!(responder, Responder::Items(..));
         let longest = Duration::from_secs(24 * 60 * 60);
         let usual = if is_stream { longest } else { DEFAULT_DEADLINE };
         let now = queue.clock.now();
-        let patience = self.deadline.unwrap_or(DEFAULT_DEADLINE).min(longest);
+        let start_timeout = self.deadline.unwrap_or(DEFAULT_DEADLINE).min(longest);
         let mut deadline = now + self.deadline.take().unwrap_or(usual).min(longest);
         let context = Context::current();
         if let Some(context) = context {
             deadline = deadline.min(queue.clock.time(context.deadline));
         }
-        let trace = child(context.and_then(|context| context.trace));
+        let trace = child_trace(context.and_then(|context| context.trace));
         let span = tracing::debug_span!(
             "call",
             service = &*self.client.service,
@@ -244,7 +256,7 @@ impl<R> Calling<R> {
             id,
             endpoint: self.endpoint,
             body,
-            begin_by: deadline.min(now + patience),
+            start_by: deadline.min(now + start_timeout),
             deadline,
             idempotent: self.idempotent,
             fails_fast: self.fails_fast,
@@ -252,54 +264,54 @@ impl<R> Calling<R> {
             hedge: self.hedge,
             trace: Some(trace),
             span: span.clone(),
-            answer,
+            responder,
         };
         let request = Request::Call(Box::new(call));
         queue.requests.send(request).instrument(span).await.map_err(|_| Closed)?;
-        Ok(Guard { id, requests: queue.requests, _node: self.client.node })
+        Ok(CancelGuard { id, requests: queue.requests, _node: self.client.shared.node.clone() })
     }
 }
 
-impl<R: DeserializeOwned> Calling<R> {
-    /// Calls every instance that isn't draining, and waits until each has answered or failed. No
+impl<R: DeserializeOwned> CallBuilder<R> {
+    /// Calls every instance that isn't draining, and waits until each has replied or failed. No
     /// call is retried.
-    pub async fn every(mut self) -> Result<Vec<EveryAnswer<R>>, CallFailed> {
+    pub async fn every(mut self) -> Result<Vec<InstanceReply<R>>, CallFailed> {
         self.target = Target::Every;
         let (reply, answer) = oneshot::channel();
-        let guard = self.start(Answer::Every(reply)).await?;
+        let guard = self.start(Responder::Every(reply)).await?;
         let answers = answer.await.map_err(|_| Closed)??;
         guard.disarm();
-        let each = |(peer, result): OneOfMany| EveryAnswer {
+        let each = |(peer, result): PeerResult| InstanceReply {
             peer: peer_id(&peer),
             result: result.and_then(|bytes| decode(&bytes)),
         };
         Ok(answers.into_iter().map(each).collect())
     }
 
-    /// Calls, and takes the reply item by item.
+    /// Makes the call and returns the reply as a stream of items.
     pub async fn items(self) -> Result<Replies<R>, CallFailed> {
         let (queue, items) = mpsc::channel(MAX_UNREAD);
         let (end, ended) = oneshot::channel();
-        let guard = self.start(Answer::Items(queue, end)).await?;
+        let guard = self.start(Responder::Items(queue, end)).await?;
         Ok(Replies {
             items,
             ended: Some(ended),
-            owed: Owed::new(),
+            pending: PendingCredit::new(),
             guard: Some(guard),
             kind: PhantomData,
         })
     }
 }
 
-impl<R: DeserializeOwned + Send + 'static> IntoFuture for Calling<R> {
+impl<R: DeserializeOwned + Send + 'static> IntoFuture for CallBuilder<R> {
     type Output = Result<R, CallFailed>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    /// Calls, and waits for the reply. Cancelling cancels the call, wherever it is by then.
+    /// Makes the call and waits for the reply. Dropping the future cancels it at any stage.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let (reply, answer) = oneshot::channel();
-            let guard = self.start(Answer::One(reply)).await?;
+            let guard = self.start(Responder::One(reply)).await?;
             let answer = answer.await.map_err(|_| Closed)?;
             guard.disarm();
             decode(&answer?)
@@ -307,37 +319,37 @@ impl<R: DeserializeOwned + Send + 'static> IntoFuture for Calling<R> {
     }
 }
 
-/// Cancels a call when it is dropped, unless it has ended.
-struct Guard {
+/// A guard that cancels a call on drop, unless the call has ended.
+struct CancelGuard {
     id: u64,
     requests: mpsc::Sender<Request>,
-    /// Whoever waits for an answer keeps the node running.
-    _node: Node,
+    /// Keeps the node running while the reply is awaited.
+    _node: KeepAlive,
 }
 
-impl Guard {
+impl CancelGuard {
     fn disarm(self) {
         let mut guard = self;
-        // Nothing has this number.
+        // No call has this id.
         guard.id = u64::MAX;
     }
 }
 
-impl Drop for Guard {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         if self.id != u64::MAX {
-            // If the queue is full the deadline ends the call.
+            // If the queue is full, the deadline ends the call.
             let _ = self.requests.try_send(Request::Cancel { id: self.id });
         }
     }
 }
 
-/// What one instance answered to a call to every one.
+/// One instance's result in a call to every instance.
 #[derive(Clone, Debug, PartialEq)]
-pub struct EveryAnswer<R> {
+pub struct InstanceReply<R> {
     /// The node.
     pub peer: PeerId,
-    /// Its reply.
+    /// The instance's reply or error.
     pub result: Result<R, CallFailed>,
 }
 
@@ -345,9 +357,9 @@ pub struct EveryAnswer<R> {
 pub struct Replies<R> {
     items: mpsc::Receiver<Item>,
     ended: Option<oneshot::Receiver<Result<(), CallFailed>>>,
-    /// Room to give back that a full queue didn't hear of, by session and attempt.
-    owed: Owed,
-    guard: Option<Guard>,
+    /// Credit not yet returned because the request queue was full, by session and attempt.
+    pending: PendingCredit,
+    guard: Option<CancelGuard>,
     kind: PhantomData<fn() -> R>,
 }
 
@@ -358,23 +370,23 @@ impl<R> fmt::Debug for Replies<R> {
 }
 
 impl<R: DeserializeOwned> Replies<R> {
-    /// The next item; `None` when the handler has sent all of them. An error is the last that
-    /// comes. While nobody reads, the handler waits. Cancel safe.
+    /// Returns the next item, or `None` once the handler has sent them all. An error ends the
+    /// stream. The handler waits while items aren't being read. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<R, CallFailed>> {
         while let Some(guard) = &self.guard {
-            // Who is owed may wait for it before more is sent.
+            // The server may be waiting for the pending credit before it sends more.
             let item = tokio::select! {
                 biased;
                 item = self.items.recv() => item,
-                permit = guard.requests.reserve(), if !self.owed.is_empty() => {
-                    if let (Some(owed), Ok(permit)) = (pay(&mut self.owed), permit) {
-                        permit.send(owed);
+                permit = guard.requests.reserve(), if !self.pending.is_empty() => {
+                    if let (Some(pending), Ok(permit)) = (pop_credit(&mut self.pending), permit) {
+                        permit.send(pending);
                     }
                     continue;
                 }
             };
             let Some(Item { bytes, session, attempt, credit }) = item else { break };
-            self.owe(session, attempt, credit);
+            self.return_credit(session, attempt, credit);
             return Some(decode(&bytes));
         }
         let ended = self.ended.as_mut()?.await;
@@ -389,46 +401,46 @@ impl<R: DeserializeOwned> Replies<R> {
         }
     }
 
-    /// Tells the session that an item is taken, as soon as it hears.
-    fn owe(&mut self, session: u64, attempt: AttemptId, credit: usize) {
-        *self.owed.entry((session, attempt)).or_default() += credit;
+    /// Returns a consumed item's credit to its session as soon as the queue has capacity.
+    fn return_credit(&mut self, session: u64, attempt: AttemptId, credit: usize) {
+        *self.pending.entry((session, attempt)).or_default() += credit;
         if let Some(guard) = &self.guard
             && let Ok(permit) = guard.requests.try_reserve()
-            && let Some(owed) = pay(&mut self.owed)
+            && let Some(pending) = pop_credit(&mut self.pending)
         {
-            permit.send(owed);
+            permit.send(pending);
         }
     }
 }
 
-/// Room of sessions that is free again, and of which they haven't heard: one entry, unless a call
-/// was moved to another instance meanwhile.
-type Owed = BTreeMap<(u64, AttemptId), usize>;
+/// Consumed credit not yet reported to its session. There is one entry, unless the call has moved
+/// to another instance.
+type PendingCredit = BTreeMap<(u64, AttemptId), usize>;
 
-/// Takes what is owed to one session.
-fn pay(owed: &mut Owed) -> Option<Request> {
-    let ((session, attempt), credit) = owed.pop_first()?;
+/// Takes the pending credit of one session, as a request.
+fn pop_credit(pending: &mut PendingCredit) -> Option<Request> {
+    let ((session, attempt), credit) = pending.pop_first()?;
     Some(Request::Consumed { session, attempt, credit })
 }
 
-/// What a reply that has ended holds of its session's room is given back, read or not. (One that
-/// hasn't ended is cancelled, which does the same.)
+/// Releases the session quota held by a finished reply, whether or not it was read. An unfinished
+/// reply is cancelled, which has the same effect.
 impl<R> Drop for Replies<R> {
     fn drop(&mut self) {
-        let Some(Guard { requests, .. }) = &self.guard else { return };
-        let mut owed = mem::take(&mut self.owed);
+        let Some(CancelGuard { requests, .. }) = &self.guard else { return };
+        let mut pending = mem::take(&mut self.pending);
         self.items.close();
         while let Ok(Item { session, attempt, credit, .. }) = self.items.try_recv() {
-            *owed.entry((session, attempt)).or_default() += credit;
+            *pending.entry((session, attempt)).or_default() += credit;
         }
         while let Ok(permit) = requests.try_reserve() {
-            let Some(next) = pay(&mut owed) else { return };
+            let Some(next) = pop_credit(&mut pending) else { return };
             permit.send(next);
         }
         if let Ok(runtime) = Handle::try_current() {
             let requests = requests.clone();
             runtime.spawn(async move {
-                while let Some(next) = pay(&mut owed) {
+                while let Some(next) = pop_credit(&mut pending) {
                     if requests.send(next).await.is_err() {
                         return;
                     }
@@ -443,9 +455,9 @@ fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, CallFailed> {
     ciborium::from_reader(bytes).map_err(|error| CallFailed::Decode { reason: error.to_string() })
 }
 
-/// The context of a call: in the caller's trace, or a new one (W3C Trace Context, section 3.2).
+/// Creates a call's context, in the parent's trace or a new one (W3C Trace Context, section 3.2).
 #[expect(clippy::disallowed_methods, reason = "ids of traces are drawn here")]
-fn child(parent: Option<Trace>) -> Trace {
+fn child_trace(parent: Option<Trace>) -> Trace {
     let span = rand::random::<[u8; 8]>();
     match parent {
         Some(parent) => Trace { span, ..parent },
@@ -456,13 +468,13 @@ fn child(parent: Option<Trace>) -> Trace {
 /// An instance of a service, as a client on this node sees it.
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct ServiceInstance {
-    /// The node that serves.
+    /// The serving node.
     pub peer: PeerId,
-    /// Calls of this client that it works on.
+    /// This client's calls in flight at the instance.
     pub in_flight: usize,
-    /// Its latency as it counts for the balancer: risen at once by a slow answer, fallen slowly.
+    /// The balancer's latency estimate, which rises at once on a slow reply and falls slowly.
     pub latency: Option<Duration>,
-    /// Whether it is left alone, as it failed again and again.
+    /// Whether the instance is excluded after repeated failures.
     pub is_broken: bool,
 }
 
@@ -477,15 +489,15 @@ impl From<View> for ServiceInstance {
     }
 }
 
-/// Why a call has no reply.
+/// The error returned by a failed call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallFailed {
     /// The handler's own error.
     #[error("the service answered with error {}: {}", .0.code, .0.message)]
     Service(Failure),
-    /// The instance doesn't answer such a call: it has no such endpoint, can't read the arguments,
-    /// panicked over them, or its reply is too large.
+    /// The instance can't handle the call: it has no such endpoint, can't decode the arguments,
+    /// panicked, or produced too large a reply.
     #[error("the call failed: {0}")]
     Refused(CallError),
     /// No instance was found before the deadline.
@@ -494,46 +506,46 @@ pub enum CallFailed {
         /// The service.
         service: String,
     },
-    /// All instances that could be asked are busy, and were so until the deadline unless the call
-    /// was to fail fast.
+    /// All usable instances are busy. Unless the call was set to fail fast, they remained so until
+    /// the deadline.
     #[error("all instances are busy; try again in {retry_after:?}")]
     Overloaded {
-        /// When it makes sense to try again.
+        /// The suggested delay before retrying.
         retry_after: Duration,
     },
-    /// All instances failed of late, and are left alone for a while.
+    /// All instances failed recently and are temporarily excluded.
     #[error("all instances failed of late; try again in {retry_after:?}")]
     Unavailable {
-        /// When it makes sense to try again.
+        /// The suggested delay before retrying.
         retry_after: Duration,
     },
     /// The deadline passed. The handler may have run.
     #[error("the deadline passed")]
     DeadlineExceeded,
-    /// The instance was lost while it worked. The handler may have run.
+    /// The instance was lost during the call. The handler may have run.
     #[error("the instance was lost before it had answered in full")]
     Lost,
-    /// The instance wasn't reached. The handler hasn't run.
+    /// The instance couldn't be reached. The handler hasn't run.
     #[error("the instance can't be reached: {reason}")]
     Unreachable {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// It was cancelled.
+    /// The call was cancelled.
     #[error("the call was cancelled")]
     Cancelled,
-    /// Too many calls of this client are under way.
+    /// This client has too many calls in flight.
     #[error("too many calls of this service are under way on this node; wait for some to end")]
     Busy,
     /// The arguments are too large.
     #[error("arguments have at most {max} bytes encoded, not {len}; send a blob's id instead")]
     TooLarge {
-        /// Their length in bytes.
+        /// The encoded length in bytes.
         len: usize,
         /// The limit.
         max: usize,
     },
-    /// Not a name.
+    /// The service or endpoint name is invalid.
     #[error("services and endpoints have names of 1 to {MAX_NAME} bytes, not {name:?}")]
     Name {
         /// The name.
@@ -542,13 +554,13 @@ pub enum CallFailed {
     /// serde can't encode the arguments.
     #[error("the arguments can't be encoded as CBOR: {reason}")]
     Encode {
-        /// Why.
+        /// The encoder's error message.
         reason: String,
     },
-    /// The reply isn't what the caller expects.
+    /// The reply can't be decoded as the expected type.
     #[error("the reply isn't of the expected type: {reason}")]
     Decode {
-        /// Why.
+        /// The decoder's error message.
         reason: String,
     },
     /// The node has stopped.
@@ -557,7 +569,7 @@ pub enum CallFailed {
 }
 
 impl CallFailed {
-    /// Its name in metrics.
+    /// Returns the error's metric label.
     pub(super) const fn kind(&self) -> &'static str {
         match self {
             Self::Service(_) => "application_error",

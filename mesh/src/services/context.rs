@@ -1,18 +1,18 @@
-//! What a call hands on to the calls that its handler makes: the deadline and the trace.
+//! The call context: the deadline and trace that a handler's nested calls inherit.
 
 use std::{future::Future, time::Instant};
 
-use crate::proto::service::frame::Trace;
+use super::proto::frame::Trace;
 
 tokio::task_local! {
     static CURRENT: Context;
 }
 
-/// The deadline and the trace of the call that is being answered.
+/// The deadline and trace of the call being handled.
 ///
-/// A handler's own calls, on whatever node of the program, end no later than the call that it
-/// answers, and belong to the same trace, without anything being said. Work that a handler moves
-/// to another task takes this along by hand:
+/// Calls made by a handler, through any node in the process, automatically end no later than the
+/// call being handled and belong to the same trace. Work moved to another task must propagate the
+/// context explicitly:
 ///
 /// ```no_run
 /// # #[cfg(feature = "net")]
@@ -33,22 +33,22 @@ pub struct Context {
 }
 
 impl Context {
-    /// That of the handler that runs in this task; `None` outside of handlers.
+    /// Returns the context of the handler running in this task, or `None` outside a handler.
     pub fn current() -> Option<Self> {
         CURRENT.try_with(|context| *context).ok()
     }
 
-    /// Runs a future as a part of the call.
+    /// Runs a future within this context.
     pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, future)
     }
 
-    /// When the call ends at the latest.
+    /// Returns the call's deadline.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// The caller's span, as W3C Trace Context has it, if the caller told one.
+    /// Returns the caller's W3C trace context, if it sent one.
     pub fn trace(&self) -> Option<Trace> {
         self.trace
     }

@@ -1,14 +1,12 @@
-//! What services count.
+//! Service metrics.
 
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::Registry,
 };
 
-use crate::{
-    metrics::{Reason, Registrar},
-    proto::service::{balancer::Decision, frame::Code, session::server::Ending},
-};
+use super::proto::{balancer::Decision, frame::Code, session::server::Ending};
+use crate::metrics::{Reason, Registrar};
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
@@ -19,10 +17,10 @@ pub(super) struct Metrics {
     pub(super) call_seconds: Histogram,
     pub(super) instances: Gauge,
     pub(super) sessions: Gauge,
-    pub(super) room_bytes: Gauge,
+    pub(super) held_bytes: Gauge,
 }
 
-/// How a client's call ended.
+/// Labels for the outcome of a client's call.
 const CALLS: [&str; 8] = [
     "ok",
     "application_error",
@@ -58,7 +56,7 @@ impl Metrics {
             call_seconds: new.seconds("call", "Time of a call, retries included", SECONDS),
             instances: new.gauge("instances", "Live instances known, of all services"),
             sessions: new.gauge("sessions", "Streams that others call this node on"),
-            room_bytes: new.bytes("room", "Requests and replies that are held"),
+            held_bytes: new.bytes("room", "Requests and replies that are held"),
         }
     }
 

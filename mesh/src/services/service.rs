@@ -1,4 +1,4 @@
-//! What a program serves: endpoints and their handlers.
+//! Service definitions: endpoints and their handlers.
 
 use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
@@ -8,13 +8,16 @@ use libp2p::PeerId;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Context, serving::FromHandler};
-use crate::proto::service::{
-    frame::{CallError, Code},
-    session::MAX_ITEM,
+use super::{
+    Context,
+    inbound::HandlerItem,
+    proto::{
+        frame::{CallError, Code},
+        session::MAX_ITEM,
+    },
 };
 
-/// A service to offer: its endpoints, and how much it takes on at once.
+/// A service definition: its endpoints and its load limits.
 ///
 /// ```
 /// use aether_mesh::{Call, Failure, Service};
@@ -53,42 +56,40 @@ impl Default for Service {
 }
 
 impl Service {
-    /// A service without endpoints, of version `0.1.0`, that answers 256 calls at once.
+    /// Creates a service with no endpoints, version `0.1.0` and a concurrency of 256.
     pub fn new() -> Self {
         Self { version: "0.1.0".into(), endpoints: BTreeMap::new(), concurrency: 256, rate: None }
     }
 
-    /// The version, as others see it: by semver (<https://semver.org>), at most 64 bytes.
+    /// Sets the announced semver version (<https://semver.org>), at most 64 bytes.
     #[must_use]
     pub fn version(mut self, version: &str) -> Self {
         version.clone_into(&mut self.version);
         self
     }
 
-    /// How many calls are answered at once; what comes beyond them is refused as overload, and its
-    /// caller told when to try again. At least 1.
+    /// Sets the maximum number of concurrent calls, at least 1. Further calls are refused as
+    /// overloaded, with a retry delay.
     #[must_use]
     pub fn concurrency(mut self, calls: u32) -> Self {
         self.concurrency = calls.max(1);
         self
     }
 
-    /// How many calls a second one peer may make, and as many at once; what comes beyond them is
-    /// refused as overload. Without it there is no limit but
-    /// [`concurrency`](Self::concurrency).
+    /// Limits each peer to `calls` per second, with a burst of the same size. Further calls are
+    /// refused as overloaded. By default only [`concurrency`](Self::concurrency) applies.
     #[must_use]
     pub fn rate(mut self, calls: u32) -> Self {
         self.rate = Some(calls.max(1));
         self
     }
 
-    /// Answers calls of this name with one reply each. Arguments and replies are CBOR by serde,
-    /// each at most 4 MiB encoded.
+    /// Adds an endpoint with a single reply. Arguments and replies are encoded as CBOR with serde,
+    /// at most 4 MiB each.
     ///
-    /// The handler runs as a task of its own, as many at a time as
-    /// [`concurrency`](Self::concurrency) says. When the caller gives up, the deadline passes or
-    /// the caller is lost, it is dropped at its next `await`. When it panics, its caller gets an
-    /// error, and nothing else happens.
+    /// Handlers run concurrently, up to [`concurrency`](Self::concurrency), each in its own task
+    /// unless it completes on a first inline poll. If the caller cancels or is lost, or the
+    /// deadline passes, the handler is dropped at its next `await`. A panic only fails that call.
     #[must_use]
     pub fn endpoint<A, R, F, Fut>(mut self, name: &str, handler: F) -> Self
     where
@@ -97,7 +98,7 @@ impl Service {
         F: Fn(Call<A>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<R, Failure>> + Send + 'static,
     {
-        let run = move |raw: Raw| -> BoxFuture<'static, Result<Bytes, CallError>> {
+        let run = move |raw: RawCall| -> BoxFuture<'static, Result<Bytes, CallError>> {
             match raw.decode() {
                 Err(error) => Box::pin(std::future::ready(Err(error))),
                 Ok(call) => {
@@ -110,8 +111,8 @@ impl Service {
         self
     }
 
-    /// Answers calls of this name with a stream of items, each at most 64 KiB encoded. The stream
-    /// ends when the handler returns. For the rest like [`endpoint`](Self::endpoint).
+    /// Adds an endpoint that replies with a stream of items, each at most 64 KiB encoded. The
+    /// stream ends when the handler returns. Otherwise like [`endpoint`](Self::endpoint).
     #[must_use]
     pub fn stream<A, R, F, Fut>(mut self, name: &str, handler: F) -> Self
     where
@@ -120,41 +121,43 @@ impl Service {
         F: Fn(Call<A>, Items<R>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let run = move |raw: Raw, items: RawItems| -> BoxFuture<'static, Result<(), CallError>> {
-            match raw.decode() {
-                Err(error) => Box::pin(std::future::ready(Err(error))),
-                Ok(call) => {
-                    let items = Items { raw: items, kind: std::marker::PhantomData };
-                    let answer = handler(call, items);
-                    Box::pin(async move { Ok(answer.await?) })
+        let run =
+            move |raw: RawCall, items: RawItems| -> BoxFuture<'static, Result<(), CallError>> {
+                match raw.decode() {
+                    Err(error) => Box::pin(std::future::ready(Err(error))),
+                    Ok(call) => {
+                        let items = Items { raw: items, kind: std::marker::PhantomData };
+                        let answer = handler(call, items);
+                        Box::pin(async move { Ok(answer.await?) })
+                    }
                 }
-            }
-        };
+            };
         self.endpoints.insert(name.to_owned(), Endpoint::Items(Arc::new(run)));
         self
     }
 }
 
-type Reply = dyn Fn(Raw) -> BoxFuture<'static, Result<Bytes, CallError>> + Send + Sync;
-type Stream = dyn Fn(Raw, RawItems) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
+type UnaryHandler = dyn Fn(RawCall) -> BoxFuture<'static, Result<Bytes, CallError>> + Send + Sync;
+type StreamHandler =
+    dyn Fn(RawCall, RawItems) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
 /// One endpoint's handler.
 #[derive(Clone)]
 pub(super) enum Endpoint {
-    /// With one reply.
-    Reply(Arc<Reply>),
-    /// With items.
-    Items(Arc<Stream>),
+    /// A handler with a single reply.
+    Reply(Arc<UnaryHandler>),
+    /// A handler that streams items.
+    Items(Arc<StreamHandler>),
 }
 
-/// A call as it arrives.
-pub(super) struct Raw {
+/// A call whose arguments haven't been decoded.
+pub(super) struct RawCall {
     pub(super) body: Bytes,
     pub(super) caller: PeerId,
     pub(super) context: Context,
 }
 
-impl Raw {
+impl RawCall {
     fn decode<A: DeserializeOwned>(self) -> Result<Call<A>, CallError> {
         // ciborium refuses nesting deeper than 256.
         match ciborium::from_reader(&self.body[..]) {
@@ -164,32 +167,31 @@ impl Raw {
     }
 }
 
-/// A call, as a handler gets it.
+/// A call, as passed to a handler.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Call<T> {
     /// The arguments.
     pub value: T,
-    /// The node that calls; the transport has verified that it has this identity's key.
+    /// The calling node, authenticated by the transport.
     pub caller: PeerId,
-    /// The deadline and the trace. Calls that the handler makes in this task have them by
-    /// themselves.
+    /// The deadline and trace. Calls that the handler makes in this task inherit them.
     pub context: Context,
 }
 
-/// A handler's own error: an answer to the caller like any other, which isn't tried elsewhere.
+/// An application error from a handler. It counts as a normal reply and isn't retried.
 ///
-/// Any error becomes one with code 0, so `?` works in handlers.
+/// Any error converts into a failure with code 0, so `?` works in handlers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The service's own code.
+    /// An application-defined code.
     pub code: u32,
-    /// For a person to read; at most 512 bytes travel.
+    /// A human-readable message, of which at most 512 bytes are sent.
     pub message: String,
 }
 
 impl Failure {
-    /// An error of the service.
+    /// Creates an application error.
     pub fn new(code: u32, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
@@ -207,7 +209,7 @@ impl From<Failure> for CallError {
     }
 }
 
-/// Where a handler puts the items of its reply.
+/// The sender for the items of a handler's streamed reply.
 pub struct Items<T> {
     raw: RawItems,
     kind: std::marker::PhantomData<fn(T)>,
@@ -220,13 +222,13 @@ impl<T> fmt::Debug for Items<T> {
 }
 
 impl<T: Serialize> Items<T> {
-    /// Sends an item, and waits while the caller is behind: some 64 KiB lie between the two, and
-    /// what the caller allows.
+    /// Sends an item, waiting if the caller is behind. About 64 KiB are buffered, in addition to
+    /// the caller's window.
     ///
     /// # Errors
     ///
-    /// If the item can't be encoded, or has more than 64 KiB. When the caller is gone the handler
-    /// is dropped.
+    /// If the item can't be encoded or exceeds 64 KiB. If the caller is gone, the handler is
+    /// dropped instead.
     pub async fn send(&mut self, item: &T) -> Result<(), Failure> {
         let item = encode(item).map_err(|error| Failure::new(0, error.message))?;
         if item.len() > MAX_ITEM {
@@ -238,20 +240,20 @@ impl<T: Serialize> Items<T> {
     }
 }
 
-/// The way of items to the session.
+/// The channel for encoded items from a handler to its session.
 pub(super) struct RawItems {
     pub(super) call: u64,
-    pub(super) session: mpsc::Sender<FromHandler>,
+    pub(super) session: mpsc::Sender<HandlerItem>,
 }
 
 impl RawItems {
     async fn send(&self, item: Bytes) {
-        let (taken, is_taken) = oneshot::channel();
-        let event = FromHandler { call: self.call, item, taken };
-        if self.session.send(event).await.is_ok() && is_taken.await.is_ok() {
+        let (ack, acked) = oneshot::channel();
+        let event = HandlerItem { call: self.call, item, ack };
+        if self.session.send(event).await.is_ok() && acked.await.is_ok() {
             return;
         }
-        // The call is over, and the session is about to drop its handler.
+        // The call has ended, and the session is about to drop its handler.
         std::future::pending().await
     }
 }

@@ -1,4 +1,4 @@
-//! All connections' part in streams: who takes which, and on which connection one is opened.
+//! The streams behaviour: routes inbound streams and picks the connection for outbound ones.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,48 +20,48 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
     AcceptError, MAX_NAMES, Stream,
-    handler::{Handler, Offer, Opened, Opening, Refusal},
+    handler::{AcceptUpgrade, Handler, InboundStream, OpenFailure, OpenRequest},
 };
 use crate::discovery::is_relayed;
 
-/// Streams that wait for a connection, all peers together.
+/// Maximum streams waiting for a connection, across all peers.
 const MAX_WAITING: usize = 1024;
 
-/// For so many ticks an address is waited for of a peer of which none is known.
-const PATIENCE: u32 = 4;
+/// Ticks to wait for an address of a peer that has no known address.
+const MAX_WAIT_TICKS: u32 = 4;
 
-/// What the network driver counts.
+/// An event for the network driver's metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// A stream was ended because the program doesn't take them fast enough.
-    Untaken,
-    /// A stream was ended because its peer has too many.
+    /// A stream was closed because the program doesn't accept them fast enough.
+    BacklogFull,
+    /// A stream was closed because its peer has too many open.
     OverLimit,
 }
 
-type Action = ToSwarm<Event, Opening>;
+type Action = ToSwarm<Event, OpenRequest>;
 
 pub(crate) struct Behaviour {
     local: PeerId,
-    /// Streams that each peer may have open here.
+    /// Maximum inbound streams per peer.
     max_streams: usize,
-    /// By protocol.
-    takers: BTreeMap<String, Taker>,
-    /// The protocol under which each of them can be opened.
+    /// Listeners by protocol.
+    listeners: BTreeMap<String, Listener>,
+    /// The common protocol, under which any stream can be opened.
     common: StreamProtocol,
-    /// The protocols of those, as connections see them.
-    offer: watch::Sender<Offer>,
+    /// The listeners' protocols, shared with the connection handlers.
+    protocols: watch::Sender<AcceptUpgrade>,
     peers: BTreeMap<PeerId, Peer>,
-    /// What is to be opened once a connection is there.
-    waiting: BTreeMap<PeerId, Vec<Opening>>,
-    /// Those of which no address is known, and for how many ticks. That a peer serves something may
-    /// be heard a little before where it is.
+    /// Open requests waiting for a connection.
+    waiting: BTreeMap<PeerId, Vec<OpenRequest>>,
+    /// Peers without a known address, and the ticks waited. A peer's service announcement may
+    /// arrive shortly before its address.
     unknown: BTreeMap<PeerId, u32>,
     actions: VecDeque<Action>,
     waker: Option<Waker>,
 }
 
-struct Taker {
+struct Listener {
     protocol: StreamProtocol,
     name: Arc<str>,
     queue: mpsc::Sender<Stream>,
@@ -69,14 +69,14 @@ struct Taker {
 
 struct Peer {
     connections: BTreeMap<ConnectionId, Connection>,
-    /// Room for streams that it opens.
-    room: Arc<Semaphore>,
+    /// Limits the peer's inbound streams.
+    permits: Arc<Semaphore>,
 }
 
 struct Connection {
     relayed: bool,
     dialed: bool,
-    /// Held by each of its streams, by its handler, and here.
+    /// Shared by the connection's streams, its handler and this struct.
     in_use: Arc<()>,
 }
 
@@ -91,8 +91,8 @@ impl Behaviour {
         Self {
             local,
             max_streams,
-            takers: BTreeMap::new(),
-            offer: watch::Sender::new(Offer::new(common.clone(), Vec::new())),
+            listeners: BTreeMap::new(),
+            protocols: watch::Sender::new(AcceptUpgrade::new(common.clone(), Vec::new())),
             common,
             peers: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -102,59 +102,59 @@ impl Behaviour {
         }
     }
 
-    /// Streams under this protocol go to the queue from now on.
+    /// Starts routing inbound streams of `protocol` to `queue`.
     pub(crate) fn accept(
         &mut self,
         protocol: StreamProtocol,
         name: Arc<str>,
         queue: mpsc::Sender<Stream>,
     ) -> Result<(), AcceptError> {
-        self.forget_gone();
-        if self.takers.contains_key(protocol.as_ref()) {
+        self.prune_listeners();
+        if self.listeners.contains_key(protocol.as_ref()) {
             return Err(AcceptError::Taken { name: name.as_ref().to_owned() });
         }
-        if self.takers.len() >= MAX_NAMES {
+        if self.listeners.len() >= MAX_NAMES {
             return Err(AcceptError::TooMany);
         }
         let key = protocol.as_ref().to_owned();
-        self.takers.insert(key, Taker { protocol, name, queue });
-        self.tell_offer();
+        self.listeners.insert(key, Listener { protocol, name, queue });
+        self.publish_protocols();
         Ok(())
     }
 
-    /// No longer offers what nobody takes any more.
-    fn forget_gone(&mut self) {
-        let before = self.takers.len();
-        self.takers.retain(|_, taker| !taker.queue.is_closed());
-        if self.takers.len() < before {
-            self.tell_offer();
+    /// Stops offering the protocols whose listener was dropped.
+    fn prune_listeners(&mut self) {
+        let before = self.listeners.len();
+        self.listeners.retain(|_, listener| !listener.queue.is_closed());
+        if self.listeners.len() < before {
+            self.publish_protocols();
         }
     }
 
-    /// Opens a stream, dialing the peer if it isn't connected. If nobody knows an address of it,
-    /// one is waited for, for a second or two.
-    pub(crate) fn open(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, opening: Opening) {
+    /// Opens a stream, dialing the peer if necessary. If no address is known, waits a second or two
+    /// for one.
+    pub(crate) fn open(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, request: OpenRequest) {
         if let Some(connection) = self.best_connection(&peer) {
             let handler = NotifyHandler::One(connection);
-            let event = opening;
-            return self.act(ToSwarm::NotifyHandler { peer_id: peer, handler, event });
+            let event = request;
+            return self.push_action(ToSwarm::NotifyHandler { peer_id: peer, handler, event });
         }
         if self.waiting.values().map(Vec::len).sum::<usize>() >= MAX_WAITING {
             let reason = format!("{MAX_WAITING} streams wait for connections already");
-            let _ = opening.reply.send(Err(Refusal::Unreachable(reason)));
+            let _ = request.reply.send(Err(OpenFailure::Unreachable(reason)));
             return;
         }
-        self.waiting.entry(peer).or_default().push(opening);
+        self.waiting.entry(peer).or_default().push(request);
         self.dial(peer, addresses);
     }
 
     fn dial(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
         let opts = DialOpts::peer_id(peer).addresses(addresses);
         let opts = opts.extend_addresses_through_behaviour().build();
-        self.act(ToSwarm::Dial { opts });
+        self.push_action(ToSwarm::Dial { opts });
     }
 
-    /// Dials those again of which an address has become known.
+    /// Redials the waiting peers for which an address is now known.
     pub(crate) fn dial_found<'a>(&mut self, addresses: impl Fn(&PeerId) -> &'a [Multiaddr]) {
         for peer in self.unknown.keys().copied().collect::<Vec<_>>() {
             let found = addresses(&peer);
@@ -165,16 +165,16 @@ impl Behaviour {
         }
     }
 
-    /// To be called on every tick of the network: gives up on peers of which no address was found.
+    /// Fails requests to peers whose address wasn't found in time. Call on every network tick.
     pub(crate) fn on_tick(&mut self) {
-        self.forget_gone();
+        self.prune_listeners();
         let waiting = &mut self.waiting;
         self.unknown.retain(|peer, ticks| {
             *ticks += 1;
-            if *ticks > PATIENCE {
+            if *ticks > MAX_WAIT_TICKS {
                 refuse(waiting.remove(peer), "no address of it is known");
             }
-            *ticks <= PATIENCE
+            *ticks <= MAX_WAIT_TICKS
         });
     }
 
@@ -184,9 +184,9 @@ impl Behaviour {
         peer.is_some_and(|peer| !peer.connections.values().all(Connection::is_idle))
     }
 
-    /// The connections to a peer that this end is to close, as there is a better one. One that
-    /// carries streams stays until they have ended. Each end closes only what it dialed: which of
-    /// two is older they may see differently, and would close both.
+    /// Returns the redundant connections to a peer that this end should close. A connection stays
+    /// open while it carries streams. Each end closes only those that it dialed: the ends may
+    /// disagree on which is older and would otherwise close both.
     pub(crate) fn surplus(&self, peer: &PeerId) -> impl Iterator<Item = ConnectionId> {
         let best = self.best_connection(peer);
         let connections = self.peers.get(peer).into_iter().flat_map(|peer| &peer.connections);
@@ -194,8 +194,8 @@ impl Behaviour {
         own.map(|(id, _)| *id).filter(move |id| Some(*id) != best)
     }
 
-    /// The connection to a peer that streams are opened on: a direct one before a relayed one, then
-    /// the one that the smaller peer id dialed, then the oldest.
+    /// Returns the connection on which to open streams. Prefers a direct one, then one dialed by
+    /// the smaller peer id, then the oldest.
     fn best_connection(&self, peer: &PeerId) -> Option<ConnectionId> {
         let connections = &self.peers.get(peer)?.connections;
         let rank = |(id, connection): &(&ConnectionId, &Connection)| {
@@ -205,36 +205,36 @@ impl Behaviour {
         connections.iter().min_by_key(rank).map(|(id, _)| *id)
     }
 
-    fn act(&mut self, action: Action) {
+    fn push_action(&mut self, action: Action) {
         self.actions.push_back(action);
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
-    fn tell_offer(&self) {
-        let taken = self.takers.values().map(|taker| taker.protocol.clone()).collect();
-        self.offer.send_replace(Offer::new(self.common.clone(), taken));
+    fn publish_protocols(&self) {
+        let accepted = self.listeners.values().map(|listener| listener.protocol.clone()).collect();
+        self.protocols.send_replace(AcceptUpgrade::new(self.common.clone(), accepted));
     }
 
-    fn connected(
+    fn on_connected(
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
         (dialed, relayed): (bool, bool),
     ) -> Handler {
         let max_streams = self.max_streams;
-        let (in_use, offer) = (Arc::new(()), self.offer.subscribe());
+        let (in_use, protocols) = (Arc::new(()), self.protocols.subscribe());
         let state = self.peers.entry(peer).or_insert_with(|| Peer {
             connections: BTreeMap::new(),
-            room: Arc::new(Semaphore::new(max_streams)),
+            permits: Arc::new(Semaphore::new(max_streams)),
         });
         let new = Connection { relayed, dialed, in_use: in_use.clone() };
         state.connections.insert(connection, new);
-        Handler::new(offer, in_use)
+        Handler::new(protocols, in_use)
     }
 
-    fn disconnected(&mut self, peer: PeerId, connection: ConnectionId) {
+    fn on_disconnected(&mut self, peer: PeerId, connection: ConnectionId) {
         let Some(state) = self.peers.get_mut(&peer) else { return };
         state.connections.remove(&connection);
         if state.connections.is_empty() {
@@ -244,13 +244,13 @@ impl Behaviour {
 
     fn open_waiting(&mut self, peer: PeerId) {
         self.unknown.remove(&peer);
-        for opening in self.waiting.remove(&peer).into_iter().flatten() {
-            self.open(peer, Vec::new(), opening);
+        for request in self.waiting.remove(&peer).into_iter().flatten() {
+            self.open(peer, Vec::new(), request);
         }
     }
 
-    fn dial_failed(&mut self, peer: PeerId, error: &DialError) {
-        // Somebody else dials it already, or it is connected by now: that is waited for.
+    fn on_dial_failed(&mut self, peer: PeerId, error: &DialError) {
+        // Another dial is in progress or has just succeeded, so keep waiting.
         if matches!(error, DialError::DialPeerConditionFalse(_)) {
             return;
         }
@@ -262,10 +262,10 @@ impl Behaviour {
     }
 }
 
-/// Tells all who wait for a peer why they get no stream.
-fn refuse(waiting: Option<Vec<Opening>>, reason: &str) {
-    for opening in waiting.into_iter().flatten() {
-        let _ = opening.reply.send(Err(Refusal::Unreachable(reason.to_owned())));
+/// Fails all open requests waiting for a peer.
+fn refuse(waiting: Option<Vec<OpenRequest>>, reason: &str) {
+    for request in waiting.into_iter().flatten() {
+        let _ = request.reply.send(Err(OpenFailure::Unreachable(reason.to_owned())));
     }
 }
 
@@ -280,7 +280,7 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.connected(peer, connection, (false, is_relayed(local))))
+        Ok(self.on_connected(peer, connection, (false, is_relayed(local))))
     }
 
     fn handle_established_outbound_connection(
@@ -291,8 +291,8 @@ impl NetworkBehaviour for Behaviour {
         role: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        // Both ends dial to get through a NAT, and one of them in the other role.
-        Ok(self.connected(peer, connection, (role.is_dialer(), is_relayed(address))))
+        // In hole punching both ends dial, one of them in the listener role.
+        Ok(self.on_connected(peer, connection, (role.is_dialer(), is_relayed(address))))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -301,16 +301,16 @@ impl NetworkBehaviour for Behaviour {
                 self.open_waiting(peer_id);
             }
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
-                self.disconnected(peer_id, connection_id);
+                self.on_disconnected(peer_id, connection_id);
             }
-            // Another behaviour may refuse a connection after it was shown to this one.
+            // Another behaviour may deny a connection after this one has accepted it.
             FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), error, connection_id }) => {
-                self.disconnected(peer, connection_id);
-                self.dial_failed(peer, error);
+                self.on_disconnected(peer, connection_id);
+                self.on_dial_failed(peer, error);
             }
             FromSwarm::ListenFailure(ListenFailure {
                 peer_id: Some(peer), connection_id, ..
-            }) => self.disconnected(peer, connection_id),
+            }) => self.on_disconnected(peer, connection_id),
             _ => {}
         }
     }
@@ -319,19 +319,19 @@ impl NetworkBehaviour for Behaviour {
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
-        Opened { protocol, stream }: THandlerOutEvent<Self>,
+        InboundStream { protocol, stream }: THandlerOutEvent<Self>,
     ) {
-        let Some(taker) = self.takers.get(protocol.as_ref()) else { return };
+        let Some(listener) = self.listeners.get(protocol.as_ref()) else { return };
         let Some(state) = self.peers.get(&peer) else { return };
         let Some(in_use) = state.connections.get(&connection).map(|c| c.in_use.clone()) else {
             return;
         };
-        let Ok(room) = state.room.clone().try_acquire_owned() else {
-            return self.act(ToSwarm::GenerateEvent(Event::OverLimit));
+        let Ok(permit) = state.permits.clone().try_acquire_owned() else {
+            return self.push_action(ToSwarm::GenerateEvent(Event::OverLimit));
         };
-        let stream = Stream::new(stream, peer, taker.name.clone(), Some(room), in_use);
-        if let Err(mpsc::error::TrySendError::Full(_)) = taker.queue.try_send(stream) {
-            self.act(ToSwarm::GenerateEvent(Event::Untaken));
+        let stream = Stream::new(stream, peer, listener.name.clone(), Some(permit), in_use);
+        if let Err(mpsc::error::TrySendError::Full(_)) = listener.queue.try_send(stream) {
+            self.push_action(ToSwarm::GenerateEvent(Event::BacklogFull));
         }
     }
 
@@ -362,11 +362,11 @@ mod tests {
         let best = |local, peer, dialed: [bool; 2]| {
             let mut behaviour = behaviour(local);
             for (number, dialed) in dialed.into_iter().enumerate() {
-                drop(behaviour.connected(peer, id(number), (dialed, false)));
+                drop(behaviour.on_connected(peer, id(number), (dialed, false)));
             }
             behaviour.best_connection(&peer).map(|best| dialed[usize::from(best == id(1))])
         };
-        // Each sees its own first.
+        // Each end sees the connection that it dialed first.
         let [here, there] = [best(one, other, [true, false]), best(other, one, [true, false])];
         assert_eq!(here, Some(one < other));
         assert_eq!(there, Some(other < one));
@@ -376,13 +376,13 @@ mod tests {
     fn two_ends_never_close_all_their_connections() {
         let (one, other) = (PeerId::random(), PeerId::random());
         for (first, second) in [(true, true), (true, false), (false, true), (false, false)] {
-            // Who dialed each of two connections, and which of them each end has seen first.
+            // Parameters: which end dialed each connection, and the order in which they are seen.
             let surplus = |local: PeerId, peer, dialed: [bool; 2], order: [usize; 2]| {
                 let mut behaviour = behaviour(local);
                 let mut handlers = Vec::new();
                 for (number, at) in order.into_iter().enumerate() {
                     let id = ConnectionId::new_unchecked(number);
-                    handlers.push(behaviour.connected(peer, id, (dialed[at], false)));
+                    handlers.push(behaviour.on_connected(peer, id, (dialed[at], false)));
                 }
                 let second = ConnectionId::new_unchecked(1);
                 let closed = behaviour.surplus(&peer).map(|id| order[usize::from(id == second)]);

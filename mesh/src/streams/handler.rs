@@ -1,14 +1,13 @@
-//! One connection's part in streams.
+//! The connection handler for streams.
 //!
-//! A stream is opened under a protocol of its name. Identify has room for some of those only, and a
-//! node takes more: so each can be opened under one common protocol, too, where the first thing
-//! said is the name:
+//! Each stream name has its own protocol, but a node accepts more names than fit in identify. So
+//! any stream can also be opened under one common protocol, which starts by sending the name:
 //!
-//! | who opens | | who takes |
+//! | opener | | acceptor |
 //! |---|---|---|
 //! | 1 byte | length of the protocol's name | |
 //! | n bytes | the protocol's name | |
-//! | | 1, or 0 if it takes none of that name | 1 byte |
+//! | | 1 if it accepts that name, otherwise 0 | 1 byte |
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -34,75 +33,75 @@ use libp2p::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio_util::sync::PollSemaphore;
 
-/// Streams that this end has open on a connection, at most. Yamux counts those of both ends and the
-/// other protocols', and ends the connection at the 257th: what is too many waits.
+/// Maximum outbound streams per connection; further requests wait. Yamux counts the streams of both
+/// ends and all protocols, and closes the connection at the 257th.
 const MAX_OPEN: usize = 100;
 
-/// Bytes of names that identify tells: its messages have 4,096 at most, and others don't take this
-/// node for a member if one is longer.
-const ANNOUNCED: usize = 1500;
+/// Maximum bytes of names announced through identify. Its messages are limited to 4,096 bytes, and
+/// after a longer one peers don't recognize this node as a member.
+const MAX_ANNOUNCED: usize = 1500;
 
-/// A stream that is to be opened, and who waits for it.
+/// A request to open a stream.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct OpenRequest {
     pub(crate) protocol: StreamProtocol,
-    pub(crate) reply: oneshot::Sender<Result<Open, Refusal>>,
+    pub(crate) reply: oneshot::Sender<Result<OutboundStream, OpenFailure>>,
 }
 
-/// A stream that was opened here.
+/// A stream opened by this node.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct OutboundStream {
     pub(crate) stream: Stream,
-    /// Says that its connection is in use.
+    /// Marks the connection as in use.
     pub(crate) in_use: Arc<()>,
-    /// Its place among those of the connection.
-    pub(crate) room: OwnedSemaphorePermit,
+    /// Counts against the connection's stream limit.
+    pub(crate) permit: OwnedSemaphorePermit,
 }
 
-/// Why a stream wasn't opened.
+/// The reason why a stream couldn't be opened.
 #[derive(Clone, Debug)]
-pub(crate) enum Refusal {
-    /// The other end doesn't speak the protocol.
-    NotTaken,
-    /// The other end wasn't reached.
+pub(crate) enum OpenFailure {
+    /// The peer doesn't support the protocol.
+    Unsupported,
+    /// The peer couldn't be reached.
     Unreachable(String),
 }
 
-/// What is taken on a connection.
+/// The inbound upgrade: the protocols that a connection accepts.
 #[derive(Clone, Debug)]
-pub(crate) struct Offer {
-    taken: Arc<BTreeSet<String>>,
-    /// The common protocol, and as many of those that are taken as identify has room for.
+pub(crate) struct AcceptUpgrade {
+    accepted: Arc<BTreeSet<String>>,
+    /// The common protocol, and as many accepted ones as fit in identify.
     announced: Arc<[StreamProtocol]>,
 }
 
-impl Offer {
-    pub(crate) fn new(common: StreamProtocol, taken: Vec<StreamProtocol>) -> Self {
-        let mut room = ANNOUNCED;
+impl AcceptUpgrade {
+    pub(crate) fn new(common: StreamProtocol, accepted: Vec<StreamProtocol>) -> Self {
+        let mut capacity = MAX_ANNOUNCED;
         let mut fits = |protocol: &&StreamProtocol| {
-            // With its length and its field's number.
+            // Plus the length and the field tag.
             let len = protocol.as_ref().len() + 2;
-            let fits = len <= room;
-            room -= if fits { len } else { 0 };
+            let fits = len <= capacity;
+            capacity -= if fits { len } else { 0 };
             fits
         };
-        let names = taken.iter().filter(|protocol| fits(protocol)).cloned();
+        let names = accepted.iter().filter(|protocol| fits(protocol)).cloned();
         let announced = std::iter::once(common).chain(names).collect::<Vec<_>>();
-        let taken = taken.iter().map(|protocol| protocol.as_ref().to_owned()).collect();
-        Self { taken: Arc::new(taken), announced: announced.into() }
+        let accepted = accepted.iter().map(|protocol| protocol.as_ref().to_owned()).collect();
+        Self { accepted: Arc::new(accepted), announced: announced.into() }
     }
 
     fn common(&self) -> &StreamProtocol {
         &self.announced[0]
     }
 
-    /// Hears which stream is meant, and says whether it is taken.
-    async fn hear(self, mut stream: Stream) -> io::Result<(Stream, StreamProtocol)> {
+    /// Reads the requested name and replies whether it is accepted.
+    async fn negotiate(self, mut stream: Stream) -> io::Result<(Stream, StreamProtocol)> {
         let mut len = [0];
         stream.read_exact(&mut len).await?;
         let mut name = vec![0; usize::from(len[0])];
         stream.read_exact(&mut name).await?;
-        let name = String::from_utf8(name).ok().filter(|name| self.taken.contains(name));
+        let name = String::from_utf8(name).ok().filter(|name| self.accepted.contains(name));
         stream.write_all(&[u8::from(name.is_some())]).await?;
         stream.flush().await?;
         let protocol = name.and_then(|name| StreamProtocol::try_from_owned(name).ok());
@@ -110,11 +109,11 @@ impl Offer {
     }
 }
 
-/// Goes through an offer without copying it: libp2p asks on every poll of a connection.
+/// A non-copying iterator over the protocols, which libp2p lists on every connection poll.
 #[derive(Debug)]
-pub(crate) struct Names(Arc<[StreamProtocol]>, usize);
+pub(crate) struct ProtocolIter(Arc<[StreamProtocol]>, usize);
 
-impl Iterator for Names {
+impl Iterator for ProtocolIter {
     type Item = StreamProtocol;
 
     fn next(&mut self) -> Option<StreamProtocol> {
@@ -124,37 +123,36 @@ impl Iterator for Names {
     }
 }
 
-impl UpgradeInfo for Offer {
+impl UpgradeInfo for AcceptUpgrade {
     type Info = StreamProtocol;
-    type InfoIter = Names;
+    type InfoIter = ProtocolIter;
 
-    fn protocol_info(&self) -> Names {
-        Names(self.announced.clone(), 0)
+    fn protocol_info(&self) -> ProtocolIter {
+        ProtocolIter(self.announced.clone(), 0)
     }
 }
 
-impl InboundUpgrade<Stream> for Offer {
+impl InboundUpgrade<Stream> for AcceptUpgrade {
     type Output = (Stream, StreamProtocol);
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Output>>;
 
     fn upgrade_inbound(self, stream: Stream, protocol: StreamProtocol) -> Self::Future {
         if protocol == *self.common() {
-            return self.hear(stream).boxed();
+            return self.negotiate(stream).boxed();
         }
         ready(Ok((stream, protocol))).boxed()
     }
 }
 
-/// A stream that is asked for: by its own protocol, and if the other end doesn't know that, by the
-/// common one.
+/// The outbound upgrade: tries the stream's own protocol, then the common one.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct OpenUpgrade {
     protocol: StreamProtocol,
     common: StreamProtocol,
 }
 
-impl UpgradeInfo for Asked {
+impl UpgradeInfo for OpenUpgrade {
     type Info = StreamProtocol;
     type InfoIter = [StreamProtocol; 2];
 
@@ -163,7 +161,7 @@ impl UpgradeInfo for Asked {
     }
 }
 
-impl OutboundUpgrade<Stream> for Asked {
+impl OutboundUpgrade<Stream> for OpenUpgrade {
     type Output = Stream;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Stream>>;
@@ -177,38 +175,38 @@ impl OutboundUpgrade<Stream> for Asked {
             let len = u8::try_from(name.len()).map_err(io::Error::other)?;
             stream.write_all(&[&[len], name].concat()).await?;
             stream.flush().await?;
-            let mut is_taken = [0];
-            stream.read_exact(&mut is_taken).await?;
-            if is_taken == [1] { Ok(stream) } else { Err(io::ErrorKind::NotFound.into()) }
+            let mut is_accepted = [0];
+            stream.read_exact(&mut is_accepted).await?;
+            if is_accepted == [1] { Ok(stream) } else { Err(io::ErrorKind::NotFound.into()) }
         }
         .boxed()
     }
 }
 
-/// A stream that the other end has opened.
+/// A stream opened by the peer.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct InboundStream {
     pub(crate) protocol: StreamProtocol,
     pub(crate) stream: Stream,
 }
 
 #[derive(Debug)]
 pub(crate) struct Handler {
-    /// What is taken now: whoever opens a stream after a name was taken finds it.
-    offer: watch::Receiver<Offer>,
+    /// The currently accepted protocols. A new name applies to every stream opened after it.
+    protocols: watch::Receiver<AcceptUpgrade>,
     in_use: Arc<()>,
-    to_open: VecDeque<Opening>,
-    /// For those that this end has open.
-    room: PollSemaphore,
-    opened: VecDeque<Opened>,
+    to_open: VecDeque<OpenRequest>,
+    /// Limits outbound streams.
+    permits: PollSemaphore,
+    opened: VecDeque<InboundStream>,
     waker: Option<Waker>,
 }
 
 impl Handler {
-    pub(crate) fn new(offer: watch::Receiver<Offer>, in_use: Arc<()>) -> Self {
+    pub(crate) fn new(protocols: watch::Receiver<AcceptUpgrade>, in_use: Arc<()>) -> Self {
         let (to_open, opened) = (VecDeque::new(), VecDeque::new());
-        let room = PollSemaphore::new(Arc::new(Semaphore::new(MAX_OPEN)));
-        Self { offer, in_use, to_open, room, opened, waker: None }
+        let permits = PollSemaphore::new(Arc::new(Semaphore::new(MAX_OPEN)));
+        Self { protocols, in_use, to_open, permits, opened, waker: None }
     }
 
     fn wake(&mut self) {
@@ -219,15 +217,15 @@ impl Handler {
 }
 
 impl ConnectionHandler for Handler {
-    type FromBehaviour = Opening;
-    type ToBehaviour = Opened;
-    type InboundProtocol = Offer;
-    type OutboundProtocol = Asked;
+    type FromBehaviour = OpenRequest;
+    type ToBehaviour = InboundStream;
+    type InboundProtocol = AcceptUpgrade;
+    type OutboundProtocol = OpenUpgrade;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = (Opening, OwnedSemaphorePermit);
+    type OutboundOpenInfo = (OpenRequest, OwnedSemaphorePermit);
 
-    fn listen_protocol(&self) -> SubstreamProtocol<Offer> {
-        SubstreamProtocol::new(self.offer.borrow().clone(), ())
+    fn listen_protocol(&self) -> SubstreamProtocol<AcceptUpgrade> {
+        SubstreamProtocol::new(self.protocols.borrow().clone(), ())
     }
 
     fn connection_keep_alive(&self) -> bool {
@@ -237,61 +235,68 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Asked, (Opening, OwnedSemaphorePermit), Opened>> {
+    ) -> Poll<ConnectionHandlerEvent<OpenUpgrade, (OpenRequest, OwnedSemaphorePermit), InboundStream>>
+    {
         if let Some(opened) = self.opened.pop_front() {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(opened));
         }
-        // Whoever waited for a stream may have gone.
-        self.to_open.retain(|opening| !opening.reply.is_closed());
+        // Drop cancelled requests.
+        self.to_open.retain(|request| !request.reply.is_closed());
         if !self.to_open.is_empty()
-            && let Poll::Ready(Some(room)) = self.room.poll_acquire(cx)
-            && let Some(opening) = self.to_open.pop_front()
+            && let Poll::Ready(Some(capacity)) = self.permits.poll_acquire(cx)
+            && let Some(request) = self.to_open.pop_front()
         {
-            let common = self.offer.borrow().common().clone();
-            let asked = Asked { protocol: opening.protocol.clone(), common };
-            let protocol = SubstreamProtocol::new(asked, (opening, room));
+            let common = self.protocols.borrow().common().clone();
+            let upgrade = OpenUpgrade { protocol: request.protocol.clone(), common };
+            let protocol = SubstreamProtocol::new(upgrade, (request, capacity));
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
         self.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
-    fn on_behaviour_event(&mut self, opening: Opening) {
-        self.to_open.push_back(opening);
+    fn on_behaviour_event(&mut self, request: OpenRequest) {
+        self.to_open.push_back(request);
         self.wake();
     }
 
     fn on_connection_event(
         &mut self,
-        event: ConnectionEvent<'_, Offer, Asked, (), (Opening, OwnedSemaphorePermit)>,
+        event: ConnectionEvent<
+            '_,
+            AcceptUpgrade,
+            OpenUpgrade,
+            (),
+            (OpenRequest, OwnedSemaphorePermit),
+        >,
     ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, protocol),
                 ..
             }) => {
-                self.opened.push_back(Opened { protocol, stream });
+                self.opened.push_back(InboundStream { protocol, stream });
                 self.wake();
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: stream,
-                info: (opening, room),
+                info: (request, permit),
             }) => {
                 let in_use = self.in_use.clone();
-                // Whoever asked may have gone; the stream ends then.
-                let _ = opening.reply.send(Ok(Open { stream, in_use, room }));
+                // If the request was cancelled, this drops the stream.
+                let _ = request.reply.send(Ok(OutboundStream { stream, in_use, permit }));
             }
-            ConnectionEvent::DialUpgradeError(DialUpgradeError { info: (opening, _), error }) => {
+            ConnectionEvent::DialUpgradeError(DialUpgradeError { info: (request, _), error }) => {
                 let refusal = match error {
-                    StreamUpgradeError::NegotiationFailed => Refusal::NotTaken,
+                    StreamUpgradeError::NegotiationFailed => OpenFailure::Unsupported,
                     StreamUpgradeError::Apply(error) if error.kind() == io::ErrorKind::NotFound => {
-                        Refusal::NotTaken
+                        OpenFailure::Unsupported
                     }
-                    StreamUpgradeError::Apply(error) => Refusal::Unreachable(error.to_string()),
-                    StreamUpgradeError::Timeout => Refusal::Unreachable("no answer".to_owned()),
-                    StreamUpgradeError::Io(error) => Refusal::Unreachable(error.to_string()),
+                    StreamUpgradeError::Apply(error) => OpenFailure::Unreachable(error.to_string()),
+                    StreamUpgradeError::Timeout => OpenFailure::Unreachable("no answer".to_owned()),
+                    StreamUpgradeError::Io(error) => OpenFailure::Unreachable(error.to_string()),
                 };
-                let _ = opening.reply.send(Err(refusal));
+                let _ = request.reply.send(Err(refusal));
             }
             _ => {}
         }

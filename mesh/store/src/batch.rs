@@ -1,27 +1,27 @@
-//! Batches: what one commit writes.
+//! Batches: the changes written by one commit.
 
 use crate::{
     CommitError, Keyspace, Log,
     log::{LogWrite, MAX_RECORD},
-    read::seal,
+    read::with_checksum,
 };
 
-/// Longest key, in bytes. The shortest has one.
+/// Maximum key length, in bytes. The minimum is one.
 pub const MAX_KEY: usize = 65_535;
-/// Longest value, in bytes.
+/// Maximum value length, in bytes.
 pub const MAX_VALUE: usize = 256 << 20;
 
-/// When a commit is acknowledged.
+/// The point at which a commit is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Once it is synced to the disk: it survives a power loss.
+    /// After a sync to disk. The commit survives a power loss.
     Synced,
-    /// Once the operating system has it: it survives the end of the process, and a power loss only
-    /// if a later commit was synced. Costs no sync. For what can be learned again.
+    /// After a write to the operating system, without a sync. The commit survives a process exit,
+    /// and a power loss only if a later commit was synced. For data that can be recovered.
     Buffered,
 }
 
-/// What becomes of a key: a value, or nothing.
+/// A change to a key: a new value, or `None` for a removal.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) keyspace: usize,
@@ -30,53 +30,53 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    fn place(&self) -> (usize, &[u8]) {
+    fn sort_key(&self) -> (usize, &[u8]) {
         (self.keyspace, &self.key)
     }
 }
 
-/// Of the changes of each key the last alone, ascending. Batches are often made in order, so that
-/// this is one walk.
-pub(crate) fn settle(mut changes: Vec<Change>) -> Vec<Change> {
-    changes.sort_by(|one, other| one.place().cmp(&other.place()));
-    // Of equal ones the first is kept, which is the last one here.
+/// Sorts changes by key and retains only the last change to each. Batches are often already in
+/// order, which makes this linear.
+pub(crate) fn sort_and_dedup(mut changes: Vec<Change>) -> Vec<Change> {
+    changes.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+    // `dedup_by` keeps the first of equal items, so reverse to keep the last.
     changes.reverse();
-    changes.dedup_by(|earlier, later| earlier.place() == later.place());
+    changes.dedup_by(|earlier, later| earlier.sort_key() == later.sort_key());
     changes.reverse();
     changes
 }
 
-/// Changes that one commit writes: puts and removals in any number of keyspaces, and records of
-/// logs.
+/// The changes written by one commit: puts and removals in any number of keyspaces, and log
+/// records.
 ///
-/// What it does in keyspaces is atomic: all of it is found, or nothing. Of two changes of one key
-/// the later one counts. Records are written, in order, before the keyspaces are, and synced before
-/// them if the commit is [`Durability::Synced`]: after a crash a log may be ahead of the keyspaces
-/// by what was never acknowledged, and is never behind.
+/// Keyspace changes are atomic, and the last change to a key wins. Log records are written in order
+/// before the keyspaces, and synced before them if the commit is [`Durability::Synced`]. After a
+/// crash, a log may therefore be ahead of the keyspaces by unacknowledged records, but never
+/// behind.
 ///
-/// A batch is plain data in memory. It belongs to the store of the first keyspace or log it names;
-/// one of another store is a bug of the caller, and panics. A key or value that is too long
-/// fails the commit.
+/// A batch is plain data in memory. It belongs to the store of the first keyspace or log that it
+/// uses; using one from another store panics. A key or value that is too long fails the commit.
 ///
-/// What is written to a [log apart](crate::Store::log_apart) is a batch of its own: one that holds
-/// anything else, too, is a bug of the caller, and panics.
+/// Writes to a [dedicated log](crate::Store::log_apart) need a batch of their own; mixing them with
+/// anything else panics.
 ///
-/// Keys are taken as slices or, which saves a copy, as vectors.
+/// Keys may be passed as slices, or as vectors to save a copy.
 #[derive(Debug, Default)]
 pub struct Batch {
     pub(crate) store: Option<u64>,
     pub(crate) changes: Vec<Change>,
     pub(crate) logs: Vec<(usize, LogWrite)>,
-    /// The log apart that it is for, if it is for one.
-    pub(crate) apart: Option<usize>,
+    /// Index of the dedicated log that the batch is for, if any.
+    pub(crate) dedicated: Option<usize>,
     pub(crate) bytes: u64,
-    pub(crate) waits_for_room: bool,
+    pub(crate) waits_if_full: bool,
     pub(crate) uses_reserve: bool,
     pub(crate) refused: Option<CommitError>,
 }
 
 impl Batch {
-    /// An empty batch. Committed as [`Durability::Synced`], it makes all earlier commits durable.
+    /// Creates an empty batch. Committing it as [`Durability::Synced`] makes all earlier commits
+    /// durable.
     pub fn new() -> Self {
         Self::default()
     }
@@ -87,11 +87,11 @@ impl Batch {
             return self.refuse(CommitError::Length { len: value.len(), max: MAX_VALUE });
         }
         let key = key.into();
-        let stored = seal(keyspace.seed, &key, value);
+        let stored = with_checksum(keyspace.seed, &key, value);
         self.change(keyspace, key, Some(stored))
     }
 
-    /// Removes a key, whether or not it is there.
+    /// Removes a key, if it exists.
     pub fn remove(&mut self, keyspace: &Keyspace, key: impl Into<Vec<u8>>) -> &mut Self {
         self.change(keyspace, key.into(), None)
     }
@@ -101,61 +101,65 @@ impl Batch {
         self.log(log, record.len(), record.len(), LogWrite::Append(record.to_vec()))
     }
 
-    /// Replaces all records of a log by these, atomically, before the keyspaces are written. Syncs
-    /// even when the commit is [`Durability::Buffered`].
+    /// Atomically replaces all records of a log, before the keyspaces are written. Syncs even if
+    /// the commit is [`Durability::Buffered`].
     pub fn rewrite(&mut self, log: &Log, records: Vec<Vec<u8>>) -> &mut Self {
         let longest = records.iter().map(Vec::len).max().unwrap_or_default();
         let total = records.iter().map(Vec::len).sum();
         self.log(log, longest, total, LogWrite::Rewrite(records))
     }
 
-    /// On a disk that is full the commit waits until there is room, instead of failing with
-    /// [`CommitError::DiskFull`]: for what others have been told of already. What is committed
-    /// after it waits with it, or is refused, so that commits never change places. If the store is
-    /// closed before there is room, it fails.
+    /// Makes the commit wait for free space if the disk is full, instead of failing with
+    /// [`CommitError::DiskFull`]. Use this for data that has already been announced. Later commits
+    /// wait behind it or are rejected, so commits are never reordered. The commit fails if the
+    /// store closes before space is freed.
     pub const fn wait_for_room(&mut self) -> &mut Self {
-        self.waits_for_room = true;
+        self.waits_if_full = true;
         self
     }
 
-    /// Lets it use half of [`Options::reserve`](crate::Options::reserve): for small writes that a
-    /// nearly full disk must not hold up, such as those that start a node or delete data.
+    /// Allows the commit to use half of [`Options::reserve`](crate::Options::reserve). For small
+    /// writes that a nearly full disk must not block, such as those that start a node or delete
+    /// data.
     pub const fn use_reserve(&mut self) -> &mut Self {
         self.uses_reserve = true;
         self
     }
 
-    /// Whether it changes nothing.
+    /// Whether the batch contains no changes.
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.logs.is_empty()
     }
 
     fn change(&mut self, keyspace: &Keyspace, key: Vec<u8>, value: Option<Vec<u8>>) -> &mut Self {
-        self.belong(keyspace.store_id());
+        self.bind_store(keyspace.store_id());
         if key.is_empty() || key.len() > MAX_KEY {
             return self.refuse(CommitError::Length { len: key.len(), max: MAX_KEY });
         }
-        assert!(self.apart.is_none(), "what is for a log apart is a batch of its own");
+        assert!(self.dedicated.is_none(), "what is for a log apart is a batch of its own");
         self.bytes += (key.len() + value.as_ref().map_or(0, Vec::len)) as u64;
         self.changes.push(Change { keyspace: keyspace.index, key, value });
         self
     }
 
     fn log(&mut self, log: &Log, longest: usize, total: usize, write: LogWrite) -> &mut Self {
-        self.belong(log.store_id());
+        self.bind_store(log.store_id());
         if longest > MAX_RECORD {
             return self.refuse(CommitError::Length { len: longest, max: MAX_RECORD });
         }
-        let apart = log.is_apart.then_some(log.index);
+        let dedicated = log.is_dedicated.then_some(log.index);
         let is_first = self.changes.is_empty() && self.logs.is_empty();
-        assert!(is_first || self.apart == apart, "what is for a log apart is a batch of its own");
-        self.apart = apart;
+        assert!(
+            is_first || self.dedicated == dedicated,
+            "what is for a log apart is a batch of its own"
+        );
+        self.dedicated = dedicated;
         self.bytes += total as u64;
         self.logs.push((log.index, write));
         self
     }
 
-    fn belong(&mut self, store: u64) {
+    fn bind_store(&mut self, store: u64) {
         let own = *self.store.get_or_insert(store);
         assert_eq!(own, store, "a batch changes keyspaces and logs of one store");
     }

@@ -1,4 +1,4 @@
-//! The engine: how it is opened, and how its keyspaces lie on the disk.
+//! Opening the storage engine, and the on-disk layout of its keyspaces.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -18,33 +18,32 @@ use lsm_tree::{Guard as _, SeqNo, SequenceNumberCounter};
 
 use crate::{OpenError, Options, folder::Folder, journal};
 
-/// Most bytes of the engine's journals, all of which are replayed when a store is opened.
+/// Maximum total size of the engine's journals in bytes. All are replayed on open.
 const MAX_JOURNALS: u64 = 128 << 20;
 
-/// Where the engine keeps how each keyspace was made, below its folder.
-const MADE: &str = "keyspaces/0";
+/// Path of the engine's per-keyspace settings, relative to its folder.
+const META_KEYSPACE: &str = "keyspaces/0";
 
-/// Tables of a keyspace, and bytes of one, above which the engine merges: never.
-const NEVER: (u8, u64) = (u8::MAX, 1 << 50);
+/// Thresholds for table count and table size, so high that the engine never compacts.
+const NEVER_COMPACT: (u8, u64) = (u8::MAX, 1 << 50);
 
-/// An engine that was just opened, and how many bytes it cut off its journals.
+/// A newly opened engine, and the number of bytes that it truncated from its journals.
 pub(crate) type Opened = (fjall::Database, u64);
 
-/// How a new keyspace lies on the disk.
+/// Returns the on-disk layout for a new keyspace.
 ///
-/// A lookup reads the filter and the index of each table that may have the key. By default the
-/// engine keeps those of a table whole, and what is larger than a part of the cache is read from
-/// the disk and hashed anew each time: with millions of rows that is all that a store does. Here
-/// they are divided into blocks but in tables that were just written, whose filters stay in memory.
+/// A lookup reads the filter and index of every table that may hold the key. By default the engine
+/// stores each as one block, and a block larger than a cache shard is re-read and re-hashed on
+/// every lookup, which dominates with millions of rows. So they are partitioned here, except in
+/// newly flushed tables, whose filters stay in memory.
 ///
-/// Blocks are compressed, as are values of a page and more in the journals.
+/// Blocks are compressed, as are journal values of a page or more.
 ///
-/// When a table is written and when it is merged the store decides, not the engine: see
-/// [`pace`](crate::pace).
+/// The store, not the engine, decides when to flush and compact: see [`throttle`](crate::throttle).
 pub(crate) fn layout() -> fjall::KeyspaceCreateOptions {
     let divided = PartitioningPolicy::new([false, true]);
     let filter = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(10.0));
-    let (tables, bytes) = NEVER;
+    let (tables, bytes) = NEVER_COMPACT;
     let merges = Leveled::default().with_l0_threshold(tables).with_table_target_size(bytes);
     fjall::KeyspaceCreateOptions::default()
         .max_memtable_size(u64::MAX)
@@ -61,9 +60,9 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     let failed = |source| OpenError::Io { path: engine.clone(), source };
     let before = journal::ends(&engine).map_err(failed)?;
     if let Some((newest, end)) = before.last_key_value()
-        && folder.was_cut_short()
+        && folder.was_unclean()
     {
-        journal::renew(&engine, *newest, *end, options.faults.as_ref()).map_err(failed)?;
+        journal::resync(&engine, *newest, *end, options.faults.as_ref()).map_err(failed)?;
     }
     let builder = fjall::Database::builder(&engine)
         .cache_size(options.cache)
@@ -71,8 +70,8 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
         .max_cached_files(Some(options.max_open_files.max(10)))
         .max_journaling_size(MAX_JOURNALS)
         .manual_journal_persist(true);
-    // The engine panics at some of what a damaged disk may hold.
-    let open = AssertUnwindSafe(|| take_over(&engine).and_then(|()| builder.open()));
+    // The engine panics on some kinds of corruption.
+    let open = AssertUnwindSafe(|| migrate(&engine).and_then(|()| builder.open()));
     let db = catch_unwind(open)
         .unwrap_or(Err(fjall::Error::Unrecoverable))
         .map_err(|source| OpenError::Engine { path: engine.clone(), source })?;
@@ -88,28 +87,28 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     Ok((db, trimmed))
 }
 
-/// Makes keyspaces that were made by other rules follow those of [`layout`] by which the engine
-/// leaves writing and merging tables to the store. It reads them only when it is opened.
-fn take_over(engine: &Path) -> fjall::Result<()> {
-    let path = engine.join(MADE);
+/// Updates older keyspaces to the settings of [`layout`] that leave flushing and compaction to the
+/// store. The engine reads these settings only on open.
+fn migrate(engine: &Path) -> fjall::Result<()> {
+    let path = engine.join(META_KEYSPACE);
     if !path.try_exists()? {
         return Ok(());
     }
-    let (tables, bytes) = NEVER;
+    let (tables, bytes) = NEVER_COMPACT;
     let rules = [
         ("leveled_l0_threshold", tables.to_le_bytes().to_vec()),
         ("leveled_target_size", bytes.to_le_bytes().to_vec()),
         ("max_memtable_size", u64::MAX.to_le_bytes().to_vec()),
     ];
     let numbers = SequenceNumberCounter::default();
-    let made = lsm_tree::Config::new(path, numbers.clone(), numbers.clone()).open()?;
+    let meta = lsm_tree::Config::new(path, numbers.clone(), numbers.clone()).open()?;
     let mut changes = Vec::new();
-    // The number of a keyspace stands behind an `n`, and before its settings behind a `c`.
-    for row in made.prefix("n", SeqNo::MAX, None) {
+    // Keys are `n` + id for a keyspace, and `c` + id + name for each of its settings.
+    for row in meta.prefix("n", SeqNo::MAX, None) {
         let number = row.key()?;
         for (name, value) in &rules {
             let key = [b"c", &number[1..], name.as_bytes()].concat();
-            if made.get(&key, SeqNo::MAX)?.as_deref() != Some(value) {
+            if meta.get(&key, SeqNo::MAX)?.as_deref() != Some(value) {
                 changes.push((key, value));
             }
         }
@@ -117,9 +116,9 @@ fn take_over(engine: &Path) -> fjall::Result<()> {
     if changes.is_empty() {
         return Ok(());
     }
-    // The newest row counts.
-    numbers.fetch_max(made.get_highest_seqno().map_or(0, |newest| newest + 1));
-    let mut all = made.ingestion()?;
+    // The row with the highest sequence number wins.
+    numbers.fetch_max(meta.get_highest_seqno().map_or(0, |newest| newest + 1));
+    let mut all = meta.ingestion()?;
     for (key, value) in changes {
         all.write(key, &value[..])?;
     }

@@ -24,18 +24,18 @@ pub use self::system::{
 /// The users that may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readers {
-    /// Its owner, and the system's administrators.
+    /// The file's owner and the system's administrators.
     Owner,
-    /// Those who may read any new file in its folder.
+    /// Everyone who may read new files in that folder by default.
     Default,
 }
 
-/// The folder that a path is in; `.` for a bare name.
+/// Returns the folder that contains `path`, or `.` for a bare name.
 pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Makes a temporary folder that other users can't read. On Windows each has a place of its own.
+/// Creates a temporary folder that other users can't read. On Windows, the location is per user.
 pub fn temporary_dir(prefix: &str) -> io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     #[cfg(unix)]

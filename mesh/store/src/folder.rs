@@ -1,13 +1,13 @@
-//! The data folder: whose it is, which format it has, and that one process has it.
+//! The data folder: its ownership check, format version and exclusive lock.
 //!
-//! | name | what |
+//! | name | content |
 //! |---|---|
-//! | `FORMAT` | `aether store 2` and a line feed; ends with ` unfinished` in the making |
+//! | `FORMAT` | `aether store 2` and a line feed; ends with ` unfinished` during creation |
 //! | `lock` | locked (flock) while the store is open |
 //! | `engine/` | the engine's files |
 //! | `logs/NAME.log` | the logs |
-//! | `strays/` | what others have put between the engine's files |
-//! | `CLOSED` | the [inventory](crate::inventory), from an orderly end until the store is opened |
+//! | `strays/` | foreign files found among the engine's |
+//! | `CLOSED` | the [inventory](crate::inventory), from a clean shutdown until the next open |
 
 use std::{
     fs::{self, File},
@@ -17,8 +17,8 @@ use std::{
 };
 
 use crate::{
-    Ending, Faults,
-    ending::End,
+    CloseWaiter, Faults,
+    close::CloseGuard,
     files::{self, FileExt as _},
     inventory,
 };
@@ -29,22 +29,22 @@ const CLOSED: &str = "CLOSED";
 const STRAYS: &str = "strays";
 pub(crate) const ENGINE: &str = "engine";
 pub(crate) const LOGS: &str = "logs";
-/// What is written. In version 1 the engine decided when tables are written and merged, so a
-/// release that doesn't do that itself must not open version 2; [`engine`](crate::engine) takes
-/// over what is in a folder of version 1.
+/// The current format version. In version 1 the engine scheduled flushes and compactions, so a
+/// release that relies on that must not open version 2. [`engine`](crate::engine) migrates folders
+/// from version 1.
 const VERSION: u32 = 2;
 
-/// What a folder's format says of it.
+/// The state of a folder, according to its format file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// The engine is still to be made.
+    /// The engine hasn't been created yet.
     Unfinished,
-    /// It has an older format.
+    /// The folder has an older format.
     Old,
     Finished,
 }
 
-/// Why a store can't be opened.
+/// An error opening a store.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -57,7 +57,7 @@ pub enum OpenError {
         /// The data folder.
         path: PathBuf,
     },
-    /// The folder has something else in it. Nothing was touched.
+    /// The folder contains unrelated files. Nothing was modified.
     #[error(
         "{} isn't empty and isn't a data folder of aether: choose an empty or a new one",
         path.display()
@@ -66,7 +66,7 @@ pub enum OpenError {
         /// The folder.
         path: PathBuf,
     },
-    /// A newer release wrote the folder. Nothing was touched.
+    /// A newer release wrote the folder. Nothing was modified.
     #[error(
         "{} has format {version}, this release reads up to {VERSION}: upgrade",
         path.display()
@@ -74,31 +74,31 @@ pub enum OpenError {
     Newer {
         /// The data folder.
         path: PathBuf,
-        /// Its format.
+        /// The folder's format version.
         version: u32,
     },
-    /// A part is missing of what was there. Nothing was made in its place.
+    /// Part of the data folder is missing. It wasn't recreated.
     #[error("{} is missing: repair the data folder, or restore it from a backup", path.display())]
     Missing {
-        /// What is missing.
+        /// The missing file or folder.
         path: PathBuf,
     },
-    /// A file isn't as it was when the store was closed. Nothing was touched.
+    /// A file has changed since the store was closed. Nothing was modified.
     #[error("{} is damaged: repair the data folder, or restore it from a backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("can't open the data folder at {}{}", path.display(), hint(source))]
     Io {
         /// The file or folder concerned.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The engine can't make sense of its files, or can't write.
+    /// The engine can't parse its files, or can't write.
     #[error(
         "the engine can't open {}: repair the data folder, or restore it from a backup",
         path.display()
@@ -106,7 +106,7 @@ pub enum OpenError {
     Engine {
         /// The engine's folder.
         path: PathBuf,
-        /// What it says.
+        /// The engine's error.
         #[source]
         source: fjall::Error,
     },
@@ -121,26 +121,26 @@ fn hint(source: &io::Error) -> &'static str {
     }
 }
 
-/// A locked data folder. The lock goes with it.
+/// A locked data folder. Dropping it releases the lock.
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
     faults: Option<Faults>,
-    /// Whether the store has come to an orderly end.
+    /// Whether the store has shut down cleanly.
     is_closed: AtomicBool,
-    /// Whether the life before had none.
-    was_cut_short: bool,
+    /// Whether the previous incarnation ended without a clean shutdown.
+    was_unclean: bool,
     _lock: File,
     /// See [`files::hold_dir`].
-    _kept: File,
+    _hold: File,
     /// Removes the folder of a temporary store.
     _temporary: Option<tempfile::TempDir>,
-    /// Goes last.
-    end: End,
+    /// Must be dropped last.
+    close_guard: CloseGuard,
 }
 
 impl Folder {
-    /// Locks a folder, and makes it if there is none. If it isn't finished, call
+    /// Locks a folder, creating it if needed. If its state isn't finished, call
     /// [`finish`](Self::finish) once the engine is open.
     pub(crate) fn open(
         path: &Path,
@@ -151,7 +151,7 @@ impl Folder {
         refuse_foreign(path)?;
         let lock = lock(path)?;
         if let Some(faults) = &faults {
-            faults.start();
+            faults.reset();
         }
         let kept = files::hold_dir(path).or_else(at(path))?;
         let state = state(path)?;
@@ -160,11 +160,11 @@ impl Folder {
             path: path.to_owned(),
             faults,
             is_closed: AtomicBool::new(false),
-            was_cut_short: false,
+            was_unclean: false,
             _lock: lock,
-            _kept: kept,
+            _hold: kept,
             _temporary: temporary,
-            end: End::default(),
+            close_guard: CloseGuard::default(),
         };
         if unfinished {
             folder.write_format(" unfinished")?;
@@ -182,20 +182,20 @@ impl Folder {
             }
         }
         folder.clear_strays(&folder.engine())?;
-        folder.was_cut_short = !folder.compare(unfinished)? && !unfinished;
+        folder.was_unclean = !folder.check_inventory(unfinished)? && !unfinished;
         Ok((folder, state))
     }
 
-    /// Compares the engine's files with the inventory, if the last life had an orderly end. The
-    /// inventory is gone for good before the engine is opened, which changes them. Of an engine
-    /// that `is_new` it says nothing. Answers whether there was one.
-    fn compare(&self, is_new: bool) -> Result<bool, OpenError> {
+    /// Checks the engine's files against the inventory left by a clean shutdown, and returns
+    /// whether there was one. The inventory is then durably removed, since opening the engine
+    /// changes the files. Differences are ignored if the engine `is_new`.
+    fn check_inventory(&self, is_new: bool) -> Result<bool, OpenError> {
         let (path, engine) = (self.path.join(CLOSED), self.engine());
         let inventory = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             inventory => inventory.or_else(at(&path))?,
         };
-        match inventory::differs(&engine, &inventory).or_else(at(&engine))? {
+        match inventory::first_mismatch(&engine, &inventory).or_else(at(&engine))? {
             Some(part) if !is_new => {
                 let is_own = part.as_os_str().is_empty();
                 return Err(OpenError::Damaged {
@@ -208,8 +208,8 @@ impl Folder {
         Ok(true)
     }
 
-    /// Moves away what file managers and systems put into folders that they look at. The engine
-    /// doesn't open with a name that it hasn't given.
+    /// Moves away the files that file managers and operating systems leave in folders. The engine
+    /// fails to open if it finds a name that it didn't create.
     fn clear_strays(&self, folder: &Path) -> Result<(), OpenError> {
         for entry in fs::read_dir(folder).or_else(at(folder))? {
             let entry = entry.or_else(at(folder))?;
@@ -229,20 +229,20 @@ impl Folder {
         Ok(())
     }
 
-    /// Whether the life before ended without an end: killed, by a power loss, or after a write that
-    /// failed. What it wrote last may be in the system's memory alone, though it can be read: a
-    /// system counts pages as written once a sync of them has failed.
-    pub(crate) const fn was_cut_short(&self) -> bool {
-        self.was_cut_short
+    /// Whether the previous incarnation ended uncleanly: by a kill, a power loss or a failed write.
+    /// Its last writes may be readable yet exist only in the page cache, because the operating
+    /// system marks pages as clean after a failed sync.
+    pub(crate) const fn was_unclean(&self) -> bool {
+        self.was_unclean
     }
 
-    /// Says that all that was acknowledged is on the disk: once the engine is closed, its files are
-    /// written down.
+    /// Records that all acknowledged data is on disk, so that the inventory is written once the
+    /// engine has closed.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    /// Declares the folder made.
+    /// Marks the folder as fully created.
     pub(crate) fn finish(&self) -> Result<(), OpenError> {
         self.write_format("")?;
         sync_parent(&self.path).or_else(at(&self.path))
@@ -252,8 +252,8 @@ impl Folder {
         &self.path
     }
 
-    pub(crate) fn ending(&self) -> Ending {
-        self.end.ending()
+    pub(crate) fn close_waiter(&self) -> CloseWaiter {
+        self.close_guard.waiter()
     }
 
     pub(crate) fn engine(&self) -> PathBuf {
@@ -264,8 +264,8 @@ impl Folder {
         self.path.join(LOGS)
     }
 
-    /// Bytes that the disk has free for this user: none, if it has room for few more files.
-    pub(crate) fn free(&self) -> io::Result<u64> {
+    /// Returns the bytes available to this user on the disk, or 0 if few inodes are left.
+    pub(crate) fn free_space(&self) -> io::Result<u64> {
         files::free_space(&self.path)
     }
 
@@ -279,7 +279,7 @@ impl Drop for Folder {
     /// Runs after the engine is closed.
     fn drop(&mut self) {
         if let Some(faults) = &self.faults
-            && let Err(error) = faults.cut(&self.engine())
+            && let Err(error) = faults.on_close(&self.engine())
         {
             tracing::error!(%error, "the crash that was ordered couldn't be simulated");
         }
@@ -299,13 +299,13 @@ fn at<T>(path: &Path) -> impl FnOnce(io::Error) -> Result<T, OpenError> {
     move |source| Err(OpenError::Io { path: path.to_owned(), source })
 }
 
-/// What the file of the format says.
+/// Returns the content of the format file.
 pub(crate) fn format(state: &str) -> String {
     format!("aether store {VERSION}{state}\n")
 }
 
-/// Locks a data folder that is there, whatever state it is in; nothing is written.
-pub(crate) fn hold(path: &Path) -> Result<File, OpenError> {
+/// Locks an existing data folder in any state, without writing to it.
+pub(crate) fn lock_existing(path: &Path) -> Result<File, OpenError> {
     if !path.is_dir() {
         return Err(OpenError::Missing { path: path.to_owned() });
     }
@@ -317,7 +317,7 @@ pub(crate) fn hold(path: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Whether a folder that is open has lost its logs or its journals.
+/// Whether an open folder has lost its logs or its journals.
 pub(crate) fn is_gone(path: &Path) -> bool {
     let is_missing = |part| matches!(path.join(part).try_exists(), Ok(false));
     let may_be_journal = |entry: io::Result<fs::DirEntry>| {
@@ -328,7 +328,7 @@ pub(crate) fn is_gone(path: &Path) -> bool {
         || fs::read_dir(path.join(ENGINE)).is_ok_and(|mut all| !all.any(may_be_journal))
 }
 
-/// Looks before anything is touched. What a crash leaves behind in the making of a folder is ours.
+/// Rejects a folder with unrelated files, before any change. Leftovers of a crashed creation pass.
 fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     let mut ours = true;
     for entry in fs::read_dir(path).or_else(at(path))? {
@@ -352,7 +352,7 @@ fn lock(folder: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Reads the format; there is none in a folder that was just made.
+/// Reads the format file, which a newly created folder doesn't have.
 fn state(folder: &Path) -> Result<State, OpenError> {
     let path = folder.join(FORMAT);
     let text = match fs::read(&path) {
@@ -377,10 +377,10 @@ fn state(folder: &Path) -> Result<State, OpenError> {
     }
 }
 
-/// Puts a file in the place of another, atomically and durably: after a crash the name stands for
-/// the old bytes or for the new ones. Answers with the new file, at its end.
+/// Replaces a file atomically and durably: after a crash it holds either the old bytes or the new
+/// ones. Returns the new file, positioned at its end.
 pub(crate) fn replace(path: &Path, bytes: &[u8], faults: Option<&Faults>) -> io::Result<File> {
-    let new = beside(path);
+    let new = temp_path(path);
     let mut file = File::create(&new)?;
     file.write_all(bytes)?;
     faults.map_or(Ok(()), Faults::before_sync)?;
@@ -388,20 +388,20 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], faults: Option<&Faults>) -> io:
     fs::rename(&new, path)?;
     sync_parent(path)?;
     if let Some(faults) = faults {
-        faults.written_again(path);
+        faults.on_rewritten(path);
     }
     Ok(file)
 }
 
-/// Whether a name is one that macOS, Windows, desktops or network storage give to files of theirs.
+/// Whether `name` is one that macOS, Windows, desktops or network storage use for their own files.
 fn is_stray(name: &str) -> bool {
     let others = ["desktop.ini", "Thumbs.db", "lost+found", "#recycle"];
     name.starts_with(['.', '@']) || others.iter().any(|other| name.eq_ignore_ascii_case(other))
 }
 
-/// Writes the beginning of a file again, the same bytes in the same place, so that the disk has
-/// what can be read of it; see [`Folder::was_cut_short`].
-pub(crate) fn renew(path: &Path, len: u64, faults: Option<&Faults>) -> io::Result<()> {
+/// Rewrites the first `len` bytes of a file in place, so that all readable data is really on disk;
+/// see [`Folder::was_unclean`].
+pub(crate) fn resync(path: &Path, len: u64, faults: Option<&Faults>) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
     let (mut piece, mut at) = (vec![0; 1 << 20], 0);
     while at < len {
@@ -413,23 +413,23 @@ pub(crate) fn renew(path: &Path, len: u64, faults: Option<&Faults>) -> io::Resul
     }
     file.sync_all()?;
     if let Some(faults) = faults {
-        faults.written_again(path);
+        faults.on_rewritten(path);
     }
     Ok(())
 }
 
-fn beside(path: &Path) -> PathBuf {
+fn temp_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     path.with_file_name(name)
 }
 
-/// Makes the name itself durable.
+/// Makes the directory entry of `path` durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
     files::sync_dir(files::parent(path))
 }
 
-/// Whether a keyspace or a log may be called so.
+/// Whether `name` is valid for a keyspace or a log.
 pub(crate) fn is_name(name: &str) -> bool {
     let letter = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-');
     (1..=128).contains(&name.len()) && name.bytes().all(letter) && !name.starts_with('.')

@@ -1,12 +1,12 @@
-//! The inventory: which small files the engine had when the store was closed, and what was in them.
+//! The inventory: the names and checksums of the engine's small files when the store was closed.
 //!
-//! The engine checks its tables block by block as it reads them. It trusts the lists of its tables,
-//! and cuts its journals off where it can't read on. After an orderly end all of them have to be as
-//! they were left, so whatever is other is damage.
+//! The engine verifies its tables block by block as it reads them, but trusts its table manifests
+//! and truncates its journals at the first unreadable point. After a clean shutdown these files
+//! must be unchanged, so any difference is corruption.
 //!
-//! The file has a line for each, by name: the CRC-32 (IEEE) of what is in it, eight hexadecimal
-//! digits; its length in bytes; its path below the engine's folder. Of a journal only what is
-//! before the zeros at its end counts. The last line is the CRC-32 of those before.
+//! The inventory has one line per file, sorted by name: the CRC-32 (IEEE) of its content as eight
+//! hexadecimal digits, its length in bytes, and its path relative to the engine's folder. A
+//! journal's trailing zeros are excluded. The last line is the CRC-32 of the preceding lines.
 
 use std::{
     collections::BTreeMap,
@@ -18,13 +18,13 @@ use std::{
 
 use crate::journal;
 
-/// Files that have more bytes are tables, which the engine checks, or journals.
-const SMALL: u64 = 1 << 20;
+/// Size limit for listed files. Larger ones are tables, which the engine verifies, or journals.
+const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// By path: length and checksum.
+/// The length and checksum of each file, by path.
 type Files = BTreeMap<PathBuf, (u64, u32)>;
 
-/// The inventory of an engine that is closed.
+/// Builds the inventory of a closed engine.
 pub(crate) fn take(engine: &Path) -> io::Result<String> {
     let mut text = String::new();
     for (path, (len, crc)) in files(engine)? {
@@ -36,9 +36,9 @@ pub(crate) fn take(engine: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// The first file that isn't as an inventory says, or `None`; the inventory itself, with an empty
-/// path, if it can't be read.
-pub(crate) fn differs(engine: &Path, inventory: &[u8]) -> io::Result<Option<PathBuf>> {
+/// Returns the first file that doesn't match the inventory, if any. Returns an empty path if the
+/// inventory itself is unreadable.
+pub(crate) fn first_mismatch(engine: &Path, inventory: &[u8]) -> io::Result<Option<PathBuf>> {
     let Some(listed) = read(inventory) else { return Ok(Some(PathBuf::new())) };
     let found = files(engine)?;
     let differs = |path: &&PathBuf| listed.get(*path) != found.get(*path);
@@ -60,7 +60,7 @@ fn read(inventory: &[u8]) -> Option<Files> {
     lines.lines().map(line).collect()
 }
 
-/// All files of the engine but large tables, wherever they are.
+/// Recursively lists all of the engine's files, except large tables.
 fn files(engine: &Path) -> io::Result<Files> {
     let ends = journal::ends(engine)?;
     let (mut found, mut folders) = (Files::new(), vec![engine.to_owned()]);
@@ -76,7 +76,7 @@ fn files(engine: &Path) -> io::Result<Files> {
             let number = name.to_str().and_then(|name| name.strip_suffix(".jnl")?.parse().ok());
             let len = match number.and_then(|number: u64| ends.get(&number)) {
                 Some(end) => *end,
-                None if metadata.len() > SMALL => continue,
+                None if metadata.len() > MAX_FILE_SIZE => continue,
                 None => metadata.len(),
             };
             found.insert(name, (len, crc(&path, len)?));
@@ -112,7 +112,7 @@ mod tests {
         fs::write(path("tables/large"), vec![1; 2 << 20]).unwrap();
         let taken = take(folder.path()).unwrap();
         assert_eq!(taken.lines().count(), 5, "{taken}");
-        let differs = || differs(folder.path(), taken.as_bytes()).unwrap();
+        let differs = || first_mismatch(folder.path(), taken.as_bytes()).unwrap();
         assert_eq!(differs(), None);
         fs::write(path("7.jnl"), [&b"data"[..], &[0; 10]].concat()).unwrap();
         fs::write(path("tables/large"), vec![2; 2 << 20]).unwrap();
@@ -138,9 +138,13 @@ mod tests {
         for at in 0..taken.len() {
             let mut damaged = taken.clone().into_bytes();
             damaged[at] ^= 1;
-            assert_eq!(differs(folder.path(), &damaged).unwrap(), Some(PathBuf::new()), "{at}");
+            assert_eq!(
+                first_mismatch(folder.path(), &damaged).unwrap(),
+                Some(PathBuf::new()),
+                "{at}"
+            );
             let torn = &taken.as_bytes()[..at];
-            assert_eq!(differs(folder.path(), torn).unwrap(), Some(PathBuf::new()), "{at}");
+            assert_eq!(first_mismatch(folder.path(), torn).unwrap(), Some(PathBuf::new()), "{at}");
         }
     }
 }

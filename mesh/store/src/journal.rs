@@ -1,8 +1,8 @@
-//! What the engine's journals hold, seen from outside.
+//! Inspection of the engine's journal files.
 //!
-//! The engine appends to numbered files, makes each longer than what is in it, and when it opens
-//! cuts the newest off behind the last batch that it can read, without a word. Comparing lengths
-//! before and after tells how much that was.
+//! The engine appends to numbered, preallocated files. On open, it silently truncates the newest
+//! one after the last readable batch. Comparing the lengths before and after shows how much was
+//! lost.
 
 use std::{
     collections::BTreeMap,
@@ -17,14 +17,14 @@ use crate::{
     folder,
 };
 
-/// The journals' numbers, ascending with age, and where in each the data ends.
+/// Returns the end offset of the data in each journal, by number, oldest first.
 pub(crate) fn ends(engine: &Path) -> io::Result<BTreeMap<u64, u64>> {
     let mut ends = BTreeMap::new();
     for entry in fs::read_dir(engine)? {
         let name = entry?.file_name();
         let number = name.to_str().and_then(|name| name.strip_suffix(".jnl")?.parse().ok());
         let Some(number) = number else { continue };
-        // A journal whose data is in tables may go at any time.
+        // A journal whose data has been flushed may be deleted at any time.
         if let Some(file) = absent_is_none(File::open(engine.join(name)))? {
             ends.insert(number, data_end(&file)?);
         }
@@ -36,19 +36,19 @@ pub(crate) fn path(engine: &Path, number: u64) -> PathBuf {
     engine.join(format!("{number}.jnl"))
 }
 
-/// Writes a journal again, as far as there is data in it; see [`folder::renew`].
-pub(crate) fn renew(
+/// Rewrites the data of a journal in place; see [`folder::resync`].
+pub(crate) fn resync(
     engine: &Path,
     number: u64,
     end: u64,
     faults: Option<&Faults>,
 ) -> io::Result<()> {
-    folder::renew(&path(engine, number), end, faults)
+    folder::resync(&path(engine, number), end, faults)
 }
 
-/// Where the zeros begin that a journal ends with. An entry never ends with a zero.
+/// Returns the offset of a journal's trailing zeros. An entry never ends with a zero.
 fn data_end(file: &File) -> io::Result<u64> {
-    // All but the beginning is usually a hole.
+    // Most of the file is usually a hole.
     let mut end = files::first_hole(file).unwrap_or(file.metadata()?.len());
     let mut chunk = [0; 4096];
     while end > 0 {
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn journals_are_told_by_their_names() {
+    fn journals_are_recognized_by_name() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["3.jnl", "12.jnl", "x.jnl", "lock", "3.jnl.old"] {
             fs::write(folder.path().join(name), name).unwrap();

@@ -1,20 +1,20 @@
 //! Aether's storage: an embedded engine and small logs behind one interface, with group commit and
-//! faults on order.
+//! fault injection.
 //!
-//! The promise: a commit that was acknowledged as [`Durability::Synced`] is found after a crash or
-//! a power loss, whole; reads see exactly what was acknowledged; what comes back from the disk was
-//! checked, and what doesn't fit is an error that names it. After a failed write or sync nothing is
-//! acknowledged until the store is reopened.
+//! The guarantees: a commit acknowledged as [`Durability::Synced`] survives a crash or power loss
+//! intact. Reads see exactly the acknowledged commits. Data read from disk is verified, and a
+//! mismatch is an error that identifies it. After a failed write or sync, nothing is acknowledged
+//! until the store is reopened.
 //!
 //! In reading order:
 //!
 //! - [`Store`]: one data folder, opened by one process, with its [`Options`].
-//! - [`Keyspace`]: a named, ordered map; [`Snapshot`] and [`Scan`] for reading consistently.
-//! - [`Batch`], [`Durability`] and [`Ticket`]: how to write, and how to learn that it's done.
-//! - [`Log`]: a small append-only file for what must never be repeated or forgotten.
-//! - [`Wreck`]: a data folder that a disk has damaged, and what is left in it.
+//! - [`Keyspace`]: a named, ordered map; [`Snapshot`] and [`Scan`] for consistent reads.
+//! - [`Batch`], [`Durability`] and [`Ticket`]: writes and their acknowledgement.
+//! - [`Log`]: a small append-only file, for actions that must never be repeated or forgotten.
+//! - [`DamagedStore`]: recovery of data from a corrupted data folder.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
-//! - [`files`]: private files and atomic writes beside a store, on each operating system.
+//! - [`files`]: portable private files and atomic writes, for use outside a store.
 //!
 //! ```
 //! use aether_store::{Batch, Durability, Options, Store};
@@ -41,39 +41,38 @@
 //! # }
 //! ```
 //!
-//! # What a damaged disk does
+//! # Disk corruption
 //!
-//! A power loss costs nothing that was acknowledged. Damage is another matter: a damaged value,
-//! table or log is an error that names it. After an orderly end the engine's journals and its lists
-//! of tables are written down with their checksums, and what differs when the store is opened next
-//! is an error that names it, too. After a crash there is nothing to compare with: a damaged byte
-//! in a journal is an error, or the journal is cut off there and [`Store::trimmed`] says by how
-//! much; and a few damaged bytes in the lists make the engine lose tables without a word, or end
-//! the process. What must never be forgotten is therefore in a log as well, and compared with the
-//! keyspaces when both are opened.
+//! A power loss never loses acknowledged data. Corruption can: a corrupt value, table or log is
+//! reported by an error that identifies it. A clean shutdown records checksums of the engine's
+//! journals and table manifests, and the next open reports any mismatch in the same way. After a
+//! crash there are no such checksums. A corrupt byte in a journal then causes either an error or
+//! truncation at that point, which [`Store::trimmed`] reports. A few corrupt bytes in a manifest
+//! can make the engine silently lose tables, or abort the process. Data that must never be lost is
+//! therefore also written to a log, and compared with the keyspaces on open.
 //!
-//! After a life without an orderly end, the logs and the end of the newest journal are written anew
-//! before anything builds on them: a sync that failed may have left them in the system's memory
-//! alone.
+//! After an unclean shutdown, the logs and the end of the newest journal are rewritten before
+//! anything depends on them, since a failed sync may have left them only in the page cache.
 //!
-//! What is left in a data folder that is damaged a [`Wreck`] copies to a new one. Values, blocks of
-//! tables, journals and logs are each checked on the way, so that what is copied is what was
-//! written; what is lost is counted.
+//! A [`DamagedStore`] copies the surviving data of a corrupted folder to a new one. Values, table
+//! blocks, journals and logs are verified on the way, so that only intact data is copied. Losses
+//! are counted.
 //!
 //! # The engine
 //!
-//! The engine is [fjall], a log-structured merge tree (O'Neil et al., 1996). Its keys are kept in
-//! order of their bytes, its writes are atomic across keyspaces, and a sync costs as much for a
-//! thousand batches as for one, which is why a single thread gathers them: see [`Stats`].
+//! The engine is [fjall], a log-structured merge tree (O'Neil et al., 1996). Keys are sorted
+//! bytewise, and writes are atomic across keyspaces. A sync costs the same for a thousand batches
+//! as for one, so a single thread groups them: see [`Stats`].
 //!
-//! When rows are written to tables, when those are merged, and how fast commits may come meanwhile,
-//! the store decides itself (`pace`, `merges`). So commits wait for milliseconds while much is
-//! written, and never for ever. What readers keep open costs room on the disk, and little memory
-//! (`views`). A commit that takes a minute has failed (`watch`).
+//! The store itself schedules flushes and compactions, and throttles commits meanwhile (`throttle`,
+//! `compaction`). Under heavy writes, commits therefore wait for milliseconds, and never
+//! indefinitely. Open snapshots cost disk space but little memory (`views`). A commit that takes a
+//! minute fails (`watchdog`).
 
-mod apart;
 mod batch;
-mod ending;
+mod close;
+mod compaction;
+mod dedicated_log;
 mod engine;
 mod faults;
 pub mod files;
@@ -81,26 +80,37 @@ mod folder;
 mod inventory;
 mod journal;
 mod log;
-mod merges;
-mod pace;
 mod queue;
 mod read;
+mod recovery;
 mod salvage;
 mod store;
+mod throttle;
 mod ticket;
 mod views;
-mod watch;
-mod wreck;
+mod watchdog;
 mod writer;
 
 pub use batch::{Batch, Durability, MAX_KEY, MAX_VALUE};
-pub use ending::Ending;
+pub use close::CloseWaiter;
 pub use faults::Faults;
 pub use folder::OpenError;
 pub use log::{Log, LogError, MAX_RECORD, Opened};
 pub use read::{Keyspace, ReadError, Scan, Slice, Snapshot};
+pub use recovery::{CopyError, CopyStats, DamagedStore};
 pub use salvage::Salvage;
 pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
-pub use wreck::{Copied, CopyError, Wreck};
 pub use writer::{CommitError, Stats, WriteError};
+
+#[deprecated = "renamed to `CloseWaiter`"]
+#[doc(hidden)]
+pub type Ending = CloseWaiter;
+
+#[deprecated = "renamed to `DamagedStore`"]
+#[doc(hidden)]
+pub type Wreck = DamagedStore;
+
+#[deprecated = "renamed to `CopyStats`"]
+#[doc(hidden)]
+pub type Copied = CopyStats;

@@ -1,10 +1,10 @@
-//! Logs: small, append-only, and checked byte by byte.
+//! Logs: small append-only files in which every byte is verified.
 //!
-//! A log holds what must never be repeated or forgotten: votes, and the numbers an author has used.
-//! Its file is kept apart from the engine, whose journal is cut silently at the first byte that it
-//! can't read; here that is an error.
+//! A log records actions that must never be repeated or forgotten: votes, and the sequence numbers
+//! that an author has used. It is separate from the engine, which silently truncates its journal at
+//! the first unreadable byte; in a log, that is an error.
 //!
-//! The file begins with 24 bytes:
+//! The file starts with a 24-byte header:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -12,7 +12,7 @@
 //! | 1 | version, 1 |
 //! | 16 | the first half of link 0 |
 //!
-//! and goes on with records, each of 24 bytes and its payload:
+//! Records follow, each with a 24-byte header and a payload:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -21,26 +21,26 @@
 //! | 16 | the first half of this record's link |
 //! | n | payload |
 //!
-//! Links are BLAKE3 hashes: link 0 of the log's name, link `i` of link `i-1`, the length's four
-//! bytes and the payload. So a record that was changed, moved, dropped from the middle or taken
-//! from another log doesn't fit.
+//! The links form a BLAKE3 hash chain: link 0 hashes the log's name, and link `i` hashes link
+//! `i-1`, the four length bytes and the payload. So verification fails if a record was modified,
+//! moved, dropped from the middle or copied from another log.
 //!
 //! # Torn or corrupt
 //!
-//! An append that a crash interrupts leaves a prefix of what it wrote, and, where a file system
-//! enlarges the file first, zeros instead of the rest: of all of it, or from the border of a page.
-//! So what follows the last record that fits is a **torn tail** if the file ends inside a record
-//! (inside its 24 bytes, or, when length and complement agree, inside its payload), or if it holds
-//! nothing but zeros to the end of the file: from its beginning, or from a border of 4 KiB on that
-//! lies inside the record. A torn tail was never acknowledged; it is cut off, and reported.
-//! **Everything else is corruption**, an error that names the offset. The complement is there so
-//! that a damaged length can't pass for a file that ends too early.
+//! An append interrupted by a crash leaves a prefix of its data. If the file system extends the
+//! file first, zeros replace the rest: either the whole append, or from a page boundary on. So the
+//! bytes after the last valid record are a **torn tail** if the file ends inside a record (in its
+//! 24-byte header or, when length and complement agree, in its payload), or if only zeros follow to
+//! the end of the file, from the record's start or from a 4 KiB boundary inside it. A torn tail was
+//! never acknowledged; it is truncated and reported. **Everything else is corruption**, an error
+//! that gives the offset. The complement prevents a corrupt length from looking like a file that
+//! ends early.
 //!
-//! It follows that no flipped bit of a whole log is taken for a torn tail, the last record
-//! included, unless that record itself ends in zeros from such a border on. In exchange a tail that
-//! a crash left with holes in front of written bytes is refused too, though nothing acknowledged is
-//! missing: a person decides, the program never guesses. What no rule can see is a whole tail that
-//! was acknowledged and that the disk then lost cleanly.
+//! As a result, a flipped bit in a complete log is never mistaken for a torn tail, even in the last
+//! record, unless that record itself ends in zeros from such a boundary on. In exchange, a tail
+//! that a crash left with holes before written bytes is also rejected, although nothing
+//! acknowledged is missing: the operator decides, and the program never guesses. No rule can detect
+//! an acknowledged tail that the disk later lost cleanly.
 
 use std::{
     fs::File,
@@ -57,13 +57,13 @@ const NAME: Domain = Domain::new("aether 2026-11 store log name v1");
 const RECORD: Domain = Domain::new("aether 2026-11 store log record v1");
 const MAGIC: &[u8; 7] = b"aethlog";
 const VERSION: u8 = 1;
-/// Length of the file's head, and of a record's.
-const HEAD: usize = 24;
+/// Length of the file header, and of a record header.
+const HEADER_LEN: usize = 24;
 
-/// What a file system writes at once.
+/// The unit of file system writes, in bytes.
 const PAGE: usize = 4096;
 
-/// Longest record of a log, in bytes.
+/// Maximum length of a log record, in bytes.
 pub const MAX_RECORD: usize = 1 << 20;
 
 /// A named log of a store. Its records are read when it is opened, by
@@ -74,8 +74,8 @@ pub const MAX_RECORD: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct Log {
     pub(crate) index: usize,
-    /// Whether it has a thread of its own.
-    pub(crate) is_apart: bool,
+    /// Whether the log has its own writer thread.
+    pub(crate) is_dedicated: bool,
     pub(crate) store: Arc<Inner>,
 }
 
@@ -85,39 +85,39 @@ impl Log {
     }
 }
 
-/// A log and what it held.
+/// A newly opened log and its contents.
 #[derive(Debug)]
 pub struct Opened {
-    /// The log, ready for more.
+    /// The log, ready for appends.
     pub log: Log,
-    /// Its records, oldest first.
+    /// The log's records, oldest first.
     pub records: Vec<Vec<u8>>,
-    /// Length of the torn tail that was cut off, in bytes; 0 if there was none.
+    /// Length of the torn tail that was truncated, in bytes; 0 if there was none.
     pub truncated: u64,
 }
 
-/// Why a log can't be opened.
+/// An error opening a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// Names have 1 to 128 of `a-z 0-9 . _ -` and don't begin with a dot.
+    /// The name is invalid: it needs 1 to 128 of `a-z 0-9 . _ -`, and no leading dot.
     #[error("{name:?} can't name a log: use 1 to 128 of a-z 0-9 . _ -, not beginning with a dot")]
     Name {
         /// The name.
         name: String,
     },
-    /// A write or sync of the store failed, so the file may hold what was never acknowledged.
+    /// A write or sync of the store failed, so the file may hold unacknowledged records.
     #[error("a write or sync failed: reopen the store before its logs")]
     Poisoned,
-    /// A newer release wrote it.
+    /// A newer release wrote the log.
     #[error("{} has format {version}, this release reads {VERSION}: upgrade", path.display())]
     Newer {
         /// The log's file.
         path: PathBuf,
-        /// Its version.
+        /// The log's format version.
         version: u8,
     },
-    /// A byte isn't what was written.
+    /// The file failed verification.
     #[error(
         "{} is corrupt at byte {offset}: restore it, or move it away if what it guards can be lost",
         path.display()
@@ -125,21 +125,21 @@ pub enum LogError {
     Corrupt {
         /// The log's file.
         path: PathBuf,
-        /// Where the first record begins that doesn't fit; 0 for the head of the file.
+        /// Offset of the first invalid record, or 0 for the file header.
         offset: u64,
     },
-    /// The file can't be read or made.
+    /// The file can't be read or created.
     #[error("can't open the log {}", path.display())]
     Io {
         /// The log's file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
 }
 
-/// What a batch does to a log.
+/// A batch's operation on a log.
 #[derive(Debug)]
 pub(crate) enum LogWrite {
     Append(Vec<u8>),
@@ -155,20 +155,20 @@ impl Chain {
         Self(NAME.hash(name.as_bytes()))
     }
 
-    fn seal(self) -> [u8; 16] {
+    fn checksum(self) -> [u8; 16] {
         *self.0.as_bytes().first_chunk().expect("a hash is longer than half a hash")
     }
 
-    /// The link after this one.
+    /// Computes the next link.
     fn next(self, len: [u8; 4], payload: &[u8]) -> Self {
         Self(RECORD.hasher().update(self.0.as_ref()).update(&len).update(payload).finish())
     }
 }
 
-fn put_head(chain: Chain, out: &mut Vec<u8>) {
+fn put_header(chain: Chain, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
     out.push(VERSION);
-    out.extend_from_slice(&chain.seal());
+    out.extend_from_slice(&chain.checksum());
 }
 
 fn put_record(chain: &mut Chain, payload: &[u8], out: &mut Vec<u8>) {
@@ -177,12 +177,12 @@ fn put_record(chain: &mut Chain, payload: &[u8], out: &mut Vec<u8>) {
     *chain = chain.next(len, payload);
     out.extend_from_slice(&len);
     out.extend_from_slice(&len.map(|byte| !byte));
-    out.extend_from_slice(&chain.seal());
+    out.extend_from_slice(&chain.checksum());
     out.extend_from_slice(payload);
 }
 
-/// What bytes hold: the records that fit, where they end, and the chain there. What follows the end
-/// is a torn tail.
+/// A decoded log: the valid records, their end offset, and the last link. Any bytes after the end
+/// are a torn tail.
 #[derive(Debug, PartialEq, Eq)]
 struct Decoded<'a> {
     records: Vec<&'a [u8]>,
@@ -191,21 +191,21 @@ struct Decoded<'a> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Bad {
+enum DecodeError {
     Newer(u8),
     Corrupt(usize),
 }
 
-/// Reads a whole file by the rule above.
-fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, Bad> {
+/// Decodes a whole file, following the rules in the module documentation.
+fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, DecodeError> {
     let mut chain = Chain::new(name);
-    let (head, mut rest) = bytes.split_at_checked(HEAD).ok_or(Bad::Corrupt(0))?;
+    let (head, mut rest) = bytes.split_at_checked(HEADER_LEN).ok_or(DecodeError::Corrupt(0))?;
     match head.split_at(MAGIC.len()) {
-        (magic, [VERSION, seal @ ..]) if magic == MAGIC && seal == chain.seal() => {}
+        (magic, [VERSION, checksum @ ..]) if magic == MAGIC && checksum == chain.checksum() => {}
         (magic, [version, ..]) if magic == MAGIC && *version > VERSION => {
-            return Err(Bad::Newer(*version));
+            return Err(DecodeError::Newer(*version));
         }
-        _ => return Err(Bad::Corrupt(0)),
+        _ => return Err(DecodeError::Corrupt(0)),
     }
     let mut records = Vec::new();
     loop {
@@ -216,33 +216,33 @@ fn decode<'a>(name: &str, bytes: &'a [u8]) -> Result<Decoded<'a>, Bad> {
                 (rest, chain) = (after, link);
             }
             Next::Torn => return Ok(Decoded { records, end, chain }),
-            Next::Corrupt if lacks_pages(bytes, end) => {
+            Next::Corrupt if has_missing_pages(bytes, end) => {
                 return Ok(Decoded { records, end, chain });
             }
-            Next::Corrupt => return Err(Bad::Corrupt(end)),
+            Next::Corrupt => return Err(DecodeError::Corrupt(end)),
         }
     }
 }
 
-/// Whether of a record that begins there only the first pages were written, and zeros follow.
-fn lacks_pages(bytes: &[u8], start: usize) -> bool {
+/// Whether only the first pages of the record at `start` were written, followed by zeros.
+fn has_missing_pages(bytes: &[u8], start: usize) -> bool {
     let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let border = written.max(start + 1).next_multiple_of(PAGE);
+    let boundary = written.max(start + 1).next_multiple_of(PAGE);
     let mut reader = Reader::new(&bytes[start..]);
     let end = match (reader.array::<4>(), reader.array::<4>()) {
         (Ok(len), Ok(complement)) if len == complement.map(|byte| !byte) => {
-            start + HEAD + u32::from_be_bytes(len) as usize
+            start + HEADER_LEN + u32::from_be_bytes(len) as usize
         }
-        // Such a length is no wonder where the border lies inside it.
+        // An invalid length is expected if the page boundary falls inside it.
         _ => start + 8,
     };
-    border < end.min(bytes.len())
+    boundary < end.min(bytes.len())
 }
 
-/// The records of a log that fit, and whether nothing in it is corrupt.
+/// Returns a log's valid records, and whether the log is free of corruption.
 pub(crate) fn salvage(name: &str, bytes: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let decoded = match decode(name, bytes) {
-        Err(Bad::Corrupt(end)) => (decode(name, &bytes[..end]), false),
+        Err(DecodeError::Corrupt(end)) => (decode(name, &bytes[..end]), false),
         decoded => (decoded, true),
     };
     let (Ok(decoded), is_whole) = decoded else { return (Vec::new(), false) };
@@ -272,29 +272,29 @@ fn next_record(chain: Chain, bytes: &[u8]) -> Next<'_> {
     if len != complement.map(|byte| !byte) || count > MAX_RECORD {
         return Next::Corrupt;
     }
-    let (Ok(seal), Ok(payload)) = (reader.array::<16>(), reader.slice(count)) else {
+    let (Ok(checksum), Ok(payload)) = (reader.array::<16>(), reader.slice(count)) else {
         return Next::Torn;
     };
     let link = chain.next(len, payload);
-    if link.seal() == seal {
+    if link.checksum() == checksum {
         Next::Record { payload, after: reader.rest(), link }
     } else {
         Next::Corrupt
     }
 }
 
-/// An open log, as the storage thread holds it.
+/// An open log file, owned by its writer thread.
 #[derive(Debug)]
 pub(crate) struct LogFile {
     name: String,
     path: PathBuf,
     file: File,
     chain: Chain,
-    /// Bytes of the file that are written.
+    /// Number of bytes written to the file.
     len: u64,
     /// Records that aren't written yet.
     pending: Vec<u8>,
-    /// Whether something is written and not synced.
+    /// Whether there are unsynced writes.
     dirty: bool,
 }
 
@@ -307,8 +307,8 @@ impl LogFile {
         &self.path
     }
 
-    /// Opens or makes a log's file; with `anew` all in it is written again, so that the disk has
-    /// it. Answers with its records, and the length of the torn tail that was cut off.
+    /// Opens or creates a log file. With `resync`, rewrites its content to ensure that it is on
+    /// disk. Also returns the records and the length of the truncated torn tail.
     pub(crate) fn open(
         folder: &Path,
         name: &str,
@@ -319,25 +319,27 @@ impl LogFile {
         let io = |source| LogError::Io { path: path.clone(), source };
         if !path.try_exists().map_err(io)? {
             let mut head = Vec::new();
-            put_head(Chain::new(name), &mut head);
+            put_header(Chain::new(name), &mut head);
             folder::replace(&path, &head, None).map_err(io)?;
         }
         let bytes = std::fs::read(&path).map_err(io)?;
         let Decoded { records, end, chain } = decode(name, &bytes).map_err(|bad| match bad {
-            Bad::Newer(version) => LogError::Newer { path: path.clone(), version },
-            Bad::Corrupt(offset) => LogError::Corrupt { path: path.clone(), offset: offset as u64 },
+            DecodeError::Newer(version) => LogError::Newer { path: path.clone(), version },
+            DecodeError::Corrupt(offset) => {
+                LogError::Corrupt { path: path.clone(), offset: offset as u64 }
+            }
         })?;
         let len = end as u64;
         let truncated = (bytes.len() - end) as u64;
         if truncated > 0 {
             tracing::warn!(log = name, truncated, "cut off a torn tail");
-            // Windows doesn't shorten a file that is open for appending.
+            // Windows can't truncate a file that is open for appending.
             let file = File::options().write(true).open(&path).map_err(io)?;
             file.set_len(len).and_then(|()| file.sync_all()).map_err(io)?;
         }
         let file = File::options().append(true).open(&path).map_err(io)?;
         if anew {
-            folder::renew(&path, len, faults).map_err(io)?;
+            folder::resync(&path, len, faults).map_err(io)?;
         }
         let records = records.into_iter().map(<[u8]>::to_vec).collect();
         if let Some(faults) = faults {
@@ -348,7 +350,7 @@ impl LogFile {
         Ok((log, records, truncated))
     }
 
-    /// Takes a change. It reaches the file by [`flush`](Self::flush) at the latest.
+    /// Applies a change, which reaches the file no later than the next [`flush`](Self::flush).
     pub(crate) fn apply(
         &mut self,
         write: &LogWrite,
@@ -367,9 +369,9 @@ impl LogFile {
         }
     }
 
-    /// Hands what is pending to the operating system, and with `sync` to the disk.
+    /// Writes the pending records to the file, and syncs it if `sync` is set.
     ///
-    /// Answers whether it synced.
+    /// Returns whether a sync took place.
     pub(crate) fn flush(
         &mut self,
         sync: bool,
@@ -377,7 +379,7 @@ impl LogFile {
     ) -> Result<bool, WriteError> {
         if !self.pending.is_empty() {
             self.dirty = true;
-            self.file.write_all(&self.pending).map_err(|error| self.failed(error))?;
+            self.file.write_all(&self.pending).map_err(|error| self.write_error(error))?;
             self.len += self.pending.len() as u64;
             self.pending.clear();
         }
@@ -387,7 +389,7 @@ impl LogFile {
         faults
             .map_or(Ok(()), Faults::before_sync)
             .and_then(|()| self.file.sync_data())
-            .map_err(|error| self.failed(error))?;
+            .map_err(|error| self.write_error(error))?;
         self.dirty = false;
         if let Some(faults) = faults {
             faults.synced_log(&self.path, self.len);
@@ -398,11 +400,11 @@ impl LogFile {
     fn rewrite(&mut self, records: &[Vec<u8>], faults: Option<&Faults>) -> Result<(), WriteError> {
         let mut chain = Chain::new(&self.name);
         let mut bytes = Vec::new();
-        put_head(chain, &mut bytes);
+        put_header(chain, &mut bytes);
         for record in records {
             put_record(&mut chain, record, &mut bytes);
         }
-        self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.failed(e))?;
+        self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
         (self.chain, self.len) = (chain, bytes.len() as u64);
         self.pending.clear();
         self.dirty = false;
@@ -412,7 +414,7 @@ impl LogFile {
         Ok(())
     }
 
-    fn failed(&self, source: io::Error) -> WriteError {
+    fn write_error(&self, source: io::Error) -> WriteError {
         WriteError::Log { path: self.path.clone(), source }
     }
 }
@@ -425,11 +427,11 @@ mod tests {
 
     const NAME: &str = "votes";
 
-    /// A log's bytes, and where its records begin; the last offset is the end.
+    /// Encodes a log. Returns its bytes and record offsets; the last offset is the end.
     fn encode(records: &[&[u8]]) -> (Vec<u8>, Vec<usize>) {
         let mut chain = Chain::new(NAME);
         let mut bytes = Vec::new();
-        put_head(chain, &mut bytes);
+        put_header(chain, &mut bytes);
         let mut offsets = vec![bytes.len()];
         for record in records {
             put_record(&mut chain, record, &mut bytes);
@@ -463,7 +465,7 @@ mod tests {
     #[test]
     fn a_tail_torn_at_any_byte_is_cut_off_and_nothing_else() {
         let (bytes, offsets) = encode(&RECORDS);
-        for len in HEAD..bytes.len() {
+        for len in HEADER_LEN..bytes.len() {
             let whole = offsets.iter().filter(|offset| **offset <= len).count() - 1;
             for zeros in [0, 1, 30, 5000] {
                 let torn = [&bytes[..len], &vec![0; zeros]].concat();
@@ -471,40 +473,44 @@ mod tests {
                     Ok(decoded) => {
                         assert_eq!(decoded.records, RECORDS[..decoded.records.len()], "{len}");
                         assert_eq!(decoded.end, offsets[decoded.records.len()], "{len}");
-                        // Zeros may happen to be what the record goes on with.
+                        // The record may happen to continue with zeros.
                         assert!(decoded.records.len() >= whole, "{len} and {zeros} zeros");
                         assert!(zeros > 0 || decoded.records.len() == whole, "{len}");
                     }
-                    // Zeros behind part of a record: written bytes that don't fit.
+                    // Zeros after a partial record look like written bytes that fail verification.
                     Err(bad) => {
                         assert!(zeros > 0 && len > offsets[whole], "{len} and {zeros} zeros");
-                        assert_eq!(bad, Bad::Corrupt(offsets[whole]), "{len} and {zeros} zeros");
+                        assert_eq!(
+                            bad,
+                            DecodeError::Corrupt(offsets[whole]),
+                            "{len} and {zeros} zeros"
+                        );
                     }
                 }
             }
         }
     }
 
-    /// A file system may make the file longer before it has written all pages of it.
+    /// A file system may extend a file before it has written all the pages.
     #[test]
     fn a_record_of_which_pages_are_missing_is_cut_off() {
-        for first in PAGE - HEAD - 80..PAGE - HEAD - HEAD + 2 {
+        for first in PAGE - HEADER_LEN - 80..PAGE - HEADER_LEN - HEADER_LEN + 2 {
             let records = [&vec![7; first][..], &[8; 70], &[9; 2 * PAGE]];
             let (bytes, offsets) = encode(&records);
-            for border in [PAGE, 2 * PAGE] {
+            for boundary in [PAGE, 2 * PAGE] {
                 let mut torn = bytes.clone();
-                torn[border..].fill(0);
+                torn[boundary..].fill(0);
                 let decoded = decode(NAME, &torn).unwrap();
-                let whole = offsets.iter().filter(|end| **end <= border).count() - 1;
+                let whole = offsets.iter().filter(|end| **end <= boundary).count() - 1;
                 assert_eq!(
                     (decoded.records.len(), decoded.end),
                     (whole, offsets[whole]),
                     "{first}"
                 );
-                // Where nothing is missing it is damage.
+                // If no page is missing, a mismatch is corruption.
                 torn = bytes.clone();
-                torn[offsets[2] + HEAD] ^= 1;
-                assert_eq!(decode(NAME, &torn), Err(Bad::Corrupt(offsets[2])));
+                torn[offsets[2] + HEADER_LEN] ^= 1;
+                assert_eq!(decode(NAME, &torn), Err(DecodeError::Corrupt(offsets[2])));
             }
         }
     }
@@ -512,8 +518,8 @@ mod tests {
     #[test]
     fn a_head_that_is_cut_is_corrupt() {
         let (bytes, _) = encode(&[]);
-        for len in 0..HEAD {
-            assert_eq!(decode(NAME, &bytes[..len]), Err(Bad::Corrupt(0)), "{len}");
+        for len in 0..HEADER_LEN {
+            assert_eq!(decode(NAME, &bytes[..len]), Err(DecodeError::Corrupt(0)), "{len}");
         }
     }
 
@@ -525,8 +531,10 @@ mod tests {
             flipped[bit / 8] ^= 1 << (bit % 8);
             let record = offsets.iter().rev().find(|offset| **offset <= bit / 8);
             match decode(NAME, &flipped) {
-                Err(Bad::Corrupt(offset)) => assert_eq!(offset, *record.unwrap_or(&0), "bit {bit}"),
-                Err(Bad::Newer(_)) => assert_eq!(bit / 8, MAGIC.len(), "bit {bit}"),
+                Err(DecodeError::Corrupt(offset)) => {
+                    assert_eq!(offset, *record.unwrap_or(&0), "bit {bit}")
+                }
+                Err(DecodeError::Newer(_)) => assert_eq!(bit / 8, MAGIC.len(), "bit {bit}"),
                 Ok(_) => panic!("bit {bit} wasn't noticed"),
             }
         }
@@ -536,10 +544,10 @@ mod tests {
     fn records_that_are_dropped_moved_or_of_another_log_are_corrupt() {
         let (bytes, offsets) = encode(&RECORDS);
         let dropped = [&bytes[..offsets[1]], &bytes[offsets[2]..]].concat();
-        assert_eq!(decode(NAME, &dropped), Err(Bad::Corrupt(offsets[1])));
-        let repeated = [&bytes[..offsets[1]], &bytes[HEAD..]].concat();
-        assert_eq!(decode(NAME, &repeated), Err(Bad::Corrupt(offsets[1])));
-        assert_eq!(decode("other", &bytes), Err(Bad::Corrupt(0)));
+        assert_eq!(decode(NAME, &dropped), Err(DecodeError::Corrupt(offsets[1])));
+        let repeated = [&bytes[..offsets[1]], &bytes[HEADER_LEN..]].concat();
+        assert_eq!(decode(NAME, &repeated), Err(DecodeError::Corrupt(offsets[1])));
+        assert_eq!(decode("other", &bytes), Err(DecodeError::Corrupt(0)));
     }
 
     #[test]
@@ -548,7 +556,7 @@ mod tests {
         let len = (MAX_RECORD as u32 + 1).to_be_bytes();
         bytes.extend_from_slice(&len);
         bytes.extend_from_slice(&len.map(|byte| !byte));
-        assert_eq!(decode(NAME, &bytes), Err(Bad::Corrupt(offsets[1])));
+        assert_eq!(decode(NAME, &bytes), Err(DecodeError::Corrupt(offsets[1])));
     }
 
     proptest! {

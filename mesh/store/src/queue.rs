@@ -1,11 +1,11 @@
-//! Queues: batches that wait for the thread that writes them, and who waits for those.
+//! Commit queues: the batches awaiting their writer thread, and the callers awaiting the results.
 //!
-//! While one group is being written, the next one gathers; the more writers, the larger the groups,
-//! and each costs one sync. (Group commit: DeWitt et al., "Implementation Techniques for Main
+//! While one group is being written, the next accumulates. More writers make larger groups, and
+//! each group costs one sync. (Group commit: DeWitt et al., "Implementation Techniques for Main
 //! Memory Database Systems", 1984.)
 //!
-//! A batch that [waits for room](Batch::wait_for_room) stays at the head of its queue while the
-//! disk is full, and what comes behind it waits with it or is refused: commits never change places.
+//! A batch that [waits for disk space](Batch::wait_for_room) stays at the head of its queue while
+//! the disk is full. Later batches wait with it or are rejected, so commits are never reordered.
 
 use std::{
     mem,
@@ -18,33 +18,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{Batch, CommitError, Durability, ticket::Done};
+use crate::{Batch, CommitError, Durability, ticket::TicketSender};
 
-/// A group ends with the batch that reaches one of these.
+/// Limits on a group's batches and bytes. The batch that reaches either one ends the group.
 const MAX_GROUP: usize = 1024;
 const MAX_GROUP_BYTES: u64 = 8 << 20;
 
-/// How often it is looked whether the disk has room again.
-const LOOK: Duration = Duration::from_millis(200);
+/// Interval between retries while the disk is full.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a store that closes waits for a thread that was given up.
-const LAST_WAIT: Duration = Duration::from_secs(1);
+/// How long a closing store waits for an abandoned thread.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Job {
     pub(crate) batch: Batch,
     pub(crate) durability: Durability,
-    pub(crate) done: Done,
+    pub(crate) done: TicketSender,
 }
 
 /// Batches that are written together.
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) batches: Vec<Batch>,
-    /// Bytes of keys, values and records.
+    /// Total bytes of keys, values and records.
     pub(crate) bytes: u64,
-    /// Whether one of them is to be synced.
+    /// Whether any of the batches requires a sync.
     pub(crate) sync: bool,
-    waiting: Vec<Done>,
+    waiting: Vec<TicketSender>,
 }
 
 impl Group {
@@ -55,7 +55,7 @@ impl Group {
         self.waiting.push(job.done);
     }
 
-    /// Commits never change places, so one that may use the reserve takes the others with it.
+    /// Whether any batch may use the reserve. If so all may, as commits are never reordered.
     pub(crate) fn uses_reserve(&self) -> bool {
         self.batches.iter().any(|batch| batch.uses_reserve)
     }
@@ -65,23 +65,23 @@ impl Group {
     }
 }
 
-/// What is being written.
-struct Writing {
-    waiting: Vec<Done>,
-    /// How often it was seen not to be done.
-    looks: u32,
-    is_given_up: bool,
+/// The state of the group being written.
+struct ActiveWrite {
+    waiting: Vec<TicketSender>,
+    /// Number of watchdog ticks since the write started.
+    ticks: u32,
+    is_abandoned: bool,
 }
 
-/// A queue, as its thread sees it, and who watches over that.
+/// The receiving side of a queue, shared by its writer thread and the watchdog.
 pub(crate) struct Queue {
     jobs: Mutex<Receiver<Job>>,
-    writing: Mutex<Option<Writing>>,
-    /// Whether nothing will come any more: then nothing waits for room.
+    writing: Mutex<Option<ActiveWrite>>,
+    /// Whether the queue is closing, in which case no batch waits for disk space.
     is_closing: AtomicBool,
 }
 
-/// The end of a queue that takes batches, and the thread at the other.
+/// The sending side of a queue, and its writer thread.
 pub(crate) struct Worker {
     jobs: SyncSender<Job>,
     queue: Arc<Queue>,
@@ -98,7 +98,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Worker {
-    /// Starts a thread, which has the queue until that is closed.
+    /// Starts a thread that serves the queue until it is closed.
     pub(crate) fn start(
         name: &str,
         len: usize,
@@ -123,14 +123,16 @@ impl Worker {
         &self.queue
     }
 
-    /// Closes the queue, and waits until all that is in it is written. A thread that was given up
-    /// may hang for ever: it is left behind, with the data folder locked.
-    pub(crate) fn end(self) {
+    /// Closes the queue and waits until it is drained. An abandoned thread may hang forever, so it
+    /// is detached, leaving the data folder locked.
+    pub(crate) fn stop(self) {
         self.queue.is_closing.store(true, Relaxed);
         drop(self.jobs);
-        let mut given_up = None;
+        let mut abandoned = None;
         while !self.thread.is_finished() {
-            if self.queue.is_given_up() && given_up.get_or_insert_with(now).elapsed() > LAST_WAIT {
+            if self.queue.is_abandoned()
+                && abandoned.get_or_insert_with(now).elapsed() > JOIN_TIMEOUT
+            {
                 tracing::error!("the store's folder stays locked until this process ends");
                 return;
             }
@@ -143,40 +145,40 @@ impl Worker {
 }
 
 impl Queue {
-    /// Has group after group written, until the queue is closed and empty.
+    /// Calls `write` for each group, until the queue is closed and empty.
     pub(crate) fn run(&self, mut write: impl FnMut(&mut Group) -> Result<(), CommitError>) {
         let mut kept = Group::default();
         while let Some(mut group) = self.next(kept) {
             let waiting = mem::take(&mut group.waiting);
-            *lock(&self.writing) = Some(Writing { waiting, looks: 0, is_given_up: false });
+            *lock(&self.writing) = Some(ActiveWrite { waiting, ticks: 0, is_abandoned: false });
             let result = write(&mut group);
             let written = lock(&self.writing).take();
-            // None are left if they were told that it takes too long.
+            // No waiters are left if the watchdog has already failed them.
             let waiting = written.map(|written| written.waiting).unwrap_or_default();
             let is_full = matches!(result, Err(CommitError::DiskFull { .. }));
             let durability = if group.sync { Durability::Synced } else { Durability::Buffered };
             kept = Group::default();
             for (batch, done) in group.batches.into_iter().zip(waiting) {
-                if is_full && batch.waits_for_room && !self.is_closing.load(Relaxed) {
+                if is_full && batch.waits_if_full && !self.is_closing.load(Relaxed) {
                     kept.push(Job { batch, durability, done });
                 } else {
-                    // Nobody may be waiting.
+                    // The ticket may have been dropped.
                     let _ = done.send(result.clone());
                 }
             }
         }
     }
 
-    /// What is to be written next: what waits for room, and what has come since.
+    /// Returns the next group: the batches waiting for disk space, then any new ones.
     fn next(&self, mut group: Group) -> Option<Group> {
         let jobs = lock(&self.jobs);
         let waits = !group.batches.is_empty();
         if waits {
-            thread::sleep(LOOK);
+            thread::sleep(RETRY_INTERVAL);
         } else {
             group.push(jobs.recv().ok()?);
         }
-        // Whoever comes while others wait for room hears of it, or waits with them.
+        // While the disk is full, drain the queue, so that each new batch fails or waits too.
         while (waits || !group.is_full())
             && let Ok(job) = jobs.try_recv()
         {
@@ -185,27 +187,27 @@ impl Queue {
         Some(group)
     }
 
-    /// Looks at the group that is being written: how often it has been by now. Not how long it
-    /// takes, as a process that is stopped for a while does nothing wrong.
-    pub(crate) fn look(&self) -> u32 {
+    /// Counts a watchdog tick against the current write, and returns the total. Ticks are used
+    /// instead of elapsed time, so that a suspended process doesn't time out.
+    pub(crate) fn tick(&self) -> u32 {
         lock(&self.writing).as_mut().map_or(0, |writing| {
-            writing.looks += 1;
-            writing.looks
+            writing.ticks += 1;
+            writing.ticks
         })
     }
 
-    fn is_given_up(&self) -> bool {
-        lock(&self.writing).as_ref().is_some_and(|writing| writing.is_given_up)
+    fn is_abandoned(&self) -> bool {
+        lock(&self.writing).as_ref().is_some_and(|writing| writing.is_abandoned)
     }
 
-    /// Tells all who wait that it is in vain, though the thread hangs.
-    pub(crate) fn give_up(&self, why: &CommitError) {
+    /// Fails all waiting commits on behalf of the hung writer thread.
+    pub(crate) fn abandon(&self, why: &CommitError) {
         let mut waiting = Vec::new();
         if let Some(writing) = &mut *lock(&self.writing) {
-            writing.is_given_up = true;
+            writing.is_abandoned = true;
             waiting.append(&mut writing.waiting);
         }
-        // While the thread writes it doesn't hold the queue.
+        // The thread doesn't hold this lock while it writes.
         if let Ok(jobs) = self.jobs.try_lock() {
             waiting.extend(jobs.try_iter().map(|job| job.done));
         }

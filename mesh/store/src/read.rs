@@ -1,11 +1,11 @@
-//! Keyspaces, snapshots and scans: reading what was committed.
+//! Keyspaces, snapshots and scans: reading committed data.
 //!
-//! Every value is stored with four bytes behind it: the CRC-32 (IEEE, as in zlib), big endian, over
-//! the keyspace's name, the key and the value, name and key each behind their length (one byte and
-//! four, big endian). So a value that was changed, or that comes back for another key, doesn't fit.
-//! CRC-32 finds every flip of up to three bits in values of this size and every burst of up to 32.
-//! Below it the engine has checksums of its own, over blocks of its tables and batches of its
-//! journal; this one is checked at the end, over what the caller gets.
+//! Every value is stored with a four-byte suffix: the big-endian CRC-32 (IEEE, as in zlib) of the
+//! keyspace name, the key and the value. Name and key are prefixed with their lengths (one byte and
+//! four, big endian). So a value that was altered, or is returned for the wrong key, fails
+//! verification. CRC-32 detects every error of up to three bits in values of this size, and every
+//! burst of up to 32. The engine has its own checksums on table blocks and journal batches; this
+//! one is an end-to-end check of the bytes that the caller receives.
 
 use std::{
     fmt,
@@ -15,12 +15,12 @@ use std::{
 
 use fjall::Readable;
 
-use crate::{MAX_KEY, merges, store::Inner, views::View};
+use crate::{MAX_KEY, compaction, store::Inner, views::View};
 
-/// Length of the checksum behind a value.
-const CHECK: usize = 4;
+/// Length of the checksum that follows a value.
+const CHECKSUM_LEN: usize = 4;
 
-/// Bytes that came from the store, in memory that clones share.
+/// Bytes read from the store. Clones share the same memory.
 #[derive(Clone)]
 pub struct Slice {
     bytes: fjall::Slice,
@@ -55,11 +55,11 @@ impl fmt::Debug for Slice {
     }
 }
 
-/// Why a read failed. Other keys stay readable.
+/// An error reading from a keyspace. Other keys stay readable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// What is stored for the key isn't what was written. Put or remove it to go on.
+    /// The stored value fails its checksum. Overwrite or remove the key to recover.
     #[error("the value of {:?} in keyspace {keyspace} is corrupt", key.escape_ascii().to_string())]
     Corrupt {
         /// Name of the keyspace.
@@ -67,7 +67,7 @@ pub enum ReadError {
         /// The key.
         key: Vec<u8>,
     },
-    /// Whoever owns a part of the keyspace has closed that part to readers.
+    /// The owner of this part of the keyspace has closed it to readers.
     #[error("what is read of keyspace {keyspace} was closed")]
     Closed {
         /// Name of the keyspace.
@@ -78,13 +78,13 @@ pub enum ReadError {
     Engine {
         /// Name of the keyspace.
         keyspace: String,
-        /// What it says.
+        /// The engine's error.
         #[source]
         source: fjall::Error,
     },
 }
 
-/// Where the checksums of a keyspace begin.
+/// Returns the initial checksum state for a keyspace.
 pub(crate) fn seed(keyspace: &str) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&[u8::try_from(keyspace.len()).expect("names have at most 128 bytes")]);
@@ -92,7 +92,7 @@ pub(crate) fn seed(keyspace: &str) -> u32 {
     hasher.finalize()
 }
 
-fn check(seed: u32, key: &[u8], value: &[u8]) -> [u8; CHECK] {
+fn checksum(seed: u32, key: &[u8], value: &[u8]) -> [u8; CHECKSUM_LEN] {
     let mut hasher = crc32fast::Hasher::new_with_initial(seed);
     hasher.update(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes());
     hasher.update(key);
@@ -100,18 +100,18 @@ fn check(seed: u32, key: &[u8], value: &[u8]) -> [u8; CHECK] {
     hasher.finalize().to_be_bytes()
 }
 
-/// A value as it is stored.
-pub(crate) fn seal(seed: u32, key: &[u8], value: &[u8]) -> Vec<u8> {
-    [value, &check(seed, key, value)].concat()
+/// Returns the stored form of a value, with its checksum appended.
+pub(crate) fn with_checksum(seed: u32, key: &[u8], value: &[u8]) -> Vec<u8> {
+    [value, &checksum(seed, key, value)].concat()
 }
 
 /// A named, ordered map from keys to values; see [`Store::keyspace`](crate::Store::keyspace).
 ///
-/// Reads see what was acknowledged before they began, and nothing else. They block on the disk for
-/// what isn't cached. Cloning is cheap, and a keyspace keeps its store open.
+/// A read sees exactly the commits acknowledged before it started, and blocks on the disk for
+/// uncached data. Cloning is cheap, and a keyspace keeps its store open.
 #[derive(Clone)]
 pub struct Keyspace {
-    // The engine's handle goes before the store.
+    // The engine's handle must be dropped before the store.
     pub(crate) engine: fjall::Keyspace,
     pub(crate) index: usize,
     pub(crate) name: Arc<str>,
@@ -120,41 +120,41 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
-    /// Its name.
+    /// Returns the keyspace's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// A key's value, or `None` if it has none.
+    /// Returns the value of `key`, or `None` if it is absent.
     pub fn get(&self, key: &[u8]) -> Result<Option<Slice>, ReadError> {
         self.snapshot().get(self, key)
     }
 
-    /// The keys in a range with their values, in order of their bytes.
+    /// Scans the keys in a range and their values, in byte order.
     pub fn range<K: AsRef<[u8]>>(&self, range: impl RangeBounds<K>) -> Scan {
         self.snapshot().range(self, range)
     }
 
-    /// The keys that begin with a prefix with their values, in order of their bytes.
+    /// Scans the keys that start with `prefix` and their values, in byte order.
     pub fn prefix(&self, prefix: &[u8]) -> Scan {
         self.snapshot().prefix(self, prefix)
     }
 
-    /// Merges all files of the keyspace, so that what was deleted or overwritten takes no room any
-    /// more. The engine does that by itself, but late where little is written. Needs room on the
-    /// disk for what is left once more. Blocks until it is done, which takes some seconds a GiB;
-    /// reads and writes go on.
+    /// Compacts all files of the keyspace, reclaiming the space of deleted and overwritten rows.
+    /// This also happens automatically, but late if little is written. Needs disk space for a
+    /// second copy of the live data. Blocks until done, which takes a few seconds per GiB; reads
+    /// and writes continue.
     ///
-    /// What a [`Snapshot`] that is open still shows stays.
+    /// Data visible to an open [`Snapshot`] is retained.
     ///
     /// # Errors
-    /// The engine can't read or write its files. Nothing is lost, and it may be tried again.
+    /// Fails if the engine can't read or write its files. No data is lost, and retrying is safe.
     pub fn merge(&self) -> Result<(), ReadError> {
-        merges::merge_all(&self.store.shared, &self.engine)
+        compaction::compact_all(&self.store.shared, &self.engine)
             .map_err(|source| ReadError::Engine { keyspace: self.name.to_string(), source })
     }
 
-    /// Bytes that its files take on the disk, without what is in memory and in the journal.
+    /// Returns the size of the keyspace's files in bytes, excluding memory and the journal.
     pub fn disk_bytes(&self) -> u64 {
         self.engine.disk_space()
     }
@@ -167,13 +167,13 @@ impl Keyspace {
         self.store.id
     }
 
-    fn engine_failed(&self, source: fjall::Error) -> ReadError {
+    fn engine_error(&self, source: fjall::Error) -> ReadError {
         ReadError::Engine { keyspace: self.name.to_string(), source }
     }
 
-    fn open(&self, key: &[u8], stored: fjall::Slice) -> Result<Slice, ReadError> {
-        match stored.split_last_chunk::<CHECK>() {
-            Some((value, sum)) if *sum == check(self.seed, key, value) => {
+    fn verify(&self, key: &[u8], stored: fjall::Slice) -> Result<Slice, ReadError> {
+        match stored.split_last_chunk::<CHECKSUM_LEN>() {
+            Some((value, sum)) if *sum == checksum(self.seed, key, value) => {
                 let len = value.len();
                 Ok(Slice { bytes: stored, len })
             }
@@ -191,11 +191,11 @@ impl fmt::Debug for Keyspace {
     }
 }
 
-/// All keyspaces of a store as they were at one moment; see
+/// A point-in-time view of all keyspaces of a store; see
 /// [`Store::snapshot`](crate::Store::snapshot).
 ///
-/// Costs nothing to take. While it lives, the disk keeps what was overwritten or removed since, and
-/// memory the few last MiB that were written to each keyspace before.
+/// Taking a snapshot is free. While it exists, the disk retains rows overwritten or removed since,
+/// and memory retains the last few MiB written to each keyspace before it.
 #[derive(Clone)]
 pub struct Snapshot {
     view: Arc<View>,
@@ -207,27 +207,27 @@ impl Snapshot {
         Self { view: store.shared.views.newest(), store: Arc::clone(store) }
     }
 
-    /// A key's value, or `None` if it had none.
+    /// Returns the value of `key` in this snapshot, or `None` if it is absent.
     ///
     /// # Panics
-    /// If the keyspace is another store's, as do the other reads.
+    /// If the keyspace belongs to another store. The same applies to the other reads.
     pub fn get(&self, keyspace: &Keyspace, key: &[u8]) -> Result<Option<Slice>, ReadError> {
-        self.belong(keyspace);
-        // The engine panics on what can't be a key.
+        self.assert_same_store(keyspace);
+        // The engine panics on keys of invalid length.
         if key.is_empty() || key.len() > MAX_KEY {
             return Ok(None);
         }
         let stored = self.view.snapshot.get(&keyspace.engine, key);
-        let stored = stored.map_err(|error| keyspace.engine_failed(error))?;
-        stored.map(|stored| keyspace.open(key, stored)).transpose()
+        let stored = stored.map_err(|error| keyspace.engine_error(error))?;
+        stored.map(|stored| keyspace.verify(key, stored)).transpose()
     }
 
-    /// The keys in a range with their values, in order of their bytes. A range whose end is before
-    /// its start is empty.
+    /// Scans the keys in a range and their values, in byte order. A range that ends before it
+    /// starts is empty.
     pub fn range<K: AsRef<[u8]>>(&self, keyspace: &Keyspace, range: impl RangeBounds<K>) -> Scan {
-        self.belong(keyspace);
+        self.assert_same_store(keyspace);
         let start = match range.start_bound().map(AsRef::as_ref) {
-            // A key that is too long lies behind its beginning, and nothing lies between them.
+            // An overlong key sorts right after its truncation, with no valid key in between.
             Bound::Included(key) | Bound::Excluded(key) if key.len() > MAX_KEY => {
                 Bound::Excluded(&key[..MAX_KEY])
             }
@@ -244,15 +244,15 @@ impl Snapshot {
         Scan { iter, keyspace: keyspace.clone() }
     }
 
-    /// The keys that begin with a prefix with their values, in order of their bytes.
+    /// Scans the keys that start with `prefix` and their values, in byte order.
     pub fn prefix(&self, keyspace: &Keyspace, prefix: &[u8]) -> Scan {
-        self.belong(keyspace);
+        self.assert_same_store(keyspace);
         let iter =
             (prefix.len() <= MAX_KEY).then(|| self.view.snapshot.prefix(&keyspace.engine, prefix));
         Scan { iter, keyspace: keyspace.clone() }
     }
 
-    fn belong(&self, keyspace: &Keyspace) {
+    fn assert_same_store(&self, keyspace: &Keyspace) {
         assert_eq!(self.store.id, keyspace.store.id, "a snapshot is of its own store's keyspaces");
     }
 }
@@ -274,19 +274,19 @@ fn is_empty(start: Bound<&[u8]>, end: Bound<&[u8]>) -> bool {
     }
 }
 
-/// Keys and values in order, from either end. Sees one moment, whatever is written meanwhile.
+/// A double-ended iterator over keys and values in order, unaffected by later writes.
 ///
-/// A corrupt value is an item that names its key; the scan goes on behind it.
+/// A corrupt value yields an error with its key, and the scan continues after it.
 pub struct Scan {
-    /// None if nothing can be in the range.
+    /// `None` if the range is necessarily empty.
     iter: Option<fjall::Iter>,
     keyspace: Keyspace,
 }
 
 impl Scan {
     fn item(&self, guard: fjall::Guard) -> Result<(Slice, Slice), ReadError> {
-        let (key, stored) = guard.into_inner().map_err(|e| self.keyspace.engine_failed(e))?;
-        let value = self.keyspace.open(&key, stored)?;
+        let (key, stored) = guard.into_inner().map_err(|e| self.keyspace.engine_error(e))?;
+        let value = self.keyspace.verify(&key, stored)?;
         let len = key.len();
         Ok((Slice { bytes: key, len }, value))
     }
@@ -321,16 +321,16 @@ mod tests {
     #[test]
     fn the_layout_of_a_value_is_pinned() {
         // zlib.crc32(b"\x05feeds" + b"\x00\x00\x00\x03key" + b"value"), by Python.
-        assert_eq!(seal(seed("feeds"), b"key", b"value"), *b"value\x6d\x24\xe5\x67");
+        assert_eq!(with_checksum(seed("feeds"), b"key", b"value"), *b"value\x6d\x24\xe5\x67");
     }
 
     #[test]
     fn the_checksum_covers_keyspace_key_and_value() {
-        let sum = check(seed("a"), b"key", b"value");
-        assert_ne!(sum, check(seed("b"), b"key", b"value"));
-        assert_ne!(sum, check(seed("a"), b"kez", b"value"));
-        assert_ne!(sum, check(seed("a"), b"key", b"valuf"));
-        assert_ne!(sum, check(seed("a"), b"keyv", b"alue"));
-        assert_ne!(seed("ab"), check(seed("a"), b"", b"").into_iter().map(u32::from).sum());
+        let sum = checksum(seed("a"), b"key", b"value");
+        assert_ne!(sum, checksum(seed("b"), b"key", b"value"));
+        assert_ne!(sum, checksum(seed("a"), b"kez", b"value"));
+        assert_ne!(sum, checksum(seed("a"), b"key", b"valuf"));
+        assert_ne!(sum, checksum(seed("a"), b"keyv", b"alue"));
+        assert_ne!(seed("ab"), checksum(seed("a"), b"", b"").into_iter().map(u32::from).sum());
     }
 }

@@ -1,42 +1,41 @@
-//! Reading around damage.
+//! Scans that skip over corruption.
 //!
-//! Where a block of a table is damaged, the engine fails every scan that comes to it, and what lies
-//! behind it isn't reached; nor may a failed scan go on, as it would show old values of keys whose
-//! newest ones it couldn't read. So each failure begins a new scan behind it: at the nearest key
-//! from which one succeeds, found by steps that grow and then by halves.
+//! The engine fails every scan that reaches a corrupt table block, so later rows aren't reached. A
+//! failed scan can't be resumed either: it would return old values for keys whose newest ones are
+//! unreadable. So each failure starts a new scan at the nearest key from which one succeeds, found
+//! by exponential search and then bisection.
 
 use std::ops::Bound;
 
 use crate::{Keyspace, ReadError, Scan, Slice};
 
-/// Bytes of a key by which distances are told.
+/// Number of leading key bytes that the search treats as an integer.
 const WIDTH: usize = 64;
-/// By how many bits a step is longer than the one before.
+/// Number of bits by which each search step grows.
 const STRIDE: usize = 4;
-/// How often the last step is halved: of what lies between two keys that can be read, at most one
-/// part in so many is lost beside what is damaged.
-const HALVES: usize = 16;
+/// Number of bisections of the last step. This bounds the fraction of the gap between two readable
+/// keys that is lost in addition to the corrupt rows.
+const BISECTIONS: usize = 16;
 
-/// All that can be read of a part of a keyspace, in order, from a store whose disk has damaged it;
-/// see [`Keyspace::salvage`].
+/// An ordered iterator over the readable rows in part of a corrupted keyspace; see
+/// [`Keyspace::salvage`].
 #[derive(Debug)]
 pub struct Salvage {
     keyspace: Keyspace,
-    /// None behind the end.
+    /// `None` once the iterator is exhausted.
     scan: Option<Scan>,
-    /// What lies behind the part, if anything does.
+    /// The exclusive upper bound, if any.
     below: Option<Vec<u8>>,
     last: Vec<u8>,
 }
 
 impl Keyspace {
-    /// The keys that begin with a prefix with their values, as far as they can be read. What can't
-    /// is told by an error, once for each value that is corrupt and each stretch of keys that the
-    /// engine can't read; the scan goes on behind it.
+    /// Scans the readable keys that start with `prefix`, and their values. Yields one error for
+    /// each corrupt value and each key range that the engine can't read, then continues after it.
     ///
-    /// Each such stretch costs some hundred reads. For keyspaces that nobody writes to meanwhile.
+    /// Each such range costs a few hundred reads. The keyspace must not be written meanwhile.
     pub fn salvage(&self, prefix: &[u8]) -> Salvage {
-        let below = behind(prefix);
+        let below = prefix_end(prefix);
         let scan = Some(scan(self, Bound::Included(prefix), below.as_deref()));
         Salvage { keyspace: self.clone(), scan, below, last: prefix.to_vec() }
     }
@@ -50,7 +49,7 @@ impl Iterator for Salvage {
         match &item {
             Some(Ok((key, _))) => self.last = key.to_vec(),
             Some(Err(ReadError::Corrupt { key, .. })) => self.last.clone_from(key),
-            Some(Err(_)) => self.go_around(),
+            Some(Err(_)) => self.skip_damage(),
             None => self.scan = None,
         }
         item
@@ -58,11 +57,11 @@ impl Iterator for Salvage {
 }
 
 impl Salvage {
-    /// Goes on at the nearest key behind the last one from which something can be read.
-    fn go_around(&mut self) {
+    /// Restarts the scan at the nearest readable key after the last one.
+    fn skip_damage(&mut self) {
         let (mut bad, mut good, mut bits) = (widen(&self.last), None, 0);
         while bits < WIDTH * 8 {
-            let Some(at) = plus(&bad, bits) else { break };
+            let Some(at) = add_pow2(&bad, bits) else { break };
             if self.is_readable(&at) {
                 good = Some(at);
                 break;
@@ -74,27 +73,27 @@ impl Salvage {
             return;
         };
         if bits > 0 {
-            bad = plus(&bad, bits - STRIDE).unwrap_or(bad);
+            bad = add_pow2(&bad, bits - STRIDE).unwrap_or(bad);
         }
-        for _ in 0..HALVES {
-            let middle = between(&bad, &good);
+        for _ in 0..BISECTIONS {
+            let middle = midpoint(&bad, &good);
             match self.is_readable(&middle) {
                 true => good = middle,
                 false => bad = middle,
             }
         }
-        self.scan = Some(self.from(&good));
+        self.scan = Some(self.scan_from(&good));
     }
 
-    fn from(&self, key: &[u8]) -> Scan {
+    fn scan_from(&self, key: &[u8]) -> Scan {
         scan(&self.keyspace, Bound::Included(key), self.below.as_deref())
     }
 
-    /// Whether a scan from there finds something, or comes to the end.
+    /// Whether a scan from `key` yields a row or reaches the end.
     fn is_readable(&self, key: &[u8]) -> bool {
         let is_ahead = key > &self.last[..];
         is_ahead
-            && match self.from(key).next() {
+            && match self.scan_from(key).next() {
                 Some(item) => !matches!(item, Err(ReadError::Engine { .. })),
                 None => true,
             }
@@ -105,8 +104,8 @@ fn scan(keyspace: &Keyspace, from: Bound<&[u8]>, below: Option<&[u8]>) -> Scan {
     keyspace.range::<&[u8]>((from, below.map_or(Bound::Unbounded, Bound::Excluded)))
 }
 
-/// The first key behind all that begin with a prefix; `None` if there is none.
-fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
+/// Returns the first key after all keys that start with `prefix`, if there is one.
+fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut key = prefix[..=last].to_vec();
     key[last] += 1;
@@ -120,8 +119,8 @@ fn widen(key: &[u8]) -> [u8; WIDTH] {
     wide
 }
 
-/// The number that is larger by 2 to the power of `bits`.
-fn plus(number: &[u8; WIDTH], bits: usize) -> Option<[u8; WIDTH]> {
+/// Adds 2 to the power of `bits` to `number`. Returns `None` on overflow.
+fn add_pow2(number: &[u8; WIDTH], bits: usize) -> Option<[u8; WIDTH]> {
     let mut sum = *number;
     let mut carry = 1 << (bits % 8);
     for byte in sum[..WIDTH - bits / 8].iter_mut().rev() {
@@ -135,9 +134,9 @@ fn plus(number: &[u8; WIDTH], bits: usize) -> Option<[u8; WIDTH]> {
     None
 }
 
-/// The number halfway, rounded down.
-fn between(low: &[u8; WIDTH], high: &[u8; WIDTH]) -> [u8; WIDTH] {
-    // The sum has one bit more, which the halving takes off again.
+/// Returns the midpoint, rounded down.
+fn midpoint(low: &[u8; WIDTH], high: &[u8; WIDTH]) -> [u8; WIDTH] {
+    // The sum has an extra bit, which halving removes again.
     let mut sums = [0_u16; WIDTH];
     let mut carry = 0;
     for (at, sum) in sums.iter_mut().enumerate().rev() {
@@ -168,17 +167,17 @@ mod tests {
 
     #[test]
     fn what_lies_behind_a_prefix_is_found() {
-        assert_eq!(behind(b""), None);
-        assert_eq!(behind(b"\xff\xff"), None);
-        assert_eq!(behind(b"a").unwrap(), b"b");
-        assert_eq!(behind(b"a\xff").unwrap(), b"b");
+        assert_eq!(prefix_end(b""), None);
+        assert_eq!(prefix_end(b"\xff\xff"), None);
+        assert_eq!(prefix_end(b"a").unwrap(), b"b");
+        assert_eq!(prefix_end(b"a\xff").unwrap(), b"b");
     }
 
     #[test]
     fn what_is_too_large_is_no_number() {
-        assert_eq!(plus(&[u8::MAX; WIDTH], 0), None);
-        assert_eq!(plus(&widen(&[0x80]), WIDTH * 8 - 1), None);
-        assert_eq!(plus(&[0; WIDTH], WIDTH * 8 - 1), Some(widen(&[0x80])));
+        assert_eq!(add_pow2(&[u8::MAX; WIDTH], 0), None);
+        assert_eq!(add_pow2(&widen(&[0x80]), WIDTH * 8 - 1), None);
+        assert_eq!(add_pow2(&[0; WIDTH], WIDTH * 8 - 1), Some(widen(&[0x80])));
     }
 
     proptest! {
@@ -187,11 +186,11 @@ mod tests {
             low in any::<u64>(), more in any::<u64>(), bits in 0..100_usize,
         ) {
             let (low, high) = (u128::from(low), u128::from(low) + u128::from(more));
-            prop_assert_eq!(plus(&number(low), bits), Some(number(low + (1 << bits))));
-            prop_assert_eq!(between(&number(low), &number(high)), number((low + high) / 2));
+            prop_assert_eq!(add_pow2(&number(low), bits), Some(number(low + (1 << bits))));
+            prop_assert_eq!(midpoint(&number(low), &number(high)), number((low + high) / 2));
             let top = [&[0xff; WIDTH - 16][..], &high.to_be_bytes()].concat();
             let top = top.try_into().unwrap();
-            prop_assert_eq!(between(&top, &top), top);
+            prop_assert_eq!(midpoint(&top, &top), top);
         }
     }
 }

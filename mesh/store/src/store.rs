@@ -1,4 +1,4 @@
-//! The store: what a program opens, and keeps.
+//! The store handle and its options.
 
 use std::{
     fmt,
@@ -11,39 +11,39 @@ use std::{
 };
 
 use crate::{
-    Batch, CommitError, Durability, Ending, Faults, Keyspace, Log, LogError, OpenError, Opened,
-    Snapshot, Stats, Ticket,
-    apart::Apart,
+    Batch, CloseWaiter, CommitError, Durability, Faults, Keyspace, Log, LogError, OpenError,
+    Opened, Snapshot, Stats, Ticket,
+    dedicated_log::DedicatedLog,
     engine,
     folder::{Folder, State, is_name},
     log::LogFile,
-    pace::Pace,
     queue::{Job, Queue, Worker},
     read,
-    watch::Watch,
+    throttle::Throttle,
+    watchdog::Watchdog,
     writer::{self, Settings, Shared},
 };
 
-/// How a store uses its machine. The defaults let fifty stores share one.
+/// The resource limits of a store. The defaults let fifty stores share one machine.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Bytes of memory for blocks that were read. 16 MiB by default.
+    /// Size of the block cache, in bytes. 16 MiB by default.
     pub cache: u64,
-    /// Bytes of writes that each keyspace gathers in memory before it writes a table, up to four
-    /// times as many while tables are being written, and again while merges lag. Smaller saves
-    /// memory, larger saves writes. 8 MiB by default.
+    /// Bytes that each keyspace buffers in memory before flushing a table. Memory use can quadruple
+    /// while flushes are pending, and again while compaction lags. A smaller buffer saves memory, a
+    /// larger one saves writes. 8 MiB by default.
     pub write_buffer: u64,
-    /// Threads that write tables, besides the storage thread and one that merges them. 1 by
+    /// Number of flush threads, in addition to the storage thread and the compaction thread. 1 by
     /// default.
     pub workers: usize,
-    /// Table files that are held open, at least 10. 64 by default.
+    /// Maximum number of open table files; at least 10. 64 by default.
     pub max_open_files: usize,
-    /// Batches that wait for the storage thread before writers are held back. 256 by default.
+    /// Batches that can queue for the storage thread before writers block. 256 by default.
     pub queue: usize,
-    /// Free bytes of the disk that commits don't touch, so that the engine can still compact what
-    /// it has. 64 MiB by default.
+    /// Disk space in bytes that commits leave free, so that the engine can still compact. 64 MiB by
+    /// default.
     pub reserve: u64,
-    /// Faults on order, in tests. None by default.
+    /// Fault injection, for tests. None by default.
     pub faults: Option<Faults>,
 }
 
@@ -61,11 +61,11 @@ impl Default for Options {
     }
 }
 
-/// Why a keyspace can't be opened.
+/// An error opening a keyspace.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyspaceError {
-    /// Names have 1 to 128 of `a-z 0-9 . _ -` and don't begin with a dot.
+    /// The name is invalid: it needs 1 to 128 of `a-z 0-9 . _ -`, and no leading dot.
     #[error(
         "{name:?} can't name a keyspace: use 1 to 128 of a-z 0-9 . _ -, not beginning with a dot"
     )]
@@ -73,22 +73,22 @@ pub enum KeyspaceError {
         /// The name.
         name: String,
     },
-    /// The engine can't make it.
+    /// The engine can't create the keyspace.
     #[error("the engine can't make keyspace {name}")]
     Engine {
         /// The name.
         name: String,
-        /// What it says.
+        /// The engine's error.
         #[source]
         source: fjall::Error,
     },
 }
 
-/// One data folder: keyspaces and logs, one storage thread, one lock.
+/// An open data folder: its keyspaces and logs, one storage thread and one lock.
 ///
-/// Cloning is cheap. When the last clone, keyspace, log, snapshot and scan is dropped, the store
-/// finishes what is queued, syncs what is buffered and closes, and the drop waits for that. To
-/// learn whether that sync succeeds, commit an empty batch as [`Durability::Synced`] first.
+/// Cloning is cheap. Dropping the last clone, keyspace, log, snapshot or scan blocks while the
+/// store drains its queue, syncs buffered data and closes. To learn whether that sync succeeds,
+/// first commit an empty batch as [`Durability::Synced`].
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(crate) inner: Arc<Inner>,
@@ -97,25 +97,25 @@ pub struct Store {
 pub(crate) struct Inner {
     pub(crate) id: u64,
     /// Taken when the store closes.
-    running: Option<(Worker, Watch)>,
-    apart: Mutex<Vec<Apart>>,
-    /// Batches that may wait for a thread.
+    running: Option<(Worker, Watchdog)>,
+    dedicated: Mutex<Vec<DedicatedLog>>,
+    /// Capacity of each writer thread's queue, in batches.
     queue: usize,
     pub(crate) shared: Arc<Shared>,
     trimmed: u64,
 }
 
 impl Store {
-    /// Opens the store in a data folder. A folder that is missing is made, readable by its owner
-    /// only; one that is empty becomes a data folder.
+    /// Opens the store in a data folder. A missing folder is created, readable only by its owner;
+    /// an empty one is initialized.
     pub fn open(path: impl AsRef<Path>, options: Options) -> Result<Self, OpenError> {
         Self::start(path.as_ref(), None, options)
     }
 
-    /// Opens a store that isn't durable: for nodes that begin anew each time. It is the same
-    /// engine in a folder of the system's temporary directory that is removed when the store closes
-    /// (and is left behind by a process that is killed). It never syncs, so [`Durability::Synced`]
-    /// means no more than [`Durability::Buffered`].
+    /// Opens a non-durable store, for nodes that always start from scratch. It runs the same engine
+    /// in a folder under the system's temporary directory, which is removed on close (but left
+    /// behind if the process is killed). It never syncs, so [`Durability::Synced`] is the same as
+    /// [`Durability::Buffered`].
     pub fn temporary(options: Options) -> Result<Self, OpenError> {
         let temporary = crate::files::temporary_dir("aether-");
         let temporary =
@@ -141,12 +141,12 @@ impl Store {
             folder.finish()?;
         }
         let shared = Arc::new(Shared::new(db, folder, settings));
-        let running = Self::run(&shared, &options);
+        let running = Self::spawn_threads(&shared, &options);
         let running = running.map_err(|source| OpenError::Io { path: path.to_owned(), source })?;
         let inner = Inner {
             id: NEXT.fetch_add(1, Relaxed),
             running: Some(running),
-            apart: Mutex::default(),
+            dedicated: Mutex::default(),
             queue: options.queue,
             shared,
             trimmed,
@@ -154,19 +154,22 @@ impl Store {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Starts the storage thread, and the watch over it.
-    fn run(shared: &Arc<Shared>, options: &Options) -> std::io::Result<(Worker, Watch)> {
-        let pace = Pace::start(shared, options)?;
+    /// Starts the storage thread and its watchdog.
+    fn spawn_threads(
+        shared: &Arc<Shared>,
+        options: &Options,
+    ) -> std::io::Result<(Worker, Watchdog)> {
+        let throttle = Throttle::start(shared, options)?;
         let storage = Arc::clone(shared);
-        let run = move |queue: &Queue| writer::run(&storage, queue, pace);
+        let run = move |queue: &Queue| writer::run(&storage, queue, throttle);
         let worker = Worker::start("aether-store", options.queue, run)?;
-        let watch = Watch::start(shared)?;
-        watch.add(worker.queue());
-        Ok((worker, watch))
+        let watchdog = Watchdog::start(shared)?;
+        watchdog.add(worker.queue());
+        Ok((worker, watchdog))
     }
 
-    /// Opens a keyspace, and makes it if there is none of that name. Each has files and buffers
-    /// of its own: have few, and tell things apart by the keys' prefixes.
+    /// Opens a keyspace, creating it if needed. Each has its own files and buffers, so use few
+    /// keyspaces and separate data by key prefix.
     pub fn keyspace(&self, name: &str) -> Result<Keyspace, KeyspaceError> {
         if !is_name(name) {
             return Err(KeyspaceError::Name { name: name.to_owned() });
@@ -189,14 +192,14 @@ impl Store {
         Ok(Keyspace { engine, index, name, seed, store: Arc::clone(&self.inner) })
     }
 
-    /// The names of all keyspaces that there are.
+    /// Returns the names of all existing keyspaces.
     pub fn keyspaces(&self) -> Vec<String> {
         let names = self.inner.shared.db.list_keyspace_names();
         names.iter().map(|name| name.to_string()).collect()
     }
 
-    /// Opens a log and reads its records, and makes it if there is none of that name. A log that is
-    /// open already is synced and read again; all handles write to one log.
+    /// Opens a log, creating it if needed, and reads its records. A log that is already open is
+    /// synced and read again; all its handles write to the same log.
     ///
     /// Reads the whole file into memory.
     pub fn log(&self, name: &str) -> Result<Opened, LogError> {
@@ -206,43 +209,44 @@ impl Store {
         let shared = &self.inner.shared;
         let faults = shared.faults();
         let mut disk = shared.disk();
-        shared.poisoned().map_err(|_| LogError::Poisoned)?;
+        shared.check_poison().map_err(|_| LogError::Poisoned)?;
         let index = disk.logs.iter().position(|log| log.name() == name);
         if let Some(index) = index {
             let flushed = disk.logs[index].flush(true, faults);
             flushed.map_err(|error| shared.fail(error)).map_err(|_| LogError::Poisoned)?;
         }
-        let anew = index.is_none() && shared.folder.was_cut_short();
-        let (file, records, truncated) = LogFile::open(&shared.folder.logs(), name, anew, faults)?;
+        let resync = index.is_none() && shared.folder.was_unclean();
+        let (file, records, truncated) =
+            LogFile::open(&shared.folder.logs(), name, resync, faults)?;
         let index = index.unwrap_or(disk.logs.len());
         if index == disk.logs.len() {
             disk.logs.push(file);
         } else {
             disk.logs[index] = file;
         }
-        let log = Log { index, is_apart: false, store: Arc::clone(&self.inner) };
+        let log = Log { index, is_dedicated: false, store: Arc::clone(&self.inner) };
         Ok(Opened { log, records, truncated })
     }
 
-    /// Opens a log like [`log`](Self::log), but one that is written by a thread of its own: for
-    /// what others wait for while much else is written. Its commits are in order among themselves,
-    /// and in none with those of the store.
+    /// Like [`log`](Self::log), but gives the log a dedicated writer thread, for latency-sensitive
+    /// writes in a busy store. Its commits are ordered among themselves, but not relative to the
+    /// store's other commits.
     ///
-    /// A log is to be opened in one of the two ways, always the same.
+    /// A given log must always be opened in the same one of these two ways.
     pub fn log_apart(&self, name: &str) -> Result<Opened, LogError> {
         if !is_name(name) {
             return Err(LogError::Name { name: name.to_owned() });
         }
         let shared = &self.inner.shared;
         let faults = shared.faults();
-        let mut apart = self.inner.apart();
-        shared.poisoned().map_err(|_| LogError::Poisoned)?;
-        let known = apart.iter().position(|log| log.file().name() == name);
-        let anew = known.is_none() && shared.folder.was_cut_short();
-        let open = || LogFile::open(&shared.folder.logs(), name, anew, faults);
+        let mut dedicated = self.inner.dedicated();
+        shared.check_poison().map_err(|_| LogError::Poisoned)?;
+        let known = dedicated.iter().position(|log| log.file().name() == name);
+        let resync = known.is_none() && shared.folder.was_unclean();
+        let open = || LogFile::open(&shared.folder.logs(), name, resync, faults);
         let (index, records, truncated) = match known {
             Some(index) => {
-                let mut file = apart[index].file();
+                let mut file = dedicated[index].file();
                 let flushed = file.flush(true, faults);
                 flushed.map_err(|error| shared.fail(error)).map_err(|_| LogError::Poisoned)?;
                 let (opened, records, truncated) = open()?;
@@ -252,18 +256,18 @@ impl Store {
             None => {
                 let (opened, records, truncated) = open()?;
                 let path = opened.path().to_owned();
-                let started = Apart::start(shared, opened, self.inner.queue);
+                let started = DedicatedLog::start(shared, opened, self.inner.queue);
                 let started = started.map_err(|source| LogError::Io { path, source })?;
                 self.inner.running().1.add(started.worker.queue());
-                apart.push(started);
-                (apart.len() - 1, records, truncated)
+                dedicated.push(started);
+                (dedicated.len() - 1, records, truncated)
             }
         };
-        let log = Log { index, is_apart: true, store: Arc::clone(&self.inner) };
+        let log = Log { index, is_dedicated: true, store: Arc::clone(&self.inner) };
         Ok(Opened { log, records, truncated })
     }
 
-    /// All keyspaces as they are now.
+    /// Takes a snapshot of all keyspaces.
     pub fn snapshot(&self) -> Snapshot {
         Snapshot::new(&self.inner)
     }
@@ -273,21 +277,21 @@ impl Store {
     /// Blocks while the queue is full; async code calls [`try_commit`](Self::try_commit).
     ///
     /// # Panics
-    /// If the batch is another store's.
+    /// If the batch belongs to another store.
     pub fn commit(&self, batch: Batch, durability: Durability) -> Ticket {
         let (job, ticket) = self.job(batch, durability);
         if let Some(job) = job {
-            // A job that can't be sent is dropped, and its ticket says `Closed`.
+            // If the send fails, the job is dropped and its ticket reports `Closed`.
             let _ = self.inner.queue(&job.batch).send(job);
         }
         ticket
     }
 
-    /// Queues a batch like [`commit`](Self::commit), or gives it back if the queue is full: then
-    /// await a ticket of an earlier commit, and try again.
+    /// Queues a batch like [`commit`](Self::commit), or returns it if the queue is full. In that
+    /// case, await the ticket of an earlier commit and try again.
     ///
     /// # Panics
-    /// If the batch is another store's.
+    /// If the batch belongs to another store.
     pub fn try_commit(&self, batch: Batch, durability: Durability) -> Result<Ticket, Batch> {
         let (job, ticket) = self.job(batch, durability);
         let Some(job) = job else { return Ok(ticket) };
@@ -297,14 +301,14 @@ impl Store {
         }
     }
 
-    /// A batch that can't be written is answered here.
+    /// Creates a job and its ticket. If the batch can't be written, fails the ticket instead.
     fn job(&self, mut batch: Batch, durability: Durability) -> (Option<Job>, Ticket) {
         let own = batch.store.is_none_or(|store| store == self.inner.id);
         assert!(own, "a batch is committed to the store of its keyspaces");
         let (done, ticket) = Ticket::new();
         match batch.refused.take().or_else(|| self.health().err()) {
             Some(error) => {
-                // The ticket is here.
+                // Can't fail: the ticket is still in scope.
                 let _ = done.send(Err(error));
                 (None, ticket)
             }
@@ -312,75 +316,75 @@ impl Store {
         }
     }
 
-    /// Whether a commit of so many bytes would be taken now, and if not why: the disk is full, or
-    /// the store must be reopened. For those who can do without, or wait.
+    /// Checks whether a commit of `bytes` would be accepted now. Fails if the disk is full or the
+    /// store must be reopened. For callers that can skip or postpone a write.
     pub fn check_room(&self, bytes: u64) -> Result<(), CommitError> {
-        self.inner.shared.check_room(bytes)
+        self.inner.shared.check_capacity(bytes)
     }
 
-    /// To wait for the end of this store. A program that ends before has crashed, as far as the
-    /// store is concerned: nothing is lost that was acknowledged, but nobody can say that what is
-    /// on the disk is all.
-    pub fn ending(&self) -> Ending {
-        self.inner.shared.folder.ending()
+    /// Returns a handle for waiting until this store has closed. Exiting before then counts as a
+    /// crash: no acknowledged data is lost, but the next open can't verify that the files are
+    /// complete.
+    pub fn ending(&self) -> CloseWaiter {
+        self.inner.shared.folder.close_waiter()
     }
 
-    /// The data folder.
+    /// Returns the path of the data folder.
     pub fn path(&self) -> &Path {
         self.inner.shared.folder.path()
     }
 
-    /// Bytes that the engine cut off its journals when the store was opened, because it couldn't
-    /// read on.
+    /// Returns the number of unreadable bytes that the engine truncated from its journals when the
+    /// store was opened.
     ///
-    /// After a crash or a failed write that is what wasn't written to the end, and was never
-    /// acknowledged. After an orderly end it is 0, and more means that the disk has damaged the
-    /// journal and that commits which were acknowledged are gone.
+    /// After a crash or a failed write, these are incomplete writes that were never acknowledged.
+    /// After a clean shutdown the result is 0; anything more means that the journal was corrupted
+    /// and acknowledged commits are lost.
     pub fn trimmed(&self) -> u64 {
         self.inner.trimmed
     }
 
-    /// What was done since the store was opened.
+    /// Returns the counters since the store was opened.
     pub fn stats(&self) -> Stats {
         self.inner.shared.stats()
     }
 
-    /// Whether commits are still possible, or why not: then only reopening the store helps. A disk
-    /// that is full is no such reason; see [`check_room`](Self::check_room).
+    /// Checks whether the store still accepts commits. After an error, it must be reopened. A full
+    /// disk isn't reported here; see [`check_room`](Self::check_room).
     pub fn health(&self) -> Result<(), CommitError> {
-        self.inner.shared.poisoned()
+        self.inner.shared.check_poison()
     }
 }
 
 impl Inner {
-    fn running(&self) -> &(Worker, Watch) {
+    fn running(&self) -> &(Worker, Watchdog) {
         self.running.as_ref().expect("a store runs until it is dropped")
     }
 
-    /// Where a batch waits to be written.
+    /// Returns the queue of the thread that writes `batch`.
     fn queue(&self, batch: &Batch) -> SyncSender<Job> {
-        match batch.apart {
-            Some(index) => self.apart()[index].worker.jobs().clone(),
+        match batch.dedicated {
+            Some(index) => self.dedicated()[index].worker.jobs().clone(),
             None => self.running().0.jobs().clone(),
         }
     }
 
-    fn apart(&self) -> MutexGuard<'_, Vec<Apart>> {
-        self.apart.lock().unwrap_or_else(PoisonError::into_inner)
+    fn dedicated(&self) -> MutexGuard<'_, Vec<DedicatedLog>> {
+        self.dedicated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        if let Some((worker, watch)) = self.running.take() {
-            // A disk that hangs on order would hang this thread too.
+        if let Some((worker, watchdog)) = self.running.take() {
+            // An injected stall would hang this thread too.
             if let Some(faults) = self.shared.faults() {
                 faults.resume();
             }
-            let apart = std::mem::take(&mut *self.apart());
-            apart.into_iter().for_each(|apart| apart.worker.end());
-            worker.end();
-            watch.end();
+            let dedicated = std::mem::take(&mut *self.dedicated());
+            dedicated.into_iter().for_each(|dedicated| dedicated.worker.stop());
+            worker.stop();
+            watchdog.stop();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tickets: how a writer learns that its commit is done.
+//! Tickets, which report the result of a commit.
 
 use std::{
     future::Future,
@@ -12,20 +12,20 @@ use futures::channel::oneshot;
 
 use crate::CommitError;
 
-/// A commit's acknowledgement: a future on any runtime, or [`wait`](Self::wait) in a thread.
+/// A commit's acknowledgement. Await it on any runtime, or block with [`wait`](Self::wait).
 ///
-/// Dropping it doesn't undo the commit. After `Ok` every later read sees the commit; after an error
-/// nothing of it is seen until the store is reopened, and then, if the error was
-/// [`CommitError::Poisoned`], either all of it may be found or nothing.
+/// Dropping the ticket doesn't undo the commit. After `Ok`, every later read sees the commit. After
+/// an error, none of it is visible until the store is reopened; if the error was
+/// [`CommitError::Poisoned`], it may then be either fully present or absent.
 #[derive(Debug)]
 #[must_use = "a commit is known to be done only when its ticket says so"]
 pub struct Ticket(oneshot::Receiver<Result<(), CommitError>>);
 
-/// The other end of a ticket. Dropped unused, it reports [`CommitError::Closed`].
-pub(crate) type Done = oneshot::Sender<Result<(), CommitError>>;
+/// The sending side of a ticket. Dropping it unused reports [`CommitError::Closed`].
+pub(crate) type TicketSender = oneshot::Sender<Result<(), CommitError>>;
 
 impl Ticket {
-    pub(crate) fn new() -> (Done, Self) {
+    pub(crate) fn new() -> (TicketSender, Self) {
         let (done, receiver) = oneshot::channel();
         (done, Self(receiver))
     }

@@ -1,9 +1,9 @@
-//! Views: what readers see, and what is kept for them.
+//! Read views, and the keyspace versions retained for them.
 //!
-//! While a snapshot is open, the engine (lsm-tree) keeps each version of a keyspace since then, and
-//! each holds the rows that were in memory at its time: a reader that pauses would keep in memory
-//! all that is written meanwhile. But a view needs one version alone, the last from before it. So
-//! the store knows which views are open, and takes out the versions that lie between.
+//! While a snapshot is open, the engine (lsm-tree) retains every later version of a keyspace, each
+//! with the memtables of its time. A stalled reader would thus pin all subsequent writes in memory.
+//! But a view needs only one version, the last before it. So the store tracks the open views and
+//! prunes the versions in between.
 
 use std::{
     path::Path,
@@ -15,19 +15,19 @@ use fjall::{AbstractTree as _, Keyspace, SeqNo, Snapshot};
 /// A folder that never exists, by convention.
 const NOWHERE: &str = "/nonexistent";
 
-/// Asks the engine for the oldest version that it has.
+/// The sequence number that selects the engine's oldest version.
 const OLDEST: SeqNo = 0;
 
-/// All keyspaces as they were after some commit.
+/// The state of all keyspaces as of some commit.
 pub(crate) struct View {
     pub(crate) snapshot: Snapshot,
-    /// Of what is written, rows with a lower number are seen.
+    /// Rows with a lower sequence number are visible.
     end: SeqNo,
 }
 
-/// The views that are open.
+/// The set of open views.
 pub(crate) struct Views {
-    /// What reads see that begin now: all that was acknowledged, and nothing more.
+    /// The view for new reads, which contains exactly the acknowledged commits.
     newest: RwLock<Arc<View>>,
     open: Mutex<Vec<Weak<View>>>,
 }
@@ -43,11 +43,11 @@ impl Views {
         Arc::clone(&self.newest.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Shows all that was written.
+    /// Makes all writes so far visible to new reads.
     pub(crate) fn publish(&self, db: &fjall::Database) {
         let mut open = self.open();
         let view = Arc::new(View::new(db));
-        // Most go as soon as there is a newer one.
+        // Most views are dropped as soon as there is a newer one.
         if open.len() == open.capacity() {
             open.retain(|view| view.strong_count() > 0);
         }
@@ -60,9 +60,9 @@ impl Views {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes out the versions of a keyspace that no view needs.
-    pub(crate) fn forget_versions(&self, keyspace: &Keyspace) {
-        // Held to the end: a view that is opened meanwhile may need what is taken out.
+    /// Removes the versions of a keyspace that no view needs.
+    pub(crate) fn prune_versions(&self, keyspace: &Keyspace) {
+        // Hold the lock throughout: a view opened meanwhile might need a pruned version.
         let open = self.open();
         let mut ends: Vec<SeqNo> =
             open.iter().filter_map(Weak::upgrade).map(|view| view.end).collect();
@@ -72,13 +72,12 @@ impl Views {
         if versions.free_list_len() <= ends.len() {
             return;
         }
-        // The engine takes out versions from the oldest on, each with the file that lists its
-        // tables, up to the one that a view needs. None may be there twice: its file would go with
-        // the first.
+        // The engine removes versions and their manifest files from the oldest up to the one that a
+        // view needs. No version may be listed twice: removing the first would delete its file.
         let path = &keyspace.tree.tree_config().path;
         let (mut needed, mut left) = (Vec::new(), usize::MAX);
         for end in ends.into_iter().chain([SeqNo::MAX]) {
-            // That a file can't be removed is no matter, and a folder that isn't there has none.
+            // Failing to delete a file is harmless, so retry with a folder that has no files.
             let taken = versions.maintenance(path, end);
             let taken = taken.or_else(|_| versions.maintenance(Path::new(NOWHERE), end));
             taken.expect("nothing is removed where nothing is");
@@ -101,7 +100,7 @@ impl View {
         loop {
             let end = db.visible_seqno();
             let snapshot = db.snapshot();
-            // A table that was written meanwhile has taken a number, too.
+            // A concurrent flush also consumes a sequence number.
             if db.visible_seqno() == end {
                 return Self { snapshot, end };
             }
@@ -137,7 +136,7 @@ mod tests {
                 open.push((round, store.snapshot(), keyspace.range::<&[u8]>(..)));
             }
         }
-        // Merges see to it, at the latest after the next table.
+        // The compaction thread prunes them, at the latest after the next flush.
         let in_memory = || keyspace.engine.tree.get_version_history_lock().memtable_size_sum();
         let is_bounded = (0..100).any(|_| {
             write(100);

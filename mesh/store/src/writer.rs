@@ -13,34 +13,34 @@ use std::{
 
 use crate::{
     Faults,
-    batch::{Change, settle},
+    batch::{Change, sort_and_dedup},
+    compaction,
     folder::Folder,
     log::LogFile,
-    merges,
-    pace::{self, Pace},
     queue::{Group, Queue},
+    throttle::{self, Throttle},
     views::Views,
 };
 
-/// Why a commit wasn't acknowledged.
+/// The reason why a commit wasn't acknowledged.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
     /// This write or sync failed, or an earlier one did. No commit succeeds until the store is
-    /// reopened, because after a failed sync nobody knows what is on the disk; reads go on.
+    /// reopened, because the state of the disk is unknown after a failed sync. Reads still work.
     #[error("a write or sync failed: check the disk and reopen the store")]
     Poisoned {
-        /// What failed first.
+        /// The first failure.
         #[source]
         cause: Arc<WriteError>,
     },
-    /// Too little room on the disk. Nothing was written; once there is room, commits succeed.
+    /// Not enough disk space. Nothing was written; commits succeed again once space is freed.
     #[error(
         "the disk is nearly full: {needed} bytes are to be written, and without what stays in \
          reserve there is room for {room}: make room and try again"
     )]
     DiskFull {
-        /// Bytes of keys, values and records in the group that this commit was in.
+        /// Bytes of keys, values and records in this commit's group.
         needed: u64,
         /// Free bytes, less [`Options::reserve`](crate::Options::reserve).
         room: u64,
@@ -48,9 +48,9 @@ pub enum CommitError {
     /// A key, value or record of the batch is too long, or a key is empty. Nothing was written.
     #[error("{len} bytes can't be stored: at most {max} can, and a key has at least one")]
     Length {
-        /// Its length in bytes.
+        /// The offending length, in bytes.
         len: usize,
-        /// The most there may be.
+        /// The maximum length.
         max: usize,
     },
     /// The storage thread is gone: it panicked, which is a bug.
@@ -62,28 +62,28 @@ pub enum CommitError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// Of a log.
+    /// Writing a log failed.
     #[error("can't write {}", path.display())]
     Log {
         /// The log's file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// Of the engine.
+    /// Writing to the engine failed.
     #[error("the engine can't write")]
     Engine(#[source] fjall::Error),
-    /// The store's files are gone. Writes to them succeed, and no restart finds them.
+    /// The store's files are gone. Writes to them would succeed, but be lost on restart.
     #[error("files in {} were deleted or moved while it was open", path.display())]
     Gone {
         /// The data folder.
         path: PathBuf,
     },
-    /// It takes so long that it counts as failed.
+    /// The write timed out.
     #[error("the disk or the engine has not answered for {} seconds", since.as_secs())]
     Hangs {
-        /// Since when it hasn't answered.
+        /// How long the disk or engine has been unresponsive.
         since: Duration,
     },
 }
@@ -94,19 +94,19 @@ impl From<io::Error> for WriteError {
     }
 }
 
-/// What a store has done since it was opened.
+/// A store's counters since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Batches acknowledged.
     pub batches: u64,
-    /// Groups that they were written in.
+    /// Groups in which the batches were written.
     pub groups: u64,
-    /// Syncs that this took, of the engine and of logs.
+    /// Syncs of the engine and of logs.
     pub syncs: u64,
 }
 
-/// What the storage thread and the handles share. Fields are dropped in order: the engine is closed
-/// before the folder is unlocked.
+/// State shared by the storage thread and the handles. Fields are dropped in order: the engine is
+/// closed before the folder is unlocked.
 pub(crate) struct Shared {
     pub(crate) views: Views,
     disk: Mutex<Disk>,
@@ -114,14 +114,14 @@ pub(crate) struct Shared {
     pub(crate) folder: Folder,
     poison: OnceLock<Arc<WriteError>>,
     counts: [AtomicU64; 3],
-    /// Whether it was said that the disk is full.
+    /// Whether a full disk has been logged.
     is_full: AtomicBool,
-    /// Bytes of the disk that commits don't touch.
+    /// Disk space that commits must leave free, in bytes.
     reserved: AtomicU64,
-    /// Bytes of the last group, if there was no room for it.
+    /// Size of the last group in bytes, if it was rejected for lack of space.
     refused: AtomicU64,
-    merging: Mutex<()>,
-    waits_for_merges: AtomicBool,
+    compaction_lock: Mutex<()>,
+    is_stalled: AtomicBool,
     settings: Settings,
 }
 
@@ -132,18 +132,18 @@ pub(crate) struct Settings {
     pub(crate) temporary: bool,
 }
 
-/// What the storage thread writes to. Openers lock it to add to it.
+/// The keyspaces and logs that the storage thread writes. Opening one adds it under the lock.
 #[derive(Default)]
 pub(crate) struct Disk {
     pub(crate) keyspaces: Vec<(Arc<str>, fjall::Keyspace)>,
     pub(crate) logs: Vec<LogFile>,
 }
 
-/// The storage thread. Ends when the last handle is gone and the queue is empty.
-pub(crate) fn run(shared: &Shared, queue: &Queue, mut pace: Pace) {
-    queue.run(|group| shared.commit(group, &mut pace));
+/// Runs the storage thread until the last handle is dropped and the queue is empty.
+pub(crate) fn run(shared: &Shared, queue: &Queue, mut throttle: Throttle) {
+    queue.run(|group| shared.commit(group, &mut throttle));
     shared.finish();
-    pace.end();
+    throttle.stop();
 }
 
 impl Shared {
@@ -158,8 +158,8 @@ impl Shared {
             is_full: AtomicBool::default(),
             reserved: AtomicU64::new(settings.reserve),
             refused: AtomicU64::default(),
-            merging: Mutex::default(),
-            waits_for_merges: AtomicBool::default(),
+            compaction_lock: Mutex::default(),
+            is_stalled: AtomicBool::default(),
             settings,
         }
     }
@@ -172,12 +172,12 @@ impl Shared {
         self.settings.faults.as_ref()
     }
 
-    /// Whether it syncs at all.
-    pub(crate) const fn syncs(&self) -> bool {
+    /// Whether the store ever syncs.
+    pub(crate) const fn is_durable(&self) -> bool {
         !self.settings.temporary
     }
 
-    pub(crate) fn poisoned(&self) -> Result<(), CommitError> {
+    pub(crate) fn check_poison(&self) -> Result<(), CommitError> {
         match self.poison.get() {
             Some(cause) => Err(CommitError::Poisoned { cause: Arc::clone(cause) }),
             None => Ok(()),
@@ -193,44 +193,44 @@ impl Shared {
         }
     }
 
-    fn commit(&self, group: &mut Group, pace: &mut Pace) -> Result<(), CommitError> {
-        self.poisoned()?;
+    fn commit(&self, group: &mut Group, throttle: &mut Throttle) -> Result<(), CommitError> {
+        self.check_poison()?;
         let changed = self.changed(group);
-        let take_room = || self.take_room(group.bytes, self.reserved.load(Relaxed));
-        let room = take_room()
+        let allocate = || self.allocate(group.bytes, self.reserved.load(Relaxed));
+        let capacity = allocate()
             .or_else(|_| {
-                // Merges may need less by now.
+                // Compaction may need less space by now.
                 self.reserve_for(&changed);
-                take_room()
+                allocate()
             })
-            .and_then(|()| pace.hold_back(self, group.bytes, &changed));
-        self.refused.store(if room.is_err() { group.bytes } else { 0 }, Relaxed);
-        // Not everybody who writes waits for an answer.
-        match (&room, self.is_full.swap(room.is_err(), Relaxed)) {
+            .and_then(|()| throttle.acquire(self, group.bytes, &changed));
+        self.refused.store(if capacity.is_err() { group.bytes } else { 0 }, Relaxed);
+        // Log the change, since not every writer awaits its ticket.
+        match (&capacity, self.is_full.swap(capacity.is_err(), Relaxed)) {
             (Err(error), false) => tracing::warn!(%error, "commits wait, or are refused"),
             (Ok(()), true) => tracing::info!("there is room on the disk again"),
             _ => {}
         }
-        match room {
+        match capacity {
             Err(CommitError::DiskFull { .. })
-                if group.uses_reserve() && pace::can_take(self, &changed) =>
+                if group.uses_reserve() && throttle::can_accept(self, &changed) =>
             {
-                self.take_room(group.bytes, self.settings.reserve / 2)?;
+                self.allocate(group.bytes, self.settings.reserve / 2)?;
             }
-            room => room?,
+            capacity => capacity?,
         }
         let written = self.write(group).and_then(|syncs| {
-            changed.iter().try_for_each(|keyspace| pace.close_full(keyspace)).map(|()| syncs)
+            changed.iter().try_for_each(|keyspace| throttle.seal_if_full(keyspace)).map(|()| syncs)
         });
         let written = written.map_err(|error| self.fail(error))?;
-        // Whoever waited may have been told meanwhile that it took too long.
-        self.poisoned()?;
+        // The watchdog may have failed this group in the meantime.
+        self.check_poison()?;
         self.views.publish(&self.db);
         self.count([group.batches.len() as u64, 1, written]);
         Ok(())
     }
 
-    /// The keyspaces that a group changes.
+    /// Returns the keyspaces that a group changes.
     fn changed(&self, group: &Group) -> Vec<fjall::Keyspace> {
         let changes = group.batches.iter().flat_map(|batch| &batch.changes);
         let indices: BTreeSet<usize> = changes.map(|change| change.keyspace).collect();
@@ -244,128 +244,134 @@ impl Shared {
         }
     }
 
-    /// Writes to a log apart.
+    /// Writes a group to a dedicated log.
     ///
-    /// What has such a log must be said in time, as votes must, and is little: it takes from the
-    /// reserve when there is no room for others any more.
+    /// Such writes, like votes, are small and urgent, so they may use the reserve when the disk is
+    /// too full for other commits.
     pub(crate) fn commit_log(&self, log: &mut LogFile, group: &Group) -> Result<(), CommitError> {
-        self.poisoned()?;
-        self.take_room(group.bytes, self.settings.reserve / 2)?;
+        self.check_poison()?;
+        self.allocate(group.bytes, self.settings.reserve / 2)?;
         let faults = self.faults();
         let mut write = || {
-            self.powered()?;
+            self.check_power()?;
             for (_, write) in group.batches.iter().flat_map(|batch| &batch.logs) {
                 log.apply(write, faults)?;
             }
-            log.flush(group.sync && self.syncs(), faults)
+            log.flush(group.sync && self.is_durable(), faults)
         };
         let synced = write().map_err(|error| self.fail(error))?;
-        self.poisoned()?;
+        self.check_poison()?;
         self.count([group.batches.len() as u64, 1, synced.into()]);
         Ok(())
     }
 
-    /// Makes durable what was only buffered of a log apart.
+    /// Syncs the buffered writes of a dedicated log.
     pub(crate) fn finish_log(&self, log: &mut LogFile) {
-        if self.poisoned().is_err() || !self.syncs() {
+        if self.check_poison().is_err() || !self.is_durable() {
             return;
         }
-        let flushed = self.powered().and_then(|()| log.flush(true, self.faults()));
+        let flushed = self.check_power().and_then(|()| log.flush(true, self.faults()));
         if let Err(error) = flushed {
             self.fail(error);
         }
     }
 
-    /// Whether power didn't fail on order.
-    fn powered(&self) -> Result<(), WriteError> {
+    /// Fails if a power loss has been injected.
+    fn check_power(&self) -> Result<(), WriteError> {
         match self.faults().is_some_and(Faults::is_crashed) {
             true => Err(io::Error::other("power failed (a fault on order)").into()),
             false => Ok(()),
         }
     }
 
-    /// Poisons the store; the first failure is the one that is told.
+    /// Poisons the store. Only the first failure is reported as the cause.
     pub(crate) fn fail(&self, error: WriteError) -> CommitError {
         tracing::error!(%error, "the store takes no more writes until it is reopened");
         CommitError::Poisoned { cause: Arc::clone(self.poison.get_or_init(|| Arc::new(error))) }
     }
 
-    /// Refuses what would fill the disk while that is still harmless: a write that fails for lack
-    /// of room poisons, and so does an engine that finds none for its tables.
-    fn take_room(&self, needed: u64, reserve: u64) -> Result<(), CommitError> {
-        self.look_for_room(needed, reserve)?;
+    /// Rejects a write that would fill the disk, while that is still harmless: actually running out
+    /// of space, in a write or a flush, poisons the store.
+    fn allocate(&self, needed: u64, reserve: u64) -> Result<(), CommitError> {
+        self.check_free(needed, reserve)?;
         self.faults()
-            .map_or(Ok(()), |faults| faults.take_room(needed))
-            .map_err(|room| CommitError::DiskFull { needed, room })
+            .map_or(Ok(()), |faults| faults.allocate(needed))
+            .map_err(|capacity| CommitError::DiskFull { needed, room: capacity })
     }
 
-    fn look_for_room(&self, needed: u64, reserve: u64) -> Result<(), CommitError> {
-        // If the system can't tell what is free, the write will.
-        let free = self.folder.free().unwrap_or(u64::MAX);
-        let room = free.saturating_sub(reserve);
-        if room < needed { Err(CommitError::DiskFull { needed, room }) } else { Ok(()) }
+    fn check_free(&self, needed: u64, reserve: u64) -> Result<(), CommitError> {
+        // If the free space is unknown, attempt the write anyway.
+        let free = self.folder.free_space().unwrap_or(u64::MAX);
+        let capacity = free.saturating_sub(reserve);
+        if capacity < needed {
+            Err(CommitError::DiskFull { needed, room: capacity })
+        } else {
+            Ok(())
+        }
     }
 
-    /// Leaves room on the disk for merging tables of these.
+    /// Reserves disk space for compacting these keyspaces.
     pub(crate) fn reserve_for(&self, keyspaces: &[fjall::Keyspace]) {
-        let merging = keyspaces.iter().map(merges::next).max().unwrap_or(0);
+        let merging = keyspaces.iter().map(compaction::space_needed).max().unwrap_or(0);
         self.reserved.store(self.settings.reserve.saturating_add(merging), Relaxed);
     }
 
-    /// Whether the next merge of a keyspace finds room on the disk.
-    pub(crate) fn has_room_to_merge(&self, keyspace: &fjall::Keyspace) -> bool {
-        self.folder.free().is_ok_and(|free| free > merges::next(keyspace))
+    /// Whether the disk has space for a keyspace's next compaction.
+    pub(crate) fn can_compact(&self, keyspace: &fjall::Keyspace) -> bool {
+        self.folder.free_space().is_ok_and(|free| free > compaction::space_needed(keyspace))
     }
 
-    /// Whether the disk has room for so many bytes and the reserve.
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
-        self.look_for_room(bytes, self.settings.reserve).is_ok()
+    /// Whether the disk has space for `bytes` in addition to the reserve.
+    pub(crate) fn has_capacity_for(&self, bytes: u64) -> bool {
+        self.check_free(bytes, self.settings.reserve).is_ok()
     }
 
     pub(crate) fn all_keyspaces(&self) -> Vec<fjall::Keyspace> {
         let names = self.db.list_keyspace_names();
-        // They are there, so none is made.
+        // These keyspaces exist, so none is created.
         names.iter().filter_map(|name| self.db.keyspace(name, Default::default).ok()).collect()
     }
 
-    /// Notes whether the storage thread waits for tables to be merged.
-    pub(crate) fn wait_for_merges(&self, waits: bool) {
-        self.waits_for_merges.store(waits, Relaxed);
+    /// Records whether the storage thread is waiting for compaction.
+    pub(crate) fn set_stalled(&self, waits: bool) {
+        self.is_stalled.store(waits, Relaxed);
     }
 
-    /// Whether the storage thread waits for a merge that is under way. One of all tables may take
+    /// Whether the storage thread is waiting for a running compaction. A full compaction can take
     /// minutes.
-    pub(crate) fn is_held_by_merge(&self) -> bool {
-        self.waits_for_merges.load(Relaxed) && self.merging.try_lock().is_err()
+    pub(crate) fn is_awaiting_compaction(&self) -> bool {
+        self.is_stalled.load(Relaxed) && self.compaction_lock.try_lock().is_err()
     }
 
-    /// Two merges at once would take the same tables.
-    pub(crate) fn merge_alone(&self) -> MutexGuard<'_, ()> {
-        self.merging.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Takes the compaction lock. Concurrent compactions would pick the same tables.
+    pub(crate) fn lock_compaction(&self) -> MutexGuard<'_, ()> {
+        self.compaction_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the oldest snapshot sees that is open. Merges give up what is older and overwritten.
-    pub(crate) fn oldest_read(&self) -> fjall::SeqNo {
+    /// Returns the oldest sequence number still read. Compaction drops older overwritten rows.
+    pub(crate) fn gc_watermark(&self) -> fjall::SeqNo {
         self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
 
-    /// Whether so many bytes would be written now, and what waits for room.
-    pub(crate) fn check_room(&self, needed: u64) -> Result<(), CommitError> {
-        self.poisoned()?;
+    /// Checks that there is space for `needed` bytes, and for the group waiting for space.
+    pub(crate) fn check_capacity(&self, needed: u64) -> Result<(), CommitError> {
+        self.check_poison()?;
         let needed = needed.max(self.refused.load(Relaxed));
-        self.look_for_room(needed, self.reserved.load(Relaxed))?;
-        match self.faults().and_then(Faults::room) {
-            Some(room) if room < needed => Err(CommitError::DiskFull { needed, room }),
+        self.check_free(needed, self.reserved.load(Relaxed))?;
+        match self.faults().and_then(Faults::capacity) {
+            Some(capacity) if capacity < needed => {
+                Err(CommitError::DiskFull { needed, room: capacity })
+            }
             _ => Ok(()),
         }
     }
 
-    /// Writes a group, logs first. Answers with the number of syncs.
+    /// Writes a group, logs first, and returns the number of syncs.
     fn write(&self, group: &mut Group) -> Result<u64, WriteError> {
-        self.powered()?;
-        let sync = group.sync && self.syncs();
+        self.check_power()?;
+        let sync = group.sync && self.is_durable();
         let changes = group.batches.iter_mut().flat_map(|batch| mem::take(&mut batch.changes));
-        let changes = settle(changes.collect());
+        let changes = sort_and_dedup(changes.collect());
         let mut disk = self.disk();
         for (index, write) in group.batches.iter().flat_map(|batch| &batch.logs) {
             disk.logs[*index].apply(write, self.faults())?;
@@ -403,7 +409,7 @@ impl Shared {
         write.commit()
     }
 
-    /// Hands what the engine wrote to the operating system, and with `sync` to the disk.
+    /// Flushes the engine's writes to the operating system, and to disk if `sync` is set.
     fn persist(&self, sync: bool) -> Result<(), WriteError> {
         let persist = |mode| self.db.persist(mode).map_err(WriteError::Engine);
         persist(fjall::PersistMode::Buffer)?;
@@ -420,13 +426,13 @@ impl Shared {
         Ok(())
     }
 
-    /// Makes durable what was only buffered.
+    /// Syncs all buffered writes before closing.
     fn finish(&self) {
-        if self.poisoned().is_err() || !self.syncs() {
+        if self.check_poison().is_err() || !self.is_durable() {
             return;
         }
         let flush = || self.flush_logs(&mut self.disk(), true);
-        match self.powered().and_then(|()| flush()).and_then(|_| self.persist(true)) {
+        match self.check_power().and_then(|()| flush()).and_then(|_| self.persist(true)) {
             Ok(()) => self.folder.close(),
             Err(error) => tracing::error!(%error, "what was buffered may be lost"),
         }

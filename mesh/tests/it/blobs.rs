@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::support::{all_know_all, builder, nodes, shutdown, within};
 
-/// Content that looks like none other.
+/// Generates content unique to `seed`.
 fn content(len: usize, seed: u64) -> Vec<u8> {
     let mut bytes = vec![0; len];
     let mut reader = blake3_xof(seed);
@@ -131,7 +131,7 @@ async fn what_nobody_holds_takes_up_nobodys_time_or_place() {
     let seeds = first.addresses().await.unwrap();
     let node = configured.seeds(seeds).spawn().await.unwrap();
     let there = first.blobs().add_bytes(content(100_000, 9)).await.unwrap();
-    // By default it is looked for as long as the test may take.
+    // By default the search lasts as long as the test may run.
     let blobs = node.blobs();
     let missing = tokio::spawn(async move { blobs.get(BlobId::of(b"to come")).await });
     assert_eq!(
@@ -173,7 +173,7 @@ async fn a_download_goes_on_after_a_restart() {
     shutdown(vec![first, node]).await;
 }
 
-/// What a node has counted in this life.
+/// Returns a counter's value in the node's current incarnation.
 fn counter(node: &Node, name: &str) -> u64 {
     let text = node.metrics().encode();
     let line = text.lines().find(|line| line.split(' ').next() == Some(name));

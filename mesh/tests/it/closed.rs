@@ -1,8 +1,8 @@
-//! Closed meshes on real sockets: who is let in, who isn't, and for how long.
+//! Closed meshes on real sockets: admission, refusal and expiry.
 
-mod keeping;
 mod refused;
 mod relayed;
+mod renewal;
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Admin {
         Invite::new(&self.issuer, fresh(), role, now, now + HOUR, HOUR, addresses).unwrap()
     }
 
-    /// A membership for a key, an hour from `from` on.
+    /// Issues a membership for `key`, valid for an hour from `from`.
     pub(crate) fn admit(&self, key: &SecretKey, role: Role, from: Wall) -> Membership {
         self.with(self.issuer.admit(key.public(), role, from, HOUR, None).unwrap())
     }
@@ -55,7 +55,7 @@ impl Admin {
         Revocation::sign(&self.issuer, key, wall_now()).unwrap()
     }
 
-    /// A member with a key of its own.
+    /// Returns a builder for a member with a fresh key.
     pub(crate) fn member(&self, role: Role) -> Builder {
         let key = fresh();
         self.enter(&key, self.admit(&key, role, wall_now()))
@@ -65,7 +65,7 @@ impl Admin {
         builder("aether").key(key.clone()).membership(membership)
     }
 
-    /// A node that holds the admin's key.
+    /// Returns a builder for a node that holds the admin key.
     pub(crate) fn node(&self) -> Builder {
         builder("aether").genesis(self.genesis()).admin_key(self.key.clone())
     }

@@ -1,4 +1,4 @@
-//! Finding each other, by every source.
+//! Peer discovery through each source.
 
 use aether_mesh::{Multiaddr, Node, Roles};
 
@@ -59,7 +59,7 @@ async fn a_mesh_stays_one_under_churn() {
     let mut nodes = nodes("churn", 10).await;
     all_know_all(&nodes).await;
     for round in 0..3 {
-        // Dropped without a farewell; others come. The first seed goes in the second round.
+        // Nodes are dropped abruptly and replaced. The first seed goes in the second round.
         let gone: Vec<_> = nodes.drain(round..round + 3).collect();
         drop(gone);
         let seeds = nodes[round].addresses().await.unwrap();
@@ -79,15 +79,15 @@ async fn a_mesh_stays_one_under_churn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn start_order_does_not_matter() {
-    // The seed comes last, on an address that was told before.
+    // The seed starts last, on an address that the others already have.
     let seed = builder("order").spawn().await.unwrap();
     let seeds = seed.addresses().await.unwrap();
     let key = tempfile::tempdir().unwrap();
     seed.shutdown().await;
     drop(seed);
-    let told: Vec<Multiaddr> = seeds.iter().map(bare).collect();
-    let early = builder("order").seeds(&told).spawn().await.unwrap();
-    let late = builder("order").data(key.path()).listen(&told).spawn().await.unwrap();
+    let addresses: Vec<Multiaddr> = seeds.iter().map(bare).collect();
+    let early = builder("order").seeds(&addresses).spawn().await.unwrap();
+    let late = builder("order").data(key.path()).listen(&addresses).spawn().await.unwrap();
     let nodes = vec![early, late];
     all_know_all(&nodes).await;
     shutdown(nodes).await;
@@ -215,7 +215,7 @@ async fn by_rendezvous() {
 async fn two_nodes_that_dial_each_other_settle_on_one_connection() {
     let first = builder("both").spawn().await.unwrap();
     let second = builder("both").spawn().await.unwrap();
-    // Each is told of the other at once, of every address and of no peer id.
+    // Both dial each other simultaneously, at every address and without a peer id.
     for (dialer, other) in [(&first, &second), (&second, &first)] {
         for address in other.addresses().await.unwrap() {
             dialer.dial(bare(&address)).await.unwrap();

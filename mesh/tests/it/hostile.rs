@@ -1,5 +1,5 @@
-//! Peers that lie, in real swarms: what they send is counted, delivered to nobody, and costs them
-//! the connection; honest peers keep theirs.
+//! Malicious peers in real swarms. Their messages are counted, never delivered, and get them
+//! disconnected; honest peers stay connected.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -21,16 +21,16 @@ use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::support::{builder, nodes, shutdown, until, within};
 
-/// A libp2p node that speaks gossipsub and nothing of Aether.
+/// A libp2p node that supports gossipsub but none of Aether's protocols.
 pub(crate) struct Attacker {
     peer: PeerId,
     publish: mpsc::Sender<Vec<u8>>,
-    heard: mpsc::Receiver<Heard>,
+    heard: mpsc::Receiver<AttackerEvent>,
     task: JoinHandle<()>,
 }
 
 #[derive(Debug)]
-enum Heard {
+enum AttackerEvent {
     Envelope(Vec<u8>),
     Subscribed,
     Closed,
@@ -57,11 +57,11 @@ impl Attacker {
         swarm.dial(address).unwrap();
         let peer = *swarm.local_peer_id();
         let (publish, to_publish) = mpsc::channel(64);
-        let (tell, heard) = mpsc::channel(1024);
-        let task = tokio::spawn(run(swarm, topic, to_publish, tell));
+        let (events, heard) = mpsc::channel(1024);
+        let task = tokio::spawn(run(swarm, topic, to_publish, events));
         let mut attacker = Self { peer, publish, heard, task };
         within("the subscription", async {
-            while !matches!(attacker.heard.recv().await, Some(Heard::Subscribed)) {}
+            while !matches!(attacker.heard.recv().await, Some(AttackerEvent::Subscribed)) {}
         })
         .await;
         attacker
@@ -71,7 +71,7 @@ impl Attacker {
         let _ = self.publish.send(bytes).await;
     }
 
-    /// Sends what `next` makes until the connection is closed; how many it took.
+    /// Sends the output of `next` until the connection closes. Returns the number sent.
     async fn until_closed(&mut self, mut next: impl FnMut(u64) -> Vec<u8>) -> u64 {
         within("the connection to be closed", async {
             let mut sent = 0;
@@ -80,7 +80,7 @@ impl Attacker {
                 sent += 1;
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 while let Ok(heard) = self.heard.try_recv() {
-                    if matches!(heard, Heard::Closed) {
+                    if matches!(heard, AttackerEvent::Closed) {
                         return sent;
                     }
                 }
@@ -109,7 +109,7 @@ fn swarm() -> Swarm<Behaviour> {
         .with_behaviour(|key| {
             let config = gossipsub::ConfigBuilder::default()
                 .validation_mode(ValidationMode::Anonymous)
-                // An id of its own for each copy, so that it may say the same twice.
+                // A unique id per copy, so that the attacker can send duplicates.
                 .message_id_fn(|_| {
                     static COPIES: AtomicU64 = AtomicU64::new(0);
                     MessageId::from(COPIES.fetch_add(1, Ordering::Relaxed).to_string())
@@ -127,32 +127,32 @@ fn swarm() -> Swarm<Behaviour> {
         .build()
 }
 
-/// Publishes what comes, and tells what is heard, while its attacker is there.
+/// Publishes queued messages and reports events until the attacker is dropped.
 async fn run(
     mut swarm: Swarm<Behaviour>,
     topic: IdentTopic,
     mut to_publish: mpsc::Receiver<Vec<u8>>,
-    tell: mpsc::Sender<Heard>,
+    events: mpsc::Sender<AttackerEvent>,
 ) {
     loop {
         let heard = tokio::select! {
             bytes = to_publish.recv() => {
                 let Some(bytes) = bytes else { return };
-                // Fails once nobody listens to it any more, which is the point.
+                // Expected to fail once all peers have dropped the attacker.
                 let _ = swarm.behaviour_mut().gossip.publish(topic.clone(), bytes);
                 continue;
             }
             event = swarm.select_next_some() => match event {
                 SwarmEvent::Behaviour(BehaviourEvent::Gossip(event)) => match event {
-                    gossipsub::Event::Message { message, .. } => Heard::Envelope(message.data),
-                    gossipsub::Event::Subscribed { .. } => Heard::Subscribed,
+                    gossipsub::Event::Message { message, .. } => AttackerEvent::Envelope(message.data),
+                    gossipsub::Event::Subscribed { .. } => AttackerEvent::Subscribed,
                     _ => continue,
                 },
-                SwarmEvent::ConnectionClosed { .. } => Heard::Closed,
+                SwarmEvent::ConnectionClosed { .. } => AttackerEvent::Closed,
                 _ => continue,
             },
         };
-        if tell.send(heard).await.is_err() {
+        if events.send(heard).await.is_err() {
             return;
         }
     }
@@ -186,8 +186,8 @@ fn faults(node: &Node, kind: &str) -> u64 {
     metric(node, &format!("aether_mesh_faults_total{{reason=\"{kind}\"}}"))
 }
 
-/// An attacker sends what `next` makes until it is shown out. Afterwards the victim still talks
-/// with an honest node, and has delivered nothing but that.
+/// Sends the output of `next` until the attacker is disconnected. Asserts that the victim still
+/// receives an honest node's message and has delivered nothing else.
 async fn attack(mesh: &str, fault: &str, next: impl Fn(&Node, u64) -> Vec<u8>) {
     let nodes = nodes(mesh, 2).await;
     let topic = nodes[1].topic::<String>("t").await.unwrap();
@@ -273,7 +273,7 @@ async fn a_replay_is_ignored_and_its_forwarder_keeps_its_score() {
         captured.push(
             within("the copy", async {
                 loop {
-                    if let Some(Heard::Envelope(bytes)) = forwarder.heard.recv().await {
+                    if let Some(AttackerEvent::Envelope(bytes)) = forwarder.heard.recv().await {
                         return bytes;
                     }
                 }
@@ -311,13 +311,13 @@ async fn a_forgery_that_comes_first_does_not_suppress_the_original() {
     assert_eq!(within("one", reader.next()).await.unwrap().value, "one");
     let copy = within("a copy", async {
         loop {
-            if let Some(Heard::Envelope(bytes)) = attacker.heard.recv().await {
+            if let Some(AttackerEvent::Envelope(bytes)) = attacker.heard.recv().await {
                 return bytes;
             }
         }
     })
     .await;
-    // The author's next number, with words of the attacker's.
+    // The author's next number, with the attacker's content.
     let mut forged = copy;
     forged[48] += 1;
     forged[56] += 1;
@@ -344,7 +344,7 @@ async fn a_flood_of_connections_is_bounded() {
     for _ in 0..8 {
         attackers.push(Attacker::start(&victim, "t").await);
     }
-    // The ninth is refused: it never hears that we subscribe.
+    // The ninth is refused, so it never receives our subscription.
     let ninth = tokio::time::timeout(Duration::from_secs(2), Attacker::start(&victim, "t")).await;
     assert!(ninth.is_err());
     assert_eq!(victim.status().await.unwrap().connections.len(), 8);

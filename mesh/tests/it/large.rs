@@ -1,4 +1,4 @@
-//! Messages that don't fit an envelope: announced by hash, pulled by whoever wants them.
+//! Messages that don't fit in an envelope: announced by hash and pulled on demand.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     support::{all_know_all, builder, nodes, shutdown, until, within},
 };
 
-/// A message of this size that is like no other.
+/// Returns a unique message of `len` bytes.
 fn message(number: u8, len: usize) -> String {
     let numbered =
         (0..len).map(|at| char::from(b'a' + ((at / 7 + usize::from(number)) % 26) as u8));
@@ -45,7 +45,7 @@ async fn large_messages_come_whole_and_in_order_among_small_ones() {
             assert_eq!((received.number, received.author), (u64::from(number) + 1, nodes[0].id()));
         }
     }
-    // Only what doesn't fit an envelope is a blob, with the author and with the readers.
+    // Only oversized messages become blobs, on both the author and the readers.
     for node in &nodes {
         until("three blobs", || async { node.blobs().list().len() == 3 }).await;
     }
@@ -67,7 +67,7 @@ async fn a_subscription_pulls_what_it_wants() {
     assert_eq!((author, size), (nodes[0].id(), 200_005));
     assert!(matches!(nodes[1].blobs().status(&id), BlobStatus::Absent), "nothing was fetched");
     assert_eq!(within("what follows", small.next()).await.unwrap().value, "behind");
-    // It can be had all the same.
+    // The blob can still be fetched.
     let blobs = nodes[1].blobs();
     assert_eq!(within("the blob", async { blobs.get(id).from(author).await }).await.unwrap(), size);
     let encoded = blobs.read(id, 0..size).await.unwrap();
@@ -106,7 +106,7 @@ async fn what_is_kept_is_bounded_and_forgotten_at_the_next_start() {
     };
     let node = start().await;
     let blobs = node.blobs();
-    // What its user has is left alone, though a message is the same.
+    // A user's blob is never evicted, even if a message has the same content.
     let mut encoded = Vec::new();
     ciborium::into_writer(&message(0, 600_000), &mut encoded).unwrap();
     let own = blobs.add_bytes(encoded).await.unwrap().id();
@@ -149,10 +149,10 @@ async fn false_references_cost_their_message_alone() {
         no_reference,
         vec![0x61, b'x'],
     ];
-    // One life of the author's.
-    let life = header(1).incarnation;
+    // Use a single incarnation of the author.
+    let incarnation = header(1).incarnation;
     for (number, payload) in (1..).zip(&payloads) {
-        let header = Header { incarnation: life, ..header(number) };
+        let header = Header { incarnation, ..header(number) };
         let envelope = Envelope::seal(&key, &target.mesh(), &topic, header, payload);
         attacker.send(envelope.bytes().to_vec()).await;
     }
@@ -180,7 +180,7 @@ async fn false_references_cost_their_message_alone() {
     assert!(matches!(event, Event::Undecodable { number: 4, .. }), "{event:?}");
     let event = next().await;
     assert!(matches!(&event, Event::Message(message) if message.value == "x"), "{event:?}");
-    // A false word about a blob doesn't cost its owner the blob.
+    // A false reference to a blob doesn't make its owner delete it.
     assert!(matches!(target.blobs().status(&held), BlobStatus::Complete { .. }));
     shutdown(vec![target]).await;
 }
@@ -189,7 +189,7 @@ async fn false_references_cost_their_message_alone() {
 async fn what_was_published_last_is_pulled_before_its_author_is_gone() {
     let here = builder("large end").spawn().await.unwrap();
     let seeds = here.addresses().await.unwrap();
-    // A machine that is busy may need longer than the stop waits, and the node says so.
+    // A busy machine may exceed the shutdown timeout, which the node reports.
     let stops = Box::pin(async {
         loop {
             let node = builder("large end").seeds(seeds.clone()).spawn().await.unwrap();
@@ -214,7 +214,7 @@ async fn what_was_published_last_is_pulled_before_its_author_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_says_what_is_lost() {
     let nodes = nodes("lost", 2).await;
-    // This one never looks at what comes, so it pulls nothing.
+    // This subscription is never polled, so it pulls nothing.
     let idle = reader(&nodes[1]).await;
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     within("the reader", topic.wait_for_neighbours(1)).await;

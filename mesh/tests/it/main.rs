@@ -1,6 +1,6 @@
 //! Real swarms on loopback: adapters, discovery, back-pressure, shutdown.
 //!
-//! Real time, so every wait is for a condition, with a deadline that only a defect reaches.
+//! Tests run in real time, so every wait is for a condition, with a deadline only a bug reaches.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "the attacker's task ends with the test")]
@@ -14,6 +14,7 @@ mod hostile;
 mod large;
 mod names;
 mod node;
+mod released;
 mod services;
 mod streams;
 mod topics;

@@ -21,7 +21,7 @@ use crate::support::{all_know_all, builder, shutdown, until, within};
 
 const ZONE: &str = "mesh.example.";
 
-/// A DNS server for one zone, on a free port of loopback.
+/// Starts a DNS server for one zone on a free loopback port.
 async fn dns_server(records: Vec<(&str, RData)>) -> (Server<Catalog>, SocketAddr) {
     let zone = Name::from_str(ZONE).unwrap();
     let mut handler: InMemoryZoneHandler =
@@ -51,7 +51,7 @@ fn name(text: &str) -> Name {
 async fn dnsaddr_records_lead_to_nodes() {
     let first = builder("txt").spawn().await.unwrap();
     let address = first.addresses().await.unwrap().remove(0);
-    // The name refers to another, which has a typo beside the address.
+    // The name refers to another, which has a malformed record next to the valid one.
     let (_server, dns) = dns_server(vec![
         ("_dnsaddr", RData::TXT(TXT::new(vec!["dnsaddr=/dnsaddr/deeper.mesh.example".into()]))),
         ("_dnsaddr.deeper", RData::TXT(TXT::new(vec!["dnsaddr=/ip4/300.0.0.1/tcp/1".into()]))),
@@ -60,7 +60,7 @@ async fn dnsaddr_records_lead_to_nodes() {
     .await;
     let second = builder("txt").dns_server(dns).dns("mesh.example").spawn().await.unwrap();
     all_know_all(&[first.clone(), second.clone()]).await;
-    // The same by a seed address.
+    // The same lookup through a seed address.
     let third = builder("txt").dns_server(dns).seed("/dnsaddr/mesh.example").spawn().await.unwrap();
     let nodes = vec![first, second, third];
     all_know_all(&nodes).await;
@@ -89,7 +89,7 @@ async fn srv_records_lead_to_nodes() {
     }
 }
 
-/// mDNS needs an interface beside loopback that is up and does multicast.
+/// Whether a non-loopback interface is up and supports multicast, as mDNS requires.
 fn has_lan() -> bool {
     let interfaces = std::fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let flags = |entry: std::fs::DirEntry| {
@@ -101,7 +101,7 @@ fn has_lan() -> bool {
     const MULTICAST: u32 = 0x1000;
     let usable = |flags: u32| flags & (UP | LOOPBACK | MULTICAST) == UP | MULTICAST;
     let up = interfaces.filter_map(flags).any(usable);
-    // An address too, or nothing is sent: the kernel then knows a route for multicast.
+    // It also needs an address, or the kernel has no multicast route and sends nothing.
     let socket = std::net::UdpSocket::bind("0.0.0.0:0");
     up && socket.is_ok_and(|socket| socket.send_to(b"", "224.0.0.251:9").is_ok())
 }
@@ -115,7 +115,7 @@ async fn finds(seeker: &Node, sought: &Node) {
     .await;
 }
 
-/// How many connections a node has had, those that ended included.
+/// Returns the total number of connections that a node has had, including closed ones.
 fn connections_ever(node: &Node) -> u64 {
     let text = node.metrics().encode();
     let counts = text.lines().filter_map(|line| {
@@ -131,14 +131,14 @@ async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
         eprintln!("skipped: mDNS needs a network interface beside loopback");
         return;
     }
-    // Names that no other run of this test on the same network has.
+    // Unique names, in case this test runs twice on the same network.
     let (ours, theirs) = (PeerId::random().to_string(), PeerId::random().to_string());
     let start = |mesh: &str, target: usize| {
         let builder = Node::builder(Preset::Lan).mesh(mesh);
         builder.configure(|config| config.limits.target_peers = target).spawn()
     };
-    // The stranger listens nowhere, and so it is the one that dials those two that it must find.
-    // Once it has found the first, it is known to hear.
+    // The stranger has no listeners, so it must dial the two nodes that it is to find. Finding the
+    // first proves that it receives mDNS.
     let stranger = Node::builder(Preset::Lan).mesh(&theirs).configure(|config| {
         config.limits.target_peers = 2;
         config.listen.clear();
@@ -148,9 +148,8 @@ async fn nodes_on_one_network_find_their_own_mesh_by_mdns() {
     finds(&stranger, &first).await;
     let nodes = vec![start(&ours, 16).await.unwrap(), start(&ours, 16).await.unwrap()];
     all_know_all(&nodes).await;
-    // What one of ours heard from the other waits at the stranger's socket too, and before anything
-    // that the second says. If the stranger dialed ours, that took the room, and was over before
-    // the second's turn came.
+    // Our nodes' announcements reach the stranger's socket too, ahead of the second node's. A dial
+    // to our nodes would have used the free slot and finished before the second was dialed.
     let second = start(&theirs, 0).await.unwrap();
     finds(&stranger, &second).await;
     assert_eq!(connections_ever(&stranger), 2, "a node dials only what carries its mesh id");
@@ -179,13 +178,13 @@ async fn a_name_with_a_peer_leads_to_that_peer_alone() {
     shutdown(vec![wanted, other]).await;
 }
 
-/// What a program says first on a connection: for TLS, the name of the host that it wants.
-async fn first_words(listener: &TcpListener) -> Vec<u8> {
+/// Returns the first bytes sent on a connection; for TLS they include the host name.
+async fn first_bytes(listener: &TcpListener) -> Vec<u8> {
     let (mut connection, _) = listener.accept().await.unwrap();
-    let mut heard = vec![0; 4096];
-    let len = connection.read(&mut heard).await.unwrap();
-    heard.truncate(len);
-    heard
+    let mut received = vec![0; 4096];
+    let len = connection.read(&mut received).await.unwrap();
+    received.truncate(len);
+    received
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,8 +194,8 @@ async fn a_web_server_is_asked_by_its_name() {
     let port = listener.local_addr().unwrap().port();
     let node = builder("web").dns_server(dns);
     let node = node.seed(format!("/dns4/edge.mesh.example/tcp/{port}/wss")).spawn().await.unwrap();
-    let heard = within("a connection", first_words(&listener)).await;
+    let received = within("a connection", first_bytes(&listener)).await;
     let name = b"edge.mesh.example";
-    assert!(heard.windows(name.len()).any(|part| part == name), "{heard:?}");
+    assert!(received.windows(name.len()).any(|part| part == name), "{received:?}");
     node.shutdown().await;
 }

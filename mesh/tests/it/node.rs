@@ -1,4 +1,4 @@
-//! A node's life: start, stop, restart, refuse.
+//! The node lifecycle: start, stop, restart and startup errors.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
@@ -51,7 +51,7 @@ async fn a_shutdown_waits_for_what_runs_beside_the_node() {
     worker.join().unwrap();
 }
 
-/// What a program does whose `main` returns as soon as it has published something.
+/// Models a program whose `main` returns right after publishing.
 #[test]
 fn a_program_that_ends_loses_no_message_and_leaves_no_folder() {
     let ours = Runtime::new().unwrap();
@@ -64,7 +64,7 @@ fn a_program_that_ends_loses_no_message_and_leaves_no_folder() {
     let folder = Runtime::new().unwrap().block_on(async {
         let node = builder("last words").seeds(seeds).spawn().await.unwrap();
         let topic = node.topic::<String>("greetings").await.unwrap();
-        // How long it takes to meet depends on the machine, and the end doesn't wait for ever.
+        // Connection time depends on the machine, and shutdown doesn't wait forever.
         within("a reader", topic.wait_for_neighbours(1)).await;
         topic.publish(&"hello, world".to_owned()).await.unwrap();
         node.store().path().to_owned()
@@ -91,7 +91,7 @@ async fn the_last_handle_stops_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_farewell_is_told_at_once() {
+async fn a_farewell_is_reported_at_once() {
     let mut nodes = nodes("farewell", 3).await;
     all_know_all(&nodes).await;
     let leaving = nodes.pop().unwrap();
@@ -118,7 +118,7 @@ async fn identity_and_address_book_survive_a_restart() {
     all_know_all(&[first.clone(), second.clone()]).await;
     second.shutdown().await;
     drop(second);
-    // Without a seed this time: it remembers.
+    // No seed this time: the node uses its address book.
     let again = start().spawn().await.unwrap();
     assert_eq!(again.id(), id);
     all_know_all(&[first.clone(), again.clone()]).await;
@@ -189,11 +189,11 @@ async fn a_node_that_was_killed_and_is_back_is_heard_again() {
     let stays = builder("killed").spawn().await.unwrap();
     let heard = stays.topic::<u32>("lives").await.unwrap();
     let mut hears = heard.subscribe().await.unwrap();
-    // Over QUIC nobody is told that the other end is dead.
+    // QUIC doesn't signal that the remote process has died.
     let mut seeds = stays.addresses().await.unwrap();
     seeds.retain(|address| address.to_string().contains("quic"));
     let key = SecretKey::from_bytes([77; 32]);
-    let one_life = || {
+    let run_node = || {
         let builder = builder("killed").key(key.clone()).seeds(&seeds);
         async move {
             let node = builder.spawn().await.unwrap();
@@ -201,19 +201,22 @@ async fn a_node_that_was_killed_and_is_back_is_heard_again() {
             (node, topic)
         }
     };
-    // Its tasks and sockets end with its runtime, and nothing says goodbye.
+    // Stopping the runtime kills the node's tasks and sockets without a graceful close.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let former = runtime.spawn(one_life()).await.unwrap();
-    until("the first life to be heard", || async { heard.neighbours() == 1 }).await;
-    // Of whom no card has come, nobody can tell that it has begun anew.
-    until("the first life to be known", || async { stays.members().await.unwrap().len() == 1 })
-        .await;
+    let former = runtime.spawn(run_node()).await.unwrap();
+    until("the first incarnation to be heard", || async { heard.neighbours() == 1 }).await;
+    // A restart is only detected if the previous card has arrived.
+    until("the first incarnation to be known", || async {
+        stays.members().await.unwrap().len() == 1
+    })
+    .await;
     runtime.shutdown_background();
     drop(former);
 
-    let (back, topic) = one_life().await;
+    let (back, topic) = run_node().await;
     let mut back_hears = topic.subscribe().await.unwrap();
-    until("the second life to hear what is read", || async { topic.neighbours() == 1 }).await;
+    until("the second incarnation to hear what is read", || async { topic.neighbours() == 1 })
+        .await;
     topic.publish(&1).await.unwrap();
     assert_eq!(within("its message", hears.next()).await.unwrap().value, 1);
     heard.publish(&2).await.unwrap();
@@ -243,7 +246,7 @@ async fn who_is_blocked_stays_away_until_he_is_unblocked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_the_internet_listens_by_both_families_on_one_port() {
-    // The preset's own port may be taken here.
+    // The preset's default port may be in use.
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let node = Node::builder(Preset::Internet).mesh("families").listen([
         format!("/ip4/0.0.0.0/udp/{free}/quic-v1"),

@@ -25,7 +25,7 @@ struct Sum {
     by: String,
 }
 
-/// Adds numbers, and says who did.
+/// Returns a service that adds numbers and reports which node did.
 fn adder(node: &Node) -> Service {
     let by = node.id().to_string();
     let add = move |call: Call<Vec<u64>>| {
@@ -40,7 +40,7 @@ fn adder(node: &Node) -> Service {
     Service::new().version("1.2.3").endpoint("add", add)
 }
 
-/// Waits until a node knows so many live instances of a service.
+/// Waits until a node knows `count` live instances of a service.
 async fn known(node: &Node, service: &str, count: usize) {
     until("the instances to be known", || async {
         let all = node.services().await.unwrap();
@@ -138,7 +138,7 @@ async fn a_stream_that_nobody_begins_fails_as_a_call_does() {
     let mut usual = client.call::<()>("x", &()).items().await.unwrap();
     assert_eq!(within("the end", usual.next()).await, Some(Err(none)));
     assert_eq!(within("nothing more", usual.next()).await, None);
-    // One that waits for its turn, too.
+    // The same holds for a queued call.
     let busy = Service::new().concurrency(1).stream(
         "wait",
         |_: Call<()>, mut items: Items<()>| async move {
@@ -162,8 +162,8 @@ async fn a_stream_ends_though_its_node_only_stands_still() {
     let caller = builder("frozen").spawn().await.unwrap();
     let seeds = caller.addresses().await.unwrap();
     let (freeze, frozen) = std::sync::mpsc::channel::<()>();
-    let (told, serves) = tokio::sync::oneshot::channel();
-    // A machine that sleeps closes no connection. Its runtime is this thread.
+    let (signal, serves) = tokio::sync::oneshot::channel();
+    // A suspended machine closes no connections. This thread is its runtime.
     let machine = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -174,11 +174,11 @@ async fn a_stream_ends_though_its_node_only_stands_still() {
                     std::future::pending().await
                 });
             let serving = node.serve("sleeper", service).await.unwrap();
-            told.send(()).unwrap();
+            signal.send(()).unwrap();
             while let Err(std::sync::mpsc::TryRecvError::Empty) = frozen.try_recv() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            // Until the test has seen the end.
+            // Block until the test has seen the call end.
             let _ = frozen.recv();
             drop(serving);
         });
@@ -213,7 +213,7 @@ async fn items_come_in_order_and_wait_for_their_reader() {
     let client = nodes[1].client("counter");
     let mut items = client.call::<(u64, Vec<u8>)>("count", &COUNT).items().await.unwrap();
     assert_eq!(items.next().await.unwrap().unwrap().0, 0);
-    // Nobody reads: what the handler can send ahead has an end.
+    // With no reader, the handler can only send a bounded amount ahead.
     let mut before = 0;
     until("the handler to wait", || {
         let now = sent.load(Ordering::Relaxed);
@@ -235,7 +235,7 @@ async fn items_come_in_order_and_wait_for_their_reader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replies_that_end_unread_give_their_room_back() {
+async fn replies_that_end_unread_give_their_capacity_back() {
     let nodes = nodes("service unread", 2).await;
     let few = move |_: Call<()>, mut items: Items<u64>| async move {
         for n in 0..10 {
@@ -245,7 +245,7 @@ async fn replies_that_end_unread_give_their_room_back() {
     };
     let _serving = nodes[0].serve("counter", Service::new().stream("few", few)).await.unwrap();
     let client = nodes[1].client("counter");
-    // A session has room for 64 streams; three times 40 need it twice.
+    // A session has quota for 64 streams, so three rounds of 40 must reuse it.
     for round in 0..3 {
         let mut unread = Vec::new();
         for _ in 0..40 {
@@ -262,10 +262,10 @@ async fn replies_that_end_unread_give_their_room_back() {
     shutdown(nodes).await;
 }
 
-/// A service that never answers, and tells when it was asked and when it was dropped.
+/// Returns a service that never replies, and signals when its handler starts and is dropped.
 fn silent() -> (Service, Arc<Notify>, Arc<Notify>) {
-    struct Told(Arc<Notify>);
-    impl Drop for Told {
+    struct NotifyOnDrop(Arc<Notify>);
+    impl Drop for NotifyOnDrop {
         fn drop(&mut self) {
             self.0.notify_one();
         }
@@ -273,11 +273,11 @@ fn silent() -> (Service, Arc<Notify>, Arc<Notify>) {
     let (asked, dropped) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (ask, drop) = (asked.clone(), dropped.clone());
     let wait = move |_: Call<()>| {
-        let (asked, told) = (ask.clone(), Told(drop.clone()));
+        let (asked, signal) = (ask.clone(), NotifyOnDrop(drop.clone()));
         async move {
             asked.notify_one();
             std::future::pending::<()>().await;
-            std::mem::drop(told);
+            std::mem::drop(signal);
             Ok(())
         }
     };
@@ -372,7 +372,7 @@ async fn more_jobs_than_workers_are_all_done() {
     }
     known(&nodes[2], "worker", 2).await;
     known(&nodes[3], "worker", 2).await;
-    // Two that have much to do share the workers.
+    // Two busy clients share the workers.
     let jobs = (0..40).map(|n| {
         let call = nodes[2 + n % 2].client("worker").call::<u64>("work", &n);
         call.deadline(DEADLINE).into_future()
@@ -433,7 +433,7 @@ async fn idempotent_calls_outlive_the_instance_that_works_on_them() {
     within("the silent one to be asked", asked.notified()).await;
     let _other = nodes[1].serve("mixed", Service::new().endpoint("wait", answer)).await.unwrap();
     known(&nodes[2], "mixed", 2).await;
-    // Stops in order, and doesn't wait for the handler that never answers for long.
+    // A graceful shutdown doesn't wait long for the handler that never replies.
     nodes[0].shutdown().await;
     let answered = within("the other one's answer", call).await.unwrap();
     assert_eq!(answered, Ok(nodes[1].id().to_string()));
@@ -459,7 +459,7 @@ async fn an_idempotent_call_waits_for_the_next_instance_when_the_only_one_leaves
     shutdown(nodes).await;
 }
 
-/// A service that answers when it is told to; tells when it was asked.
+/// Returns a service that signals when it is called, and replies on demand.
 fn waiting() -> (Service, Arc<Notify>, Arc<Notify>) {
     let (asked, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (begun, wait) = (asked.clone(), go.clone());
@@ -551,8 +551,8 @@ async fn large_requests_and_replies_pass_beside_small_ones() {
         async move {
             let len = if n % 4 == 0 { 1_000_000 } else { n };
             let value = ciborium::Value::Bytes(vec![n as u8; len]);
-            // So much at once may keep the node from answering probes: then it isn't listed for a
-            // moment, and calls wait.
+            // This much data may keep the node from answering probes. It is then briefly unlisted,
+            // and calls wait.
             let call = client.call::<ciborium::Value>("echo", &value);
             let hedged = call.idempotent().hedge(Hedge::After(Duration::from_secs(30)));
             let echoed = hedged.deadline(Duration::from_secs(60)).await;

@@ -1,4 +1,4 @@
-//! Streams by name.
+//! Named streams.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::{all_know_all, builder, nodes, shutdown, until, within};
 
-/// Sends back what comes on each stream, until the other end has said all.
+/// Echoes each inbound stream until the peer closes it.
 fn echo(mut incoming: Incoming) {
     tokio::spawn(async move {
         while let Some(stream) = incoming.next().await {
@@ -103,7 +103,7 @@ async fn a_stream_waits_for_the_address_of_a_peer_that_is_only_known_by_name() {
     let mut incoming = first.accept_streams("talk").await.unwrap();
     let opening = second.open_stream(first.id(), "talk");
     let telling = async {
-        // Time for the dial without an address to fail; if it hasn't, the stream still comes.
+        // Let the dial without an address fail. If it hasn't yet, the stream still opens.
         tokio::time::sleep(Duration::from_millis(20)).await;
         for address in first.addresses().await.unwrap() {
             second.dial(address).await.unwrap();
@@ -184,7 +184,7 @@ async fn a_peer_has_so_many_streams_and_no_more() {
     within("the end of the fourth", over).await.unwrap_err();
     let metrics = first.metrics().encode();
     assert!(metrics.contains("aether_mesh_over_budget_total{reason=\"streams\"} 1"), "{metrics}");
-    // When one ends, there is room again.
+    // Closing a stream frees a slot.
     drop(kept.pop());
     until("room for another", || async {
         let mut stream = second.open_stream(first.id(), "echo").await.unwrap();
@@ -198,8 +198,8 @@ async fn a_peer_has_so_many_streams_and_no_more() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_is_known_need_not_be_connected() {
-    // In a line, and looking for no more: the ends know each other from the roster, and are not
-    // connected yet, as a rule.
+    // A line topology with no further dialing: the ends know each other from the roster but are
+    // usually not connected yet.
     let middle = builder("streams dial").spawn().await.unwrap();
     let seeds = middle.addresses().await.unwrap();
     let mut ends = Vec::new();
@@ -221,7 +221,7 @@ async fn a_peer_that_is_known_need_not_be_connected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_many_for_a_connection_waits() {
-    // By TCP: QUIC has such a bound of its own.
+    // Use TCP, since QUIC has its own stream limit.
     let first = builder("streams wait").listen(["/ip4/127.0.0.1/tcp/0"]).spawn().await.unwrap();
     let second = builder("streams wait").seeds(first.addresses().await.unwrap());
     let second = second.spawn().await.unwrap();
@@ -251,7 +251,7 @@ async fn many_names_leave_a_node_a_member() {
     let second = builder("streams many").seeds(first.addresses().await.unwrap());
     let second = second.spawn().await.unwrap();
     all_know_all(&[first.clone(), second.clone()]).await;
-    // The first is announced by its own name, the last isn't any more.
+    // The first is announced under its own name; the last doesn't fit.
     for n in [0, 59] {
         echo(taken.remove(n.min(taken.len() - 1)));
         let stream = within("a stream", second.open_stream(first.id(), &name(n))).await.unwrap();

@@ -1,13 +1,13 @@
-//! What all tests here share.
+//! Shared test helpers.
 
 use std::{future::Future, time::Duration};
 
 use aether_mesh::{Builder, Multiaddr, Node, Preset};
 
-/// A deadline that only a defect reaches.
+/// A deadline that only a bug reaches.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Waits for a future, and says what was waited for if it doesn't come.
+/// Awaits a future, and panics with `what` on timeout.
 pub(crate) async fn within<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(DEADLINE, future).await {
         Ok(output) => output,
@@ -29,15 +29,15 @@ where
     .await;
 }
 
-/// A node of a mesh of its own per test, so that tests that run side by side never meet. Logs go
-/// where `RUST_LOG` says.
+/// Returns a builder for a per-test mesh, so that concurrent tests never connect to each other.
+/// `RUST_LOG` controls logging.
 pub(crate) fn builder(mesh: &str) -> Builder {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
     Node::builder(Preset::Local).mesh(mesh)
 }
 
-/// `count` nodes, of which all but the first begin with the first's addresses.
+/// Starts `count` nodes, with the first as the seed of the others.
 pub(crate) async fn nodes(mesh: &str, count: usize) -> Vec<Node> {
     let first = builder(mesh).spawn().await.unwrap();
     let seeds = first.addresses().await.unwrap();
@@ -48,7 +48,7 @@ pub(crate) async fn nodes(mesh: &str, count: usize) -> Vec<Node> {
     nodes
 }
 
-/// The address without the peer id at its end.
+/// Strips the trailing peer id from an address.
 pub(crate) fn bare(address: &Multiaddr) -> Multiaddr {
     let address = address.to_string();
     address.split("/p2p/").next().unwrap().parse().unwrap()

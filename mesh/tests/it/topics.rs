@@ -65,7 +65,7 @@ async fn bursts_of_large_messages_never_silence_a_pair() {
     let topic = nodes[0].topic::<String>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
     within("a reader", topic.wait_for_neighbours(1)).await;
-    // Just under the limit of a message, where the read buffer's steps once broke streams.
+    // Just under the message limit, where the read buffer's growth steps once broke streams.
     let large = "x".repeat(60_000);
     let published = async {
         for _ in 0..300 {
@@ -116,7 +116,7 @@ fn value<T>(event: Event<T>) -> Option<T> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_reader_is_told_how_many_messages_it_missed() {
+async fn a_slow_reader_is_sent_how_many_messages_it_missed() {
     let sender = builder("slow").spawn().await.unwrap();
     let seeds = sender.addresses().await.unwrap();
     let reader = builder("slow")
@@ -189,7 +189,7 @@ async fn a_full_outbox_waits_and_loses_nothing() {
         .unwrap();
     let topic = sender.topic::<Vec<u8>>("t").await.unwrap();
     let mut queued = 0u64;
-    // Nobody reads: the outbox fills up.
+    // With no readers, the outbox fills up.
     while topic.try_publish(&vec![1; 5_000]).is_ok() {
         queued += 1;
     }
@@ -206,7 +206,7 @@ async fn a_full_outbox_waits_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_of_another_type_are_told() {
+async fn messages_of_another_type_are_reported() {
     let nodes = nodes("types", 2).await;
     let topic = nodes[0].topic::<u64>("t").await.unwrap();
     let mut reader = nodes[1].topic::<String>("t").await.unwrap().subscribe().await.unwrap();
@@ -249,7 +249,7 @@ async fn programs_that_share_a_node_hear_each_other_and_not_themselves() {
     let mut all = topic.subscribe().await.unwrap().with_echo();
     let mut others = first.subscribe().await.unwrap().with_echo();
     let mut silent = topic.subscribe().await.unwrap();
-    // The second one travels as a blob, also to those who are here.
+    // The second message is sent as a blob, even to local subscribers.
     let messages = ["small".to_owned(), "l".repeat(100_000), "last".to_owned()];
     for (from, message) in [&first, &second, &topic].into_iter().zip(&messages) {
         from.publish(message).await.unwrap();
@@ -263,7 +263,7 @@ async fn programs_that_share_a_node_hear_each_other_and_not_themselves() {
         assert_eq!(within("a message", others.next()).await.unwrap().number, number);
     }
     assert_eq!(topic.neighbours(), 0);
-    // Whoever comes later gets them once more, and those who are here don't.
+    // A later peer also receives them, without duplicates for local subscribers.
     let later = builder("shared").seeds(node.addresses().await.unwrap()).spawn().await.unwrap();
     let remote = later.topic::<String>("t").await.unwrap();
     let mut reader = remote.subscribe().await.unwrap().with_echo();
@@ -284,7 +284,7 @@ async fn who_is_read_at_its_own_node_alone_does_not_wait_for_others() {
     let configured = builder("alone").configure(|config| config.limits.max_outbox = 200_000);
     let node = configured.spawn().await.unwrap();
     let topic = node.topic::<Vec<u8>>("t").await.unwrap();
-    // Before anybody reads, the outbox fills up.
+    // Until there is a reader, the outbox fills up.
     let mut published = 0;
     while topic.try_publish(&vec![1; 5_000]).is_ok() {
         published += 1;
@@ -294,7 +294,7 @@ async fn who_is_read_at_its_own_node_alone_does_not_wait_for_others() {
         within("room", topic.publish(&vec![2; 5_000])).await.unwrap();
         assert_eq!(within("a message", reader.next()).await.unwrap().number, published + n);
     }
-    // What was published last is there for others.
+    // The latest messages are retained for later peers.
     let later = builder("alone").seeds(node.addresses().await.unwrap()).spawn().await.unwrap();
     let mut late = later.topic::<Vec<u8>>("t").await.unwrap().subscribe().await.unwrap();
     let first = within("a message", late.next()).await.unwrap().number;

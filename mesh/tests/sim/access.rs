@@ -1,7 +1,6 @@
-//! Access: nodes of a closed mesh that hear of revocations and are renewed, with and without a liar
-//! among them.
+//! Access control: revocation and renewal in a closed mesh, with and without a Byzantine member.
 
-mod liar;
+mod byzantine;
 mod years;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -9,26 +8,26 @@ use std::{collections::BTreeMap, time::Duration};
 use aether_core::{Genesis, PublicKey, SecretKey, Time};
 use aether_mesh::proto::{
     access::{
-        Capability, Config, Input, Invite, Issuer, Keeper, Membership, Message, Output, Revocation,
-        Revocations, Role, Wall,
+        AccessControl, Capability, Config, Input, Invite, Issuer, Membership, Message, Output,
+        Revocation, Revocations, Role, Wall,
     },
     link::Frame,
 };
 use aether_sim::{At, Boot, Effects, Limits, Mixed, NodeId, Run, Runner, Scenario, Subject, World};
 
-use self::liar::Liar;
+use self::byzantine::Byzantine;
 
-type Node = Mixed<Keeper, Liar>;
+type Node = Mixed<AccessControl, Byzantine>;
 
-/// When the simulation begins.
-const BEGIN: Wall = Wall::from_secs(1_800_000_000);
+/// Wall-clock time at the start of the simulation.
+const START: Wall = Wall::from_secs(1_800_000_000);
 const TERM: Duration = Duration::from_secs(30 * 24 * 3600);
-/// How long the invites of the simulation hold.
-const INVITED: Duration = Duration::from_secs(600);
+/// Lifetime of the simulation's invites.
+const INVITE_LIFETIME: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug)]
 enum Command {
-    /// An admin's word reaches this node.
+    /// An admin's revocation reaches this node.
     Revoke(NodeId),
 }
 
@@ -39,7 +38,7 @@ enum Event {
     Kept(PublicKey),
 }
 
-/// Node 0 holds the admin's key, node 1 was made an admin; the others came by an invite.
+/// Node 0 holds the admin key, node 1 is a delegated admin, and the others joined by invite.
 #[derive(Clone, Debug)]
 struct Mesh {
     genesis: Genesis,
@@ -67,22 +66,22 @@ impl Mesh {
         self.keys[node.0].public()
     }
 
-    /// What a node has when it is started for the first time.
+    /// Returns a node's initial capability.
     fn first(&self, node: NodeId) -> Capability {
         if node.0 < 2 {
-            let admitted = self.root().admit(self.key(node), Role::Admin, BEGIN, TERM, None);
+            let admitted = self.root().admit(self.key(node), Role::Admin, START, TERM, None);
             return admitted.expect("within the rules");
         }
         let key = SecretKey::from_bytes([201; 32]);
-        let until = BEGIN + INVITED;
-        let invite = Invite::new(&self.root(), key, Role::Writer, BEGIN, until, TERM, Vec::new());
-        let joined = invite.expect("within the rules").join(self.key(node), BEGIN);
+        let until = START + INVITE_LIFETIME;
+        let invite = Invite::new(&self.root(), key, Role::Writer, START, until, TERM, Vec::new());
+        let joined = invite.expect("within the rules").join(self.key(node), START);
         let Membership { capability, .. } = joined.expect("it hasn't expired");
         capability
     }
 
     fn revocation(&self, node: NodeId) -> Revocation {
-        Revocation::sign(&self.root(), self.key(node), BEGIN).expect("an admin may")
+        Revocation::sign(&self.root(), self.key(node), START).expect("an admin may")
     }
 
     fn is_honest(&self, node: NodeId) -> bool {
@@ -90,7 +89,7 @@ impl Mesh {
     }
 
     fn wall(at: At) -> Wall {
-        BEGIN + Duration::from_micros(at.wall.as_micros())
+        START + Duration::from_micros(at.wall.as_micros())
     }
 }
 
@@ -113,14 +112,21 @@ impl Subject for Mesh {
         let root = (at.node.0 == 0).then(|| self.root());
         let clock = (at.now, Self::wall(at));
         let config = Config::default();
-        let keeper =
-            Keeper::new(config, self.genesis.clone(), key.clone(), root, own, revocations, clock);
-        let keeper = keeper.expect("its own capability is in order");
+        let control = AccessControl::new(
+            config,
+            self.genesis.clone(),
+            key.clone(),
+            root,
+            own,
+            revocations,
+            clock,
+        );
+        let control = control.expect("its own capability is in order");
         if self.is_honest(at.node) {
-            return Node::Honest(Box::new(keeper));
+            return Node::Honest(Box::new(control));
         }
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
-        Node::Liar(Box::new(Liar::new(keeper, self.root(), key, at.now, seed)))
+        Node::Liar(Box::new(Byzantine::new(control, self.root(), key, at.now, seed)))
     }
 
     fn message(&self, _: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
@@ -138,7 +144,7 @@ impl Subject for Mesh {
         Input::Revoke(self.revocation(node))
     }
 
-    /// What is shown here is the oldest that the peer can have: it sends a newer one if it has one.
+    /// Presents the peer's initial capability; the peer sends a newer one if it has one.
     fn connection(&self, _: At, peer: NodeId, up: bool) -> Option<Input> {
         let (key, capability) = (self.key(peer), Box::new(self.first(peer)));
         Some(match up {
@@ -154,7 +160,7 @@ impl Subject for Mesh {
             }
             Output::Cut { peer, .. } => effects.observe(Event::Cut(self.ids[&peer])),
             Output::Admitted(pass) => {
-                // The connection can be spoken on at once.
+                // The link is usable immediately.
                 effects.input(Input::Linked { peer: pass.peer });
                 if !pass.provisional {
                     effects.sometimes("full member seen");
@@ -188,8 +194,8 @@ impl Subject for Mesh {
     }
 }
 
-/// A world in which nobody is cut but the revoked, nobody blamed but the liar, and nothing revoked
-/// but by the admin.
+/// Builds a world in which only the revoked node may be disconnected, only the Byzantine node may
+/// be penalized, and only the admin may revoke.
 fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Mesh>, Mesh, NodeId) {
     let scenario = Scenario::draw(&mut run.draw, limits);
     let nodes = scenario.nodes;
@@ -202,7 +208,7 @@ fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Mesh>, Mesh, Node
     world.invariant("only what an admin revoked is cut", move |world| {
         for (node, event) in world.observed() {
             match event {
-                // The revoked one hears of no renewal.
+                // The revoked node receives no renewals.
                 Event::Cut(peer) if *peer != revoked && *node != revoked => {
                     return Err(format!("{node} cuts {peer}, which nobody revoked"));
                 }
@@ -223,28 +229,28 @@ fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Mesh>, Mesh, Node
 }
 
 impl Mesh {
-    fn honest<'a>(&self, world: &'a World<Self>) -> impl Iterator<Item = &'a Keeper> {
+    fn honest<'a>(&self, world: &'a World<Self>) -> impl Iterator<Item = &'a AccessControl> {
         let nodes = (0..self.keys.len()).map(NodeId);
         nodes.filter_map(|node| world.node(node)?.honest())
     }
 
-    /// Whether every other honest node knows that one node is revoked, and none has it for a
-    /// neighbour. The revoked one itself may not know: nobody talks to it.
+    /// Whether all other honest nodes know of the revocation and have disconnected the revoked
+    /// node. That node itself may not know, since it is isolated.
     fn all_have_cut(&self, world: &World<Self>, revoked: NodeId) -> bool {
         let key = self.key(revoked);
-        self.honest(world).filter(|keeper| keeper.own().1.peer != key).all(|keeper| {
-            let is_here = keeper.neighbours().any(|pass| pass.peer == key);
-            keeper.revocations().holds(&key) && !is_here
+        self.honest(world).filter(|control| control.own().1.peer != key).all(|control| {
+            let is_here = control.neighbours().any(|pass| pass.peer == key);
+            control.revocations().holds(&key) && !is_here
         })
     }
 
-    /// Whether every honest node but one is a member in full, and known as such to all others.
+    /// Whether every honest node except `but` is a full member, and known as such to all others.
     fn all_are_renewed(&self, world: &World<Self>, but: NodeId) -> bool {
         let but = self.key(but);
-        let nodes = || self.honest(world).filter(|keeper| keeper.own().1.peer != but);
-        nodes().all(|keeper| {
-            let own = keeper.own().1;
-            let seen = |other: &Keeper| {
+        let nodes = || self.honest(world).filter(|control| control.own().1.peer != but);
+        nodes().all(|control| {
+            let own = control.own().1;
+            let seen = |other: &AccessControl| {
                 let mut known = other.neighbours().filter(|pass| pass.peer == own.peer);
                 known.all(|pass| pass == own)
             };
@@ -253,8 +259,8 @@ impl Mesh {
     }
 }
 
-/// A partition, crashes and a liar: once all is healed everybody has heard of the revocation, and
-/// whoever came by an invite has become a member in full.
+/// A partition, crashes and a Byzantine node. After healing, all nodes know the revocation, and
+/// those that joined by invite are full members.
 #[test]
 fn revocations_reach_everybody_and_members_are_renewed() {
     let demanded = [
@@ -278,20 +284,20 @@ fn revocations_reach_everybody_and_members_are_renewed() {
         let honest: Vec<NodeId> =
             (0..mesh.keys.len()).map(NodeId).filter(|node| mesh.is_honest(*node)).collect();
         world.run_for(at);
-        // To one that is up, or it is lost with it.
-        let told = honest.iter().copied().find(|node| world.node(*node).is_some());
-        world.command(told.expect("one is down at a time"), Command::Revoke(revoked));
+        // Submit it to a running node, or it would be lost.
+        let target = honest.iter().copied().find(|node| world.node(*node).is_some());
+        world.command(target.expect("one is down at a time"), Command::Revoke(revoked));
         world.run_until(heals + Duration::from_secs(10));
-        let told = honest[0];
-        world.command(told, Command::Revoke(revoked));
+        let target = honest[0];
+        world.command(target, Command::Revoke(revoked));
         world.eventually("all have cut the revoked", Duration::from_secs(90), |world| {
             mesh.all_have_cut(world, revoked)
         });
         world.eventually("all are members in full", Duration::from_secs(120), |world| {
             mesh.all_are_renewed(world, revoked)
         });
-        // The invite expires, and nobody is cut for it.
-        world.run_for(INVITED + Duration::from_secs(600));
+        // The invite's expiry disconnects no member.
+        world.run_for(INVITE_LIFETIME + Duration::from_secs(600));
         world.finish()
     });
 }

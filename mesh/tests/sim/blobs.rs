@@ -1,9 +1,10 @@
-//! Blobs: nodes that fetch one blob from each other, over connections that break, with crashes,
-//! partial holders, slow links and liars. Hashes are modelled: a group's bytes say which it is.
+//! Blob simulation: nodes fetch one blob from each other despite broken connections, crashes,
+//! partial holders, slow links and Byzantine providers. Hashes are modelled: a group's bytes
+//! identify it.
 
+mod byzantine;
 mod checks;
 mod host;
-mod liar;
 mod wire;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -15,23 +16,23 @@ use aether_sim::{
 };
 
 use self::{
+    byzantine::{Attack, Byzantine},
     host::{Host, Input, Output},
-    liar::{Liar, Lie},
     wire::Blob,
 };
 
-type Node = Mixed<Host, Liar>;
+type Node = Mixed<Host, Byzantine>;
 
-/// What a node is at its start.
+/// A node's initial role.
 #[derive(Clone, Debug)]
 enum Role {
-    /// It holds all.
+    /// Holds the whole blob.
     Seed,
-    /// It holds these groups, the last among them, and gains none.
+    /// Holds these groups, including the last, and fetches no more.
     Partial(Ranges),
-    /// It holds what its disk holds, and wants all.
+    /// Starts with the groups on its disk and fetches the rest.
     Leech,
-    Liar(Lie),
+    Byzantine(Attack),
 }
 
 #[derive(Clone, Debug)]
@@ -41,7 +42,7 @@ enum Command {
 
 #[derive(Debug)]
 enum Event {
-    /// Bytes of this node didn't verify.
+    /// Bytes from this node failed verification.
     Wrong(NodeId),
     Blamed(NodeId, fetch::Blame),
     Done,
@@ -63,7 +64,7 @@ impl Blobs {
         let keys = (1u8..).take(roles.len()).map(|n| PublicKey::from_bytes([n; 32]));
         let keys: Vec<PublicKey> = keys.collect();
         let ids = keys.iter().enumerate().map(|(n, key)| (*key, NodeId(n))).collect();
-        // Nobody gives up while the network is broken.
+        // No fetch times out while the network is broken.
         let patience = Duration::from_secs(3600);
         let fetch = fetch::Config { patience, ..fetch::Config::default() };
         Self { blob, roles, keys, ids, fetch, serve: serve::Config::default() }
@@ -75,7 +76,7 @@ impl Blobs {
     }
 
     fn is_liar(&self, node: NodeId) -> bool {
-        matches!(self.roles[node.0], Role::Liar(_))
+        matches!(self.roles[node.0], Role::Byzantine(_))
     }
 
     fn all_have_it(&self, world: &World<Self>) -> bool {
@@ -92,10 +93,10 @@ impl Subject for Blobs {
     fn boot(&self, boot: Boot<'_>) -> Node {
         let others = self.keys.iter().copied().filter(|key| *key != self.keys[boot.at.node.0]);
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
-        let (whole, life) = (0..self.blob.groups(), boot.at.life);
+        let (whole, incarnation) = (0..self.blob.groups(), boot.at.life);
         let held = match &self.roles[boot.at.node.0] {
-            Role::Liar(lie) => {
-                return Node::Liar(Box::new(Liar::new(self.blob, *lie, seed)));
+            Role::Byzantine(attack) => {
+                return Node::Liar(Box::new(Byzantine::new(self.blob, *attack, seed)));
             }
             Role::Seed => Ranges::from(whole),
             Role::Partial(groups) => groups.clone(),
@@ -104,9 +105,9 @@ impl Subject for Blobs {
         let is_leech = matches!(self.roles[boot.at.node.0], Role::Leech);
         let configs = (self.fetch.clone(), self.serve.clone());
         let others: Vec<PublicKey> = others.collect();
-        let mut host = Host::new(self.blob, held, others, life, configs);
+        let mut host = Host::new(self.blob, held, others, incarnation, configs);
         if is_leech {
-            host.begin(boot.at.now);
+            host.start(boot.at.now);
         }
         Node::Honest(Box::new(host))
     }
@@ -150,7 +151,7 @@ impl Subject for Blobs {
     }
 }
 
-/// A blob and who holds what of it: one seed at least, one that lacks it at least.
+/// Draws a blob and the nodes' roles, with at least one seed and one leech.
 fn draw_roles(run: &mut Run, nodes: usize, lies: bool) -> (Blob, Vec<Role>) {
     let blob = Blob::draw(&mut run.draw);
     let mut roles = vec![Role::Seed, Role::Leech];
@@ -159,7 +160,7 @@ fn draw_roles(run: &mut Run, nodes: usize, lies: bool) -> (Blob, Vec<Role>) {
             0 => Role::Seed,
             1 | 2 => Role::Partial(draw_part(run, blob)),
             3 | 4 => Role::Leech,
-            _ => Role::Liar(Lie::draw(&mut run.draw)),
+            _ => Role::Byzantine(Attack::draw(&mut run.draw)),
         });
     }
     (blob, roles)
@@ -195,7 +196,7 @@ fn readers(world: &mut World<Blobs>, subject: &Blobs, until: Time) {
     }
 }
 
-/// Anything goes wrong, then everything heals: whoever wants the blob has it, liars or not.
+/// After arbitrary faults heal, every leech has the blob, despite any Byzantine nodes.
 #[test]
 fn hostile() {
     let demanded = [
@@ -222,8 +223,8 @@ fn hostile() {
     });
 }
 
-/// Where nothing fails and nobody lies, nothing is asked twice but for the endgame, nobody is
-/// blamed, and several providers take a share each.
+/// Without faults or Byzantine nodes, nothing is requested twice except in the endgame, no peer is
+/// blamed, and several providers share the load.
 #[test]
 fn calm() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::calm");
@@ -250,7 +251,7 @@ fn calm() {
     });
 }
 
-/// A node that dies again and again resumes, and asks for nothing that its disk holds.
+/// A node that crashes repeatedly resumes, and never requests groups already on its disk.
 #[test]
 fn resumed() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "blobs::resumed");

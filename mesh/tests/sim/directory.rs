@@ -1,8 +1,8 @@
-//! The directory: nodes that serve, drain, end, die and come back, each with a roster, with and
-//! without a liar among them.
+//! Directory simulation: nodes, each with a roster, serve, drain, stop, crash and restart, with and
+//! without a Byzantine node among them.
 
+mod byzantine;
 mod checks;
-mod liar;
 mod member;
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
@@ -18,15 +18,15 @@ use aether_sim::{
 use bytes::Bytes;
 
 use self::{
-    checks::{Said, is_genuine, memory_is_bounded},
-    liar::Liar,
-    member::{Input, Member, Output, Packet, What},
+    byzantine::Byzantine,
+    checks::{History, is_genuine, memory_is_bounded},
+    member::{Input, InputKind, Member, Output, Packet},
 };
 
-/// When virtual time began, in milliseconds since the Unix epoch.
+/// The start of virtual time, in milliseconds since the Unix epoch.
 const EPOCH: u64 = 1_700_000_000_000;
 
-/// Longer than anything takes to travel once there are no faults, narrow links included.
+/// Upper bound on message delay without faults, even over slow links.
 const GOSSIP: Duration = Duration::from_secs(5);
 
 const SERVICES: [&str; 3] = ["store", "cache", "queue"];
@@ -42,7 +42,7 @@ fn instance(service: usize, id: u64) -> Instance {
     }
 }
 
-type Node = Mixed<Member, Liar>;
+type Node = Mixed<Member, Byzantine>;
 
 #[derive(Clone, Debug)]
 enum Command {
@@ -68,7 +68,7 @@ struct Services {
     ids: BTreeMap<PublicKey, NodeId>,
     config: Config,
     liar: Option<NodeId>,
-    /// Milliseconds between two lies.
+    /// Milliseconds between two Byzantine actions.
     pace: u64,
     /// Whether the world connects nodes; if not, all are connected from the start.
     connects: bool,
@@ -91,7 +91,7 @@ impl Services {
         (0..self.keys.len()).map(NodeId).filter(|node| Some(*node) != self.liar)
     }
 
-    /// What one node lists of another.
+    /// Returns the instances that one node lists for another.
     fn listed<'a>(
         &self,
         world: &'a World<Self>,
@@ -103,8 +103,8 @@ impl Services {
         listed.filter(move |listed| listed.peer == of)
     }
 
-    /// Whether every node that is up lists exactly what the others that are up serve. Loads are
-    /// announced when they differ much, and so aren't compared.
+    /// Whether every running node lists exactly the instances of the other running nodes. Loads
+    /// aren't compared, because only large changes are announced.
     fn all_agree(&self, world: &World<Self>) -> bool {
         let staying = |node: &NodeId| {
             world.node(*node).and_then(Node::honest).is_some_and(|member| !member.left)
@@ -124,8 +124,8 @@ impl Services {
     }
 }
 
-fn input(at: At, what: What) -> Input {
-    Input { wall: EPOCH + at.wall.as_micros() / 1000, what }
+fn input(at: At, kind: InputKind) -> Input {
+    Input { wall: EPOCH + at.wall.as_micros() / 1000, kind }
 }
 
 impl Subject for Services {
@@ -136,31 +136,31 @@ impl Subject for Services {
     fn boot(&self, boot: Boot<'_>) -> Node {
         let (at, key) = (boot.at, &self.keys[boot.at.node.0]);
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
-        // A life's number only has to grow, however the clock stands.
+        // An incarnation number only has to increase, regardless of the clock.
         let member = Member::new(self.config.clone(), self.mesh, key, at.life.into(), seed);
         let others = || (0..boot.nodes).map(NodeId).filter(|other| *other != at.node);
         let mut node = if self.liar == Some(at.node) {
             let peers = others().map(|other| self.key(other)).collect();
             let whose = (self.mesh, key.public());
-            Node::Liar(Box::new(Liar::new(member, whose, peers, (self.pace, seed), at.now)))
+            Node::Liar(Box::new(Byzantine::new(member, whose, peers, (self.pace, seed), at.now)))
         } else {
             Node::Honest(Box::new(member))
         };
         for other in others().filter(|_| !self.connects) {
-            node.handle(at.now, input(at, What::Connected(self.key(other))));
+            node.handle(at.now, input(at, InputKind::Connected(self.key(other))));
         }
         let first = Own::Serve(instance(at.node.0 % 3, 0));
-        node.handle(at.now, input(at, What::User(first)));
+        node.handle(at.now, input(at, InputKind::User(first)));
         node
     }
 
     fn message(&self, at: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
         let packet = Packet::decode(bytes)?;
-        Some(input(at, What::Arrived { from: self.key(from), packet }))
+        Some(input(at, InputKind::Arrived { from: self.key(from), packet }))
     }
 
     fn timeout(&self, at: At) -> Input {
-        input(at, What::Timeout)
+        input(at, InputKind::Timeout)
     }
 
     fn command(&self, at: At, command: Command) -> Input {
@@ -169,29 +169,31 @@ impl Subject for Services {
             at,
             match command {
                 Command::Serve(service, id, health) => {
-                    What::User(Own::Serve(Instance { health, ..instance(service, id) }))
+                    InputKind::User(Own::Serve(Instance { health, ..instance(service, id) }))
                 }
                 Command::Load(which, id, in_flight) => {
                     let load = Load { in_flight, capacity: 64 };
-                    What::User(Own::Load { service: service(which), id, load })
+                    InputKind::User(Own::Load { service: service(which), id, load })
                 }
-                Command::End(which, id) => What::User(Own::End { service: service(which), id }),
-                Command::Drain => What::User(Own::Drain),
-                Command::Look(which) => What::User(Own::Look { service: service(which) }),
-                Command::Leave => What::Leave,
+                Command::End(which, id) => {
+                    InputKind::User(Own::End { service: service(which), id })
+                }
+                Command::Drain => InputKind::User(Own::Drain),
+                Command::Look(which) => InputKind::User(Own::Look { service: service(which) }),
+                Command::Leave => InputKind::Leave,
             },
         )
     }
 
     fn connection(&self, at: At, peer: NodeId, up: bool) -> Option<Input> {
         let key = self.key(peer);
-        Some(input(at, if up { What::Connected(key) } else { What::Disconnected(key) }))
+        Some(input(at, if up { InputKind::Connected(key) } else { InputKind::Disconnected(key) }))
     }
 
     fn output(&self, at: At, output: Output, effects: &mut Effects<Self>) {
         match output {
             Output::Send { to, packet } => {
-                // Records may name nodes that aren't there; nothing needs to be said.
+                // Records may name nonexistent nodes; the failure needn't be reported.
                 if let Some(to) = self.ids.get(&to) {
                     effects.send(*to, packet.encode());
                 }
@@ -201,7 +203,7 @@ impl Subject for Services {
             Output::Find(service) => {
                 effects.sometimes("service searched for");
                 let peers = self.ids.keys().copied().collect();
-                effects.input(input(at, What::User(Own::Found { service, peers })));
+                effects.input(input(at, InputKind::User(Own::Found { service, peers })));
             }
             Output::Fault(peer, fault) => {
                 effects.sometimes(fault.name());
@@ -221,15 +223,15 @@ fn world(
     let liar = pace.map(|_| NodeId(run.draw.below(scenario.nodes)));
     let subject = Services::new(&scenario, config, liar, pace.unwrap_or(1));
     let mut world = World::new(run, scenario, subject.clone());
-    let (checked, said) = (subject.clone(), Rc::new(RefCell::new(Said::new())));
+    let (checked, history) = (subject.clone(), Rc::new(RefCell::new(History::new())));
     world.invariant("what is listed was said, and only liars are blamed", move |world| {
-        is_genuine(world, &checked, &said)
+        is_genuine(world, &checked, &history)
     });
     world.invariant("memory is bounded", memory_is_bounded);
     (world, subject)
 }
 
-/// Users that serve and end at drawn times.
+/// Starts and stops services at random times.
 fn workload(world: &mut World<Services>, subject: &Services, until: Time) {
     let honest: Vec<NodeId> = subject.honest().collect();
     for _ in 0..world.draw().number(10..=60) {
@@ -249,8 +251,8 @@ fn workload(world: &mut World<Services>, subject: &Services, until: Time) {
     }
 }
 
-/// Anything goes wrong, then everything heals: all list what all serve, and who leaves or dies is
-/// gone in time.
+/// After arbitrary faults heal, every node lists all instances, and nodes that leave or crash
+/// disappear in time.
 #[test]
 fn hostile() {
     let demanded = ["forged", "malformed", "service searched for", "sim: restart"];
@@ -274,11 +276,11 @@ fn hostile() {
             world.fault(Fault::Crash(dies));
         }
         let gone = world.now();
-        // Connections that break and form again make neighbours ask, and none may revive the dead.
+        // Reconnections trigger syncs, which must not revive dead nodes.
         for _ in 0..6 {
             flap(&mut world);
         }
-        // A liar can repeat the last words of the dead once to whoever missed them.
+        // A Byzantine node can replay a dead node's last announcement once to nodes that missed it.
         let within = if pace.is_some() { config.ttl * 2 } else { config.ttl };
         let within = (gone + within + GOSSIP).since(world.now());
         world.eventually("they are gone", within, |world| subject.all_agree(world));
@@ -286,7 +288,7 @@ fn hostile() {
     });
 }
 
-/// Cuts one node off for a moment.
+/// Briefly isolates one node.
 fn flap(world: &mut World<Services>) {
     let nodes = world.ids().len();
     let alone = NodeId(world.draw().below(nodes));
@@ -297,15 +299,15 @@ fn flap(world: &mut World<Services>) {
     world.run_for(Duration::from_secs(3));
 }
 
-/// An honest node, and another if there is one.
+/// Picks an honest node, and a second if there is one.
 fn two(world: &mut World<Services>, subject: &Services) -> (NodeId, Option<NodeId>) {
     let mut honest: Vec<NodeId> = subject.honest().collect();
     world.draw().shuffle(&mut honest);
     (honest[0], honest.get(1).copied())
 }
 
-/// In a network that is merely bad, what ended, was killed or drains is gone everywhere within
-/// the lifetime of an announcement; where nothing is lost, what is said is heard at once.
+/// On a merely lossy network, stopped, killed and draining instances disappear everywhere within an
+/// announcement's lifetime. Without loss, announcements arrive at once.
 #[test]
 fn ends_in_time() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::ends_in_time");
@@ -344,7 +346,7 @@ fn ends_in_time() {
             };
             let from = world.now();
             world.eventually("it is gone", within, |world| subject.all_agree(world));
-            // By itself its last announcement holds for longer.
+            // Without the roster, the last announcement would last longer.
             if what > 1 && world.now().since(from) < config.ttl / 2 {
                 world.sometimes("death noticed by the roster");
             }
@@ -356,7 +358,7 @@ fn ends_in_time() {
     });
 }
 
-/// Bounds so low that honest nodes alone come near them, and a liar that invents nodes.
+/// Uses limits that honest nodes alone nearly reach, and a Byzantine node that invents nodes.
 #[test]
 fn bounds() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "directory::bounds");

@@ -1,25 +1,25 @@
-//! Finders: many nodes, of which some hold what one looks for; gossip that reaches everyone, or
-//! nearly; and one that floods.
+//! Finder simulation: many nodes, some of which hold the wanted blob; gossip that reaches all or
+//! nearly all; and one flooding node.
 
-mod liar;
+mod byzantine;
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
 
 use aether_core::{BlobId, Protocol as _, PublicKey, Time, wire};
-use aether_mesh::proto::blob::finder::{Config, Finder, Here, Input, Output};
+use aether_mesh::proto::blob::finder::{Config, Finder, Input, Output, QueryReply};
 use aether_sim::{
     At, Boot, Effects, Limits, Link, Mixed, NodeId, Runner, Scenario, Subject, World,
 };
 use bytes::Bytes;
 
-use self::liar::Liar;
+use self::byzantine::Byzantine;
 
-type Node = Mixed<Finder, Liar>;
+type Node = Mixed<Finder, Byzantine>;
 
 #[derive(Debug)]
 enum Event {
     Found(NodeId),
-    /// Answered to this node.
+    /// A reply was sent to this node.
     Answered(NodeId),
     Fault(NodeId),
 }
@@ -28,14 +28,14 @@ enum Event {
 struct Finders {
     keys: Vec<PublicKey>,
     ids: BTreeMap<PublicKey, NodeId>,
-    /// Nodes from here on hold all blobs.
+    /// Nodes from this index on hold all blobs.
     first_holder: usize,
-    liar: Option<NodeId>,
+    byzantine: Option<NodeId>,
     config: Config,
 }
 
 impl Finders {
-    fn new(nodes: usize, holders: usize, liar: Option<NodeId>) -> Self {
+    fn new(nodes: usize, holders: usize, byzantine: Option<NodeId>) -> Self {
         let key = |n: usize| {
             let mut bytes = [1; 32];
             bytes[..8].copy_from_slice(&(n as u64).to_be_bytes());
@@ -43,7 +43,7 @@ impl Finders {
         };
         let keys: Vec<PublicKey> = (0..nodes).map(key).collect();
         let ids = keys.iter().enumerate().map(|(n, key)| (*key, NodeId(n))).collect();
-        Self { keys, ids, first_holder: nodes - holders, liar, config: Config::default() }
+        Self { keys, ids, first_holder: nodes - holders, byzantine, config: Config::default() }
     }
 }
 
@@ -61,9 +61,9 @@ impl Subject for Finders {
         let key = self.keys[boot.at.node.0];
         let mut finder = Finder::new(self.config.clone(), key, seed);
         finder.handle(boot.at.now, Input::Nodes(boot.nodes));
-        if self.liar == Some(boot.at.node) {
+        if self.byzantine == Some(boot.at.node) {
             let others = self.keys.clone();
-            return Node::Liar(Box::new(Liar::new(others, seed, boot.at.now)));
+            return Node::Liar(Box::new(Byzantine::new(others, seed, boot.at.now)));
         }
         Node::Honest(Box::new(finder))
     }
@@ -94,7 +94,7 @@ impl Subject for Finders {
             }
             Output::Send { to, here } => {
                 let to = self.ids[&to];
-                effects.send(to, [vec![1], wire::to_cbor::<Here>(&here)].concat());
+                effects.send(to, [vec![1], wire::to_cbor::<QueryReply>(&here)].concat());
                 effects.observe(Event::Answered(to));
             }
             Output::Check { from, nonce, .. } => {
@@ -109,10 +109,10 @@ impl Subject for Finders {
     }
 }
 
-/// What was seen so far.
+/// The observations so far.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Found by the first node.
+    /// The holders found by the first node.
     found: Vec<NodeId>,
     answers: BTreeMap<NodeId, usize>,
 }
@@ -124,13 +124,15 @@ fn watch(world: &mut World<Finders>, subject: &Finders) -> Rc<RefCell<Seen>> {
         let mut seen = noted.borrow_mut();
         for (node, event) in world.observed() {
             match event {
-                Event::Found(by) if Some(*by) != checked.liar && by.0 < checked.first_holder => {
+                Event::Found(by)
+                    if Some(*by) != checked.byzantine && by.0 < checked.first_holder =>
+                {
                     return Err(format!("{node} found {by}, which holds nothing"));
                 }
                 Event::Found(by) if *node == NodeId(0) => seen.found.push(*by),
                 Event::Found(_) => {}
                 Event::Answered(to) => *seen.answers.entry(*to).or_default() += 1,
-                Event::Fault(by) if Some(*by) != checked.liar => {
+                Event::Fault(by) if Some(*by) != checked.byzantine => {
                     return Err(format!("{node} blames {by}"));
                 }
                 Event::Fault(_) => world.sometimes("fault"),
@@ -151,7 +153,7 @@ fn watch(world: &mut World<Finders>, subject: &Finders) -> Rc<RefCell<Seen>> {
     seen
 }
 
-/// Whatever the share of holders, enough are found in time, and few more answer than are wanted.
+/// For any fraction of holders, enough are found in time, with few excess replies.
 #[test]
 fn few_of_many_answer() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "finder::few_of_many_answer");
@@ -177,7 +179,7 @@ fn few_of_many_answer() {
             _ => "many holders",
         });
         world.command(NodeId(0), (blob(1), enough));
-        // Five slots at most among so few nodes, and there and back.
+        // At most five slots with this few nodes, plus a round trip.
         world.run_for(subject.config.slot * 5 + Duration::from_millis(300));
         let seen = seen.borrow();
         let wanted = usize::from(enough).min(holders);
@@ -190,8 +192,8 @@ fn few_of_many_answer() {
     });
 }
 
-/// On a bad network and with one that floods, nobody is blamed wrongly, memory is bounded, the
-/// liar gets no more answers than it may, and after the heal holders are found.
+/// With a lossy network and a flooding node, no honest node is blamed, memory is bounded, replies
+/// to the flooder are rate limited, and holders are found after healing.
 #[test]
 fn hostile() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "finder::hostile");
@@ -201,8 +203,8 @@ fn hostile() {
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let (nodes, heals) = (scenario.nodes, scenario.heals);
         let holders = 1 + run.draw.below(nodes - 2);
-        let liar = Some(NodeId(1));
-        let subject = Finders::new(nodes, holders.min(nodes - 2), liar);
+        let byzantine = Some(NodeId(1));
+        let subject = Finders::new(nodes, holders.min(nodes - 2), byzantine);
         let mut world = World::new(run, scenario, subject.clone());
         let seen = watch(&mut world, &subject);
         for n in 0..20 {
@@ -214,9 +216,9 @@ fn hostile() {
         let answers = seen.borrow().answers.get(&NodeId(1)).copied().unwrap_or(0);
         let Config { max_looks, allowance, .. } = subject.config;
         let windows = heals.since(Time::ZERO).as_secs() / allowance.as_secs() + 2;
-        // A node that crashed counts anew.
-        let lives: u64 = world.ids().map(|node| u64::from(world.life(node))).sum();
-        let most = u64::from(max_looks) * (windows * nodes as u64 + lives);
+        // A crash resets a node's rate limit.
+        let incarnations: u64 = world.ids().map(|node| u64::from(world.life(node))).sum();
+        let most = u64::from(max_looks) * (windows * nodes as u64 + incarnations);
         assert!(answers as u64 <= most, "{answers} answers to the liar");
         seen.borrow_mut().found.clear();
         world.run_for(Duration::from_secs(1));

@@ -1,7 +1,7 @@
-//! The mesh's protocols in the simulator: faulty networks, crashes, wrong clocks and liars.
+//! The mesh's protocols in the simulator: network faults, crashes, clock skew, Byzantine nodes.
 //!
-//! `cargo test --release -p aether-mesh --no-default-features --test sim`; `AETHER_SEEDS`,
-//! `AETHER_SECONDS` and `AETHER_SEED` say for how long, or which run to replay.
+//! Run with `cargo test --release -p aether-mesh --no-default-features --test sim`. `AETHER_SEEDS`
+//! and `AETHER_SECONDS` set the duration; `AETHER_SEED` replays one run.
 
 mod access;
 mod blobs;

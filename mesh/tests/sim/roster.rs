@@ -1,6 +1,6 @@
-//! The roster: several nodes that watch each other, with and without a liar among them.
+//! The roster: nodes that monitor each other, with and without a Byzantine member.
 
-mod liar;
+mod byzantine;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,13 +14,13 @@ use aether_sim::{
     World,
 };
 
-use self::liar::Liar;
+use self::byzantine::Byzantine;
 
-type Node = Mixed<Roster, Liar>;
+type Node = Mixed<Roster, Byzantine>;
 
 #[derive(Clone, Debug)]
 enum Command {
-    /// Changes what the node says of itself.
+    /// Changes the node's profile.
     Update,
     Leave,
 }
@@ -72,14 +72,14 @@ impl Subject for Members {
     fn boot(&self, boot: Boot<'_>) -> Node {
         let (at, key) = (boot.at, self.keys[boot.at.node.0].clone());
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
-        // A life's number only has to grow, however the clock stands.
-        let life = u64::from(at.life);
+        // An incarnation only has to increase, regardless of the clock.
+        let incarnation = u64::from(at.life);
         let config = Config::default();
-        let roster = Roster::new(config, self.mesh, key.clone(), life, profile(at), seed);
+        let roster = Roster::new(config, self.mesh, key.clone(), incarnation, profile(at), seed);
         let mut node = if self.is_honest(at.node) {
             Node::Honest(Box::new(roster))
         } else {
-            Node::Liar(Box::new(Liar::new(roster, self.mesh, key, at.now, seed)))
+            Node::Liar(Box::new(Byzantine::new(roster, self.mesh, key, at.now, seed)))
         };
         let others = (0..boot.nodes).map(NodeId).filter(|other| *other != at.node);
         for other in others.filter(|_| !self.connects) {
@@ -117,7 +117,7 @@ impl Subject for Members {
                 effects.send(self.ids[&to], Frame::Roster(message).encode());
             }
             Output::Joined(_) => effects.sometimes("member joined"),
-            // Nothing but a suspicion makes a node sign so many cards in one life.
+            // Only a suspicion makes a node sign this many cards in one incarnation.
             Output::Updated(card) if card.revision > 2 => effects.sometimes("suspicion refuted"),
             Output::Updated(_) => effects.sometimes("card updated"),
             Output::Left { peer, farewell } => {
@@ -143,17 +143,17 @@ impl Subject for Members {
                 let leaves = if card.is_leaving() { " leaves" } else { "" };
                 format!(", {}/{}/{}{leaves}", self.ids[&card.peer()], card.life, card.revision)
             }
-            Update::Suspect { peer, life, revision } => {
+            Update::Suspect { peer, life: incarnation, revision } => {
                 let peer = self.ids[&PublicKey::from_bytes((*peer).into())];
-                format!(", suspect {peer}/{life}/{revision}")
+                format!(", suspect {peer}/{incarnation}/{revision}")
             }
         });
         kind + &updates.collect::<String>()
     }
 }
 
-/// A world of rosters whose members may only be forged by a liar, and never removed by another's
-/// farewell.
+/// Builds a world of rosters in which only the Byzantine node may forge cards, and no member may be
+/// removed by a forged leave announcement.
 fn world(mut run: Run, limits: &Limits, lying: bool) -> (World<Members>, Members) {
     let scenario = Scenario::draw(&mut run.draw, limits);
     let liar = lying.then(|| NodeId(run.draw.below(scenario.nodes)));
@@ -196,7 +196,8 @@ impl Members {
         Ok(())
     }
 
-    /// Whether every honest node that is up and stays knows exactly the others, the liar aside.
+    /// Whether every honest node that is up and staying lists exactly the other such nodes,
+    /// ignoring the Byzantine one.
     fn all_know_all(&self, world: &World<Self>) -> bool {
         let staying = |node: &NodeId| {
             let roster = world.node(*node).and_then(Node::honest);
@@ -212,7 +213,7 @@ impl Members {
         })
     }
 
-    /// Whether every honest node holds the last card of every other.
+    /// Whether every honest node has the latest card of every other.
     fn all_cards_are_last(&self, world: &World<Self>) -> bool {
         let rosters = || self.honest().filter_map(|node| world.node(node)?.honest());
         rosters().all(|roster| {
@@ -224,7 +225,7 @@ impl Members {
     }
 }
 
-/// Nobody honest is removed; added where nothing is wrong that could excuse it.
+/// Checks that no honest node is removed. Used where no fault could justify a removal.
 fn nobody_removed(world: &World<Members>, members: &Members) -> Result<(), String> {
     let removed = world.observed().iter().find(|(node, event)| {
         let Event::Left(peer, false) = event else { return false };
@@ -233,11 +234,11 @@ fn nobody_removed(world: &World<Members>, members: &Members) -> Result<(), Strin
     removed.map_or(Ok(()), |(node, event)| Err(format!("{node} observes {event:?}")))
 }
 
-/// A second for connections to break and another to form, the probes' own time, and Lifeguard's
-/// patience of a node that thinks it is cut off.
-const NOTICED: Duration = Duration::from_secs(90);
+/// Time allowed for detection: a second for connections to break and one to form, the probes, and
+/// Lifeguard's extended timeouts on a node that considers itself partitioned.
+const DETECTION_TIME: Duration = Duration::from_secs(90);
 
-/// As long as latency and loss are within bounds nobody alive is removed, whatever a liar says.
+/// With bounded latency and loss no live node is removed, whatever a Byzantine node sends.
 #[test]
 fn steady() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "roster::steady");
@@ -251,12 +252,12 @@ fn steady() {
         let (mut world, members) = world(run, &limits, lying);
         let subject = members.clone();
         world.invariant("nobody alive is removed", move |world| nobody_removed(world, &subject));
-        world.eventually("all know all", NOTICED, |world| members.all_know_all(world));
+        world.eventually("all know all", DETECTION_TIME, |world| members.all_know_all(world));
         world.run_until(heals);
         let node = members.honest().next().expect("most nodes are honest");
         world.command(node, Command::Update);
         if !lying {
-            world.eventually("a new card is everywhere", NOTICED, |world| {
+            world.eventually("a new card is everywhere", DETECTION_TIME, |world| {
                 members.all_cards_are_last(world)
             });
         }
@@ -264,8 +265,8 @@ fn steady() {
     });
 }
 
-/// Anything goes wrong, then everything heals: all know all again and stay so, the dead and those
-/// who left are found out.
+/// Arbitrary faults, then healing: the rosters converge and stay converged, and failed or departed
+/// nodes are detected.
 #[test]
 fn hostile() {
     let demanded = [
@@ -282,11 +283,11 @@ fn hostile() {
         let limits = Limits { nodes: 2..=8, heals, ..Limits::streams() };
         let lying = run.draw.chance(0.3);
         let (mut world, members) = world(run, &limits, lying);
-        // Whoever was cut off may be given up until it is connected again.
+        // A partitioned node may be declared dead until it reconnects.
         world.run_until(heals + Duration::from_secs(10));
-        world.eventually("all know all", NOTICED, |world| members.all_know_all(world));
+        world.eventually("all know all", DETECTION_TIME, |world| members.all_know_all(world));
         if !lying {
-            world.eventually("all hold the last cards", NOTICED, |world| {
+            world.eventually("all hold the last cards", DETECTION_TIME, |world| {
                 members.all_cards_are_last(world)
             });
         }
@@ -300,7 +301,7 @@ fn hostile() {
             world.run_for(Duration::from_secs(5));
             world.fault(Fault::Crash(dies));
         }
-        world.eventually("they are gone", NOTICED, |world| members.all_know_all(world));
+        world.eventually("they are gone", DETECTION_TIME, |world| members.all_know_all(world));
         world.finish()
     });
 }

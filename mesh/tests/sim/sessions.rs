@@ -1,13 +1,13 @@
-//! Sessions of services: a caller and a server against each other, and each against a liar.
+//! Session simulation: a caller against a server, and each against a Byzantine peer.
 //!
-//! The two ends talk through pipes that carry bytes in drawn pieces at drawn times, so whatever can
-//! cross does: cancellations, deadlines, grants, refusals. What is demanded of every run:
+//! Pipes deliver bytes in random pieces at random times, so every possible race occurs between
+//! cancellations, deadlines, grants and refusals. Every run must satisfy:
 //!
-//! - each call ends exactly once at each side, and nothing of it comes after;
-//! - replies are whole and items in order, byte for byte, or the call failed;
-//! - what was refused never started;
-//! - each side keeps to its bounds at every step;
-//! - without a deadline's help everything ends as long as handlers answer and readers read.
+//! - each call ends exactly once on each side, with no output after that;
+//! - replies are complete and items in order, byte for byte, or the call failed;
+//! - a refused call never started;
+//! - each side stays within its bounds at every step;
+//! - all calls end without relying on deadlines, as long as handlers reply and readers read.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,8 +26,8 @@ use aether_mesh::proto::service::{
 use aether_sim::{Outcome as RunOutcome, Run, Runner, Sometimes};
 use bytes::{Bytes, BytesMut};
 
+mod byzantine;
 mod ends;
-mod liar;
 
 const TRACE: Domain = Domain::new("aether 2026-11 sessions test v1");
 
@@ -62,7 +62,7 @@ fn server_bound(config: &server::Config) -> usize {
     config.max_calls * FREE_CREDIT + config.request_room + config.send_room
 }
 
-/// Frames on their way: with the driver, on the wire, and arrived.
+/// Frames in transit: queued in the driver, on the wire, and received.
 #[derive(Default)]
 struct Pipe {
     unsent: VecDeque<Frame>,
@@ -75,7 +75,7 @@ impl Pipe {
         self.unsent.iter().map(Frame::weight).sum()
     }
 
-    /// Writes so many frames; their weight.
+    /// Writes up to `frames` frames, and returns their weight.
     fn write(&mut self, frames: usize) -> usize {
         let mut bytes = Vec::new();
         let frames = frames.min(self.unsent.len());
@@ -88,7 +88,7 @@ impl Pipe {
         weight
     }
 
-    /// Lets so many bytes arrive, and takes a frame if there is a whole one.
+    /// Delivers up to `bytes` bytes, and returns a frame if one is complete.
     fn read(&mut self, bytes: usize) -> Option<Frame> {
         let bytes = bytes.min(self.wire.len());
         self.arrived.extend(self.wire.drain(..bytes));
@@ -96,7 +96,7 @@ impl Pipe {
     }
 }
 
-/// The bytes of a body, a reply or an item: no two are alike.
+/// Generates distinct content for a body, reply or item.
 fn content(call: u64, part: usize, len: usize) -> Bytes {
     let seed = call as usize * 31 + part * 7;
     (0..len).map(|at| ((seed + at) % 251) as u8).collect()
@@ -143,5 +143,5 @@ fn liars_only_hurt_themselves() {
     Runner::new(env!("CARGO_PKG_NAME"), "sessions::liars_only_hurt_themselves")
         .seeds(60)
         .sometimes(&["blamed", "endured", "a reply", "an item", "a call began", "wasn't read"])
-        .run(liar::run);
+        .run(byzantine::run);
 }

@@ -1,7 +1,7 @@
-//! Topics: outbox, inbox and budget of several nodes, with and without a liar among them.
+//! Topics: outbox, inbox and budget of several nodes, with and without a Byzantine one.
 
+mod byzantine;
 mod checks;
-mod liar;
 mod peer;
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
@@ -18,21 +18,21 @@ use aether_sim::{
 };
 
 use self::{
-    checks::{Book, Told},
-    liar::Liar,
+    byzantine::Byzantine,
+    checks::{History, Summary},
     peer::{Input, Output, Peer, Setup},
 };
 
-/// When virtual time began, in milliseconds since the Unix epoch.
+/// Start of virtual time, in milliseconds since the Unix epoch.
 const EPOCH: u64 = 1_700_000_000_000;
 
-/// Clocks may disagree by this much at most, so nothing that is published later can seem to be from
-/// before a subscription at the start.
+/// Maximum clock skew. Messages published after this time can't appear to predate a subscription
+/// made at the start.
 const SETTLED: Duration = Duration::from_secs(3);
 
-type Node = Mixed<Peer, Liar>;
+type Node = Mixed<Peer, Byzantine>;
 
-/// A message of so many bytes on the first or second topic.
+/// A command to publish a message of a given size on the first or second topic.
 #[derive(Clone, Debug)]
 struct Publish {
     topic: usize,
@@ -42,8 +42,8 @@ struct Publish {
 
 #[derive(Debug)]
 enum Event {
-    Published(Told),
-    Delivered(Told, u64),
+    Published(Summary),
+    Delivered(Summary, u64),
     Banned(NodeId),
 }
 
@@ -81,19 +81,19 @@ impl Topics {
         self.setups[node.0].key.public()
     }
 
-    /// A ring with shortcuts over one: no single liar can cut it.
+    /// The topology is a ring with two-step shortcuts, so one Byzantine node can't partition it.
     fn are_neighbours(&self, a: NodeId, b: NodeId) -> bool {
         let (nodes, distance) = (self.setups.len(), a.0.abs_diff(b.0));
         a != b && distance.min(nodes - distance) <= 2
     }
 
-    fn told(&self, topic: TopicId, envelope: &Envelope) -> Told {
+    fn summary(&self, topic: TopicId, envelope: &Envelope) -> Summary {
         let topic = usize::from(topic == self.setups[0].topics[1]);
-        Told::new(topic, self.ids[&envelope.author], envelope)
+        Summary::new(topic, self.ids[&envelope.author], envelope)
     }
 }
 
-/// Bounds so low that a small simulation reaches them.
+/// Lowers the bounds so that a small simulation reaches them.
 fn tightened(mut setup: Setup) -> Setup {
     setup.inbox.max_held = 16 * 1024;
     setup.inbox.max_recent = 48 * 1024;
@@ -123,7 +123,7 @@ impl Subject for Topics {
         let seed = u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes"));
         let setup = self.setups[at.node.0].clone();
         let mut node = if self.liar == Some(at.node) {
-            Node::Liar(Box::new(Liar::new(setup, at.now, wall(at), seed)))
+            Node::Liar(Box::new(Byzantine::new(setup, at.now, wall(at), seed)))
         } else {
             let incarnation = wall(at) + u64::from(at.life);
             Node::Honest(Box::new(Peer::new(setup, incarnation, at.now, wall(at), seed)))
@@ -158,10 +158,10 @@ impl Subject for Topics {
         match output {
             Output::Send { to, bytes } => effects.send(self.ids[&to], bytes),
             Output::Published { topic, envelope } => {
-                effects.observe(Event::Published(self.told(topic, &envelope)));
+                effects.observe(Event::Published(self.summary(topic, &envelope)));
             }
             Output::Delivered { topic, envelope, missed } => {
-                effects.observe(Event::Delivered(self.told(topic, &envelope), missed));
+                effects.observe(Event::Delivered(self.summary(topic, &envelope), missed));
             }
             Output::Banned(peer) => effects.observe(Event::Banned(self.ids[&peer])),
             Output::Happened(what) => effects.sometimes(what),
@@ -169,24 +169,29 @@ impl Subject for Topics {
     }
 }
 
-/// A world of topics, and the book that its invariants keep.
-fn world(mut run: Run, limits: &Limits, tight: bool, lying: bool) -> (World<Topics>, Ledger) {
+/// Builds a world of topics, and the history that its invariants record.
+fn world(mut run: Run, limits: &Limits, tight: bool, lying: bool) -> (World<Topics>, Harness) {
     let scenario = Scenario::draw(&mut run.draw, limits);
     world_of(run, scenario, tight, lying)
 }
 
-fn world_of(mut run: Run, scenario: Scenario, tight: bool, lying: bool) -> (World<Topics>, Ledger) {
+fn world_of(
+    mut run: Run,
+    scenario: Scenario,
+    tight: bool,
+    lying: bool,
+) -> (World<Topics>, Harness) {
     let subject = Topics::new(&mut run.draw, &scenario, tight, lying);
     let mut world = World::new(run, scenario, subject.clone());
     let liar = subject.liar;
-    let ledger = Ledger { subject, book: Rc::new(RefCell::new(Book::new(liar))) };
-    let book = Rc::clone(&ledger.book);
+    let harness = Harness { subject, history: Rc::new(RefCell::new(History::new(liar))) };
+    let history = Rc::clone(&harness.history);
     world.invariant("deliveries are genuine, once, in order and counted", move |world| {
-        book.borrow_mut().read(world)
+        history.borrow_mut().read(world)
     });
     world.invariant("only liars are banned", move |world| only_liars_banned(world, liar));
     world.invariant("memory is bounded", memory_is_bounded);
-    (world, ledger)
+    (world, harness)
 }
 
 fn only_liars_banned(world: &World<Topics>, liar: Option<NodeId>) -> Result<(), String> {
@@ -201,13 +206,13 @@ fn only_liars_banned(world: &World<Topics>, liar: Option<NodeId>) -> Result<(), 
     Ok(())
 }
 
-/// A liar may skip numbers of its own.
+/// A Byzantine node may skip its own numbers.
 fn nothing_missed(world: &World<Topics>, liar: Option<NodeId>) -> Result<(), String> {
     for (node, event) in world.observed() {
-        if let Event::Delivered(told, 1..) = event
-            && Some(told.author()) != liar
+        if let Event::Delivered(summary, 1..) = event
+            && Some(summary.author()) != liar
         {
-            return Err(format!("{node} misses some before {told:?}"));
+            return Err(format!("{node} misses some before {summary:?}"));
         }
     }
     Ok(())
@@ -219,18 +224,18 @@ fn memory_is_bounded(world: &World<Topics>) -> Result<(), String> {
 }
 
 #[derive(Debug)]
-struct Ledger {
+struct Harness {
     subject: Topics,
-    book: Rc<RefCell<Book>>,
+    history: Rc<RefCell<History>>,
 }
 
-impl Ledger {
+impl Harness {
     fn honest(&self) -> Vec<NodeId> {
         let nodes = (0..self.subject.setups.len()).map(NodeId);
         nodes.filter(|node| Some(*node) != self.subject.liar).collect()
     }
 
-    /// Messages at drawn times, some of them in bursts.
+    /// Publishes messages at random times, some in bursts.
     fn publish(&self, world: &mut World<Topics>, from: Time, until: Time) {
         let honest = self.honest();
         for _ in 0..world.draw().number(5..=40) {
@@ -247,7 +252,7 @@ impl Ledger {
         }
     }
 
-    /// One small message a second by everyone on both topics, three times.
+    /// Has every node publish one small message a second on both topics, three times.
     fn publish_calmly(&self, world: &mut World<Topics>) {
         for _ in 0..3 {
             for node in self.honest() {
@@ -259,7 +264,7 @@ impl Ledger {
         }
     }
 
-    /// Whether nothing waits, and every honest node has settled all that every other has sent.
+    /// Whether all outboxes are empty and every honest node has settled all others' messages.
     fn is_settled(&self, world: &World<Topics>) -> bool {
         let nodes = || world.nodes().filter_map(|(id, node)| Some((id, node.honest()?)));
         let topics = self.subject.setups[0].topics;
@@ -275,8 +280,8 @@ impl Ledger {
     }
 }
 
-/// Anything goes wrong, then everything heals: nothing false is ever delivered, and all that is
-/// sent after the heal arrives.
+/// Arbitrary faults, then healing: no forgery is ever delivered, and all messages sent after
+/// healing arrive.
 #[test]
 fn hostile() {
     let demanded = [
@@ -299,20 +304,20 @@ fn hostile() {
         let heals = Time::from_millis(20_000);
         let limits = Limits { heals, ..limits };
         let (tight, lying) = (run.draw.chance(0.5), run.draw.chance(0.5));
-        let (mut world, ledger) = world(run, &limits, tight, lying);
-        ledger.publish(&mut world, Time::ZERO + SETTLED, heals);
+        let (mut world, harness) = world(run, &limits, tight, lying);
+        harness.publish(&mut world, Time::ZERO + SETTLED, heals);
         world.run_until(heals + Duration::from_secs(10));
         let calm = world.now();
-        ledger.publish_calmly(&mut world);
+        harness.publish_calmly(&mut world);
         let patience = Duration::from_secs(120);
-        world.eventually("all is settled", patience, |world| ledger.is_settled(world));
-        let lost = ledger.book.borrow().lost(calm, &ledger.honest());
+        world.eventually("all is settled", patience, |world| harness.is_settled(world));
+        let lost = harness.history.borrow().lost(calm, &harness.honest());
         assert_eq!(lost, [] as [String; 0], "sent after the heal and not delivered");
         world.finish()
     });
 }
 
-/// A network that is merely bad loses nothing.
+/// An unreliable network alone causes no loss.
 #[test]
 fn bad_network() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::bad_network");
@@ -320,20 +325,20 @@ fn bad_network() {
         let heals = Time::from_millis(15_000);
         let limits = Limits { heals, schedules: Vec::<Schedule>::new(), ..Limits::default() };
         let lying = run.draw.chance(0.3);
-        let (mut world, ledger) = world(run, &limits, false, lying);
-        let liar = ledger.subject.liar;
+        let (mut world, harness) = world(run, &limits, false, lying);
+        let liar = harness.subject.liar;
         world.invariant("nothing is missed", move |world| nothing_missed(world, liar));
-        ledger.publish(&mut world, Time::ZERO + SETTLED, heals);
+        harness.publish(&mut world, Time::ZERO + SETTLED, heals);
         world.run_until(heals);
         let patience = Duration::from_secs(60);
-        world.eventually("all is settled", patience, |world| ledger.is_settled(world));
-        let lost = ledger.book.borrow().lost(Time::ZERO, &ledger.honest());
+        world.eventually("all is settled", patience, |world| harness.is_settled(world));
+        let lost = harness.history.borrow().lost(Time::ZERO, &harness.honest());
         assert_eq!(lost, [] as [String; 0]);
         world.finish()
     });
 }
 
-/// Who is cut off for long, while the others write, misses nothing that they still hold.
+/// A node partitioned for long while others publish misses nothing that they still cache.
 #[test]
 fn away() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::away");
@@ -347,22 +352,22 @@ fn away() {
             heals: returns,
             ..Scenario::calm(3)
         };
-        let (mut world, ledger) = world_of(run, scenario, false, false);
+        let (mut world, harness) = world_of(run, scenario, false, false);
         world.invariant("nothing is missed", |world| nothing_missed(world, None));
-        ledger.publish_calmly(&mut world);
+        harness.publish_calmly(&mut world);
         while world.now() < returns {
             world.command(NodeId(0), Publish { topic: 0, len: 20, express: false });
             world.run_for(Duration::from_secs(1));
         }
         let patience = Duration::from_secs(60);
-        world.eventually("all is settled", patience, |world| ledger.is_settled(world));
-        let lost = ledger.book.borrow().lost(Time::ZERO, &ledger.honest());
+        world.eventually("all is settled", patience, |world| harness.is_settled(world));
+        let lost = harness.history.borrow().lost(Time::ZERO, &harness.honest());
         assert_eq!(lost, [] as [String; 0]);
         world.finish()
     });
 }
 
-/// A node whose clock is wrong by an hour talks with its neighbours all the same.
+/// A node whose clock is off by an hour still exchanges messages with its neighbours.
 #[test]
 fn wrong_clock() {
     let runner = Runner::new(env!("CARGO_PKG_NAME"), "topics::wrong_clock");
@@ -370,13 +375,13 @@ fn wrong_clock() {
         let ahead = Duration::from_secs(3600);
         let clocks = [(NodeId(0), Clock { ahead, ..Clock::TRUE })];
         let scenario = Scenario { clocks: clocks.into(), ..Scenario::calm(4) };
-        let (mut world, ledger) = world_of(run, scenario, false, false);
+        let (mut world, harness) = world_of(run, scenario, false, false);
         world.invariant("nothing is missed", |world| nothing_missed(world, None));
         world.run_for(SETTLED);
-        ledger.publish_calmly(&mut world);
+        harness.publish_calmly(&mut world);
         let patience = Duration::from_secs(60);
-        world.eventually("all is settled", patience, |world| ledger.is_settled(world));
-        let lost = ledger.book.borrow().lost(Time::ZERO, &ledger.honest());
+        world.eventually("all is settled", patience, |world| harness.is_settled(world));
+        let lost = harness.history.borrow().lost(Time::ZERO, &harness.honest());
         assert_eq!(lost, [] as [String; 0]);
         world.finish()
     });

@@ -1,4 +1,5 @@
-//! Aether measured side by side with what it stands on, in one run, against goals with fixed names.
+//! Benchmarks that compare Aether with its underlying libraries in one run, against goals with
+//! stable names.
 //!
 //! ```text
 //! cargo run --release -p aether-bench -- gossip --json rows.json
@@ -6,23 +7,23 @@
 //! cargo run --release -p aether-bench -- all
 //! ```
 //!
-//! **Promise.** Payloads are random, transports are real, subjects take turns (Aether, plain,
-//! Aether, plain ...), each run is a fresh process, and the median is quoted. A run that loses a
-//! message or delivers one twice, or in which a call fails, doesn't count, and its row says so.
-//! Every [goal](report::GOALS) of a work has a row or the program exits with status 1; a goal that
-//! is measured and not met is shown as such, with status 0.
+//! **Method.** Payloads are random, transports are real, subjects alternate (Aether, plain, Aether,
+//! plain ...), each run is a fresh process, and the median is reported. A run that loses or
+//! duplicates a message, or in which a call fails, is excluded, and its row notes this. The program
+//! exits with status 1 unless every [goal](report::GOALS) of a workload has a row. A goal that is
+//! measured but not met is shown as such, with status 0.
 //!
 //! In reading order:
 //!
 //! - [`report`]: rows, goals, the table and the JSON.
 //! - [`works::gossip`], [`works::service`], [`works::blob`], [`works::crdt`],
-//!   [`works::documents`], [`works::consensus`], [`works::ledger`], [`works::cdn`]: what is
-//!   measured, and how.
-//! - [`subjects`]: whose topics are measured.
-//! - [`process`]: fresh processes, their processor time and memory.
+//!   [`works::documents`], [`works::consensus`], [`works::ledger`], [`works::cdn`]: the workloads
+//!   and how they are measured.
+//! - [`subjects`]: the pub/sub implementations under test.
+//! - [`process`]: child processes, and their CPU time and memory.
 //!
-//! What a ratio means: both subjects ran on this machine, within seconds of each other, under the
-//! same load. The figures themselves are this machine's.
+//! A ratio compares two subjects that ran on this machine, within seconds of each other, under the
+//! same load. The absolute figures are specific to this machine.
 //!
 //! ```
 //! use aether_bench::report::{Report, Row};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use mimalloc::MiMalloc;
 
-/// That of the `aether` program, for all that is measured.
+/// The allocator of the `aether` program, used for all subjects.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

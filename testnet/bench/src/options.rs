@@ -9,65 +9,65 @@ use crate::{
     works::{Effort, blob, cdn, consensus, crdt, documents, gossip, ledger, service, soak},
 };
 
-/// Measures Aether side by side with what it stands on.
+/// Benchmarks Aether side by side with its underlying libraries.
 #[derive(Debug, clap::Parser)]
 #[command(name = "aether-bench", version)]
 pub struct Options {
-    /// What to measure
+    /// The workload to measure
     name: Name,
-    /// Writes the rows to this file, as a JSON array
+    /// Write the rows to this file, as a JSON array
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Runs per figure, of which the median is quoted
+    /// Number of runs per figure; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
-    /// Short runs, for trying; the rows say so
+    /// Use short runs, for a quick check; the rows are marked accordingly
     #[arg(long)]
     quick: bool,
-    /// The history that `documents` applies, types and opens: a sequential trace, as it is or
-    /// packed by gzip
+    /// The history that `documents` applies, types and opens: a sequential editing trace, plain or
+    /// gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// How long `soak` writes in each way
+    /// How long `soak` writes to each subject
     #[arg(long, default_value_t = 30.0, value_name = "MINUTES")]
     minutes: f64,
-    /// Makes one run in this process and prints what it measured: what the program tells itself
+    /// Internal: run one trial in this process and print its sample
     #[arg(long, hide = true, value_name = "JSON", conflicts_with_all = ["json", "quick"])]
     trial: Option<String>,
-    /// Runs validators in this process, which the one that started it leads
+    /// Internal: run validators in this process, controlled by the parent process
     #[arg(long, hide = true, value_name = "JSON", conflicts_with_all = ["json", "quick", "trial"])]
     host: Option<String>,
 }
 
-/// What can be measured.
+/// The name of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Name {
-    /// Topics beside plain gossipsub.
+    /// Topics, compared with plain gossipsub.
     Gossip,
-    /// Services beside plain request-response, and beside NATS where it is installed.
+    /// Services, compared with plain request-response, and with NATS if installed.
     Service,
-    /// Blobs beside a bare stream, and beside iroh-blobs and plain TCP where they are built.
+    /// Blobs, compared with a raw stream, and with iroh-blobs and plain TCP if built.
     Blob,
-    /// Spaces: maps beside the engine alone, and what two replicas say to each other.
+    /// Spaces: maps compared with the bare storage engine, and sync traffic between two replicas.
     Crdt,
-    /// Documents beside Automerge alone.
+    /// Documents, compared with plain Automerge.
     Documents,
-    /// Groups: until a command is final, and how many a second.
+    /// Groups: time to finality, and commands per second.
     Consensus,
-    /// The ledger: signed payments a second, beside what their signatures allow.
+    /// The ledger: signed payments per second, compared with signature verification alone.
     Ledger,
-    /// An HTTP cache beside those of nginx and Varnish.
+    /// The HTTP cache, compared with nginx and Varnish.
     Cdn,
-    /// Steady writing for minutes to the store, a space, a group and a ledger. The exit status is 1
-    /// if a write took more than two seconds, or memory or journals grew without end.
+    /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
+    /// 1 if a write took more than two seconds, or memory or journals grew without bound.
     Soak,
-    /// Everything.
+    /// All workloads except `soak`.
     All,
 }
 
 impl Name {
-    /// The works that the name stands for.
-    pub(crate) fn works(self) -> &'static [&'static str] {
+    /// Returns the workloads that this name selects.
+    pub(crate) fn workloads(self) -> &'static [&'static str] {
         match self {
             Self::Gossip => &["gossip"],
             Self::Service => &["service"],
@@ -87,7 +87,7 @@ impl Name {
 
 const UNKNOWN: &str = "the trial is not one of this release";
 
-/// Does what the command line says. The exit status is 1 if a goal has no row.
+/// Runs the selected benchmarks. The exit status is 1 if a goal has no row.
 pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(trial) = &options.trial {
         println!("{}", sample(options.name, trial)?);
@@ -106,7 +106,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let effort = Effort { runs: options.runs, quick: options.quick };
-    let works = options.name.works();
+    let works = options.name.workloads();
     let mut report = Report::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     for work in works {
@@ -137,7 +137,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
     Ok(if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Makes one run in this process. What it measured, as JSON.
+/// Runs one trial in this process and returns its sample as JSON.
 fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     Ok(match name {

@@ -1,5 +1,5 @@
-//! Runs in fresh processes, so that one run's memory and crash are not the next one's, and what a
-//! process knows about itself.
+//! Child processes, which isolate each run's memory use and crashes, and process resource
+//! statistics.
 
 use std::{
     path::{Path, PathBuf},
@@ -18,18 +18,18 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-/// How long a run may take, start and end included, unless it says otherwise.
+/// The default time limit for a run, including startup and shutdown.
 const DEADLINE: Duration = Duration::from_secs(180);
 
-/// Runs `trial` in a fresh process of this program and reads what it measured.
+/// Runs `trial` in a fresh process of this program and returns its sample.
 ///
-/// A run that fails, crashes or hangs for 3 minutes is an error and no harm to the others; what it
-/// says on its standard error goes to ours.
+/// A run that fails, crashes or hangs for 3 minutes returns an error without affecting other runs.
+/// The child inherits stderr.
 pub async fn fresh<T: Serialize, S: DeserializeOwned>(work: &str, trial: &T) -> anyhow::Result<S> {
     fresh_within(DEADLINE, work, trial).await
 }
 
-/// Likewise, for what takes longer: it is ended after this time.
+/// Like `fresh`, but for longer runs: the process is killed after `deadline`.
 pub async fn fresh_within<T: Serialize, S: DeserializeOwned>(
     deadline: Duration,
     work: &str,
@@ -40,15 +40,15 @@ pub async fn fresh_within<T: Serialize, S: DeserializeOwned>(
     output_within(deadline, &program, &arguments).await
 }
 
-/// The program of `testnet/peers` with this name, if it is built: in the folder that
-/// `AETHER_PEERS` names, or where `testnet/peers/build.sh` puts it.
+/// Returns the path of a `testnet/peers` program, if it is built. Searches the folder in
+/// `AETHER_PEERS`, or else the output folder of `testnet/peers/build.sh`.
 pub fn peer(name: &str) -> Option<PathBuf> {
     let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../peers/target/release");
     let folder = std::env::var_os("AETHER_PEERS").map_or_else(|| built.into(), PathBuf::from);
     Some(folder.join(name)).filter(|program| program.is_file())
 }
 
-/// Runs a program and reads the JSON that it prints. What was said of [`fresh`] holds here too.
+/// Runs a program and parses its JSON output. Failures and stderr are handled as in [`fresh`].
 pub async fn output<S: DeserializeOwned>(
     program: &Path,
     arguments: &[String],
@@ -75,41 +75,41 @@ async fn output_within<S: DeserializeOwned>(
     serde_json::from_slice(&output.stdout).context("the run printed no sample")
 }
 
-/// A program that is asked more than once, and answers: a line of JSON each.
+/// A child process that exchanges requests and responses as JSON lines.
 ///
-/// What it says on its standard error goes to ours. Dropping this ends it.
+/// The child inherits stderr and is killed on drop.
 #[derive(Debug)]
-pub struct Asked {
+pub struct JsonProcess {
     child: Child,
     input: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
+    responses: Lines<BufReader<ChildStdout>>,
 }
 
-impl Asked {
+impl JsonProcess {
     /// Starts a program.
     pub fn start(command: &mut Command) -> anyhow::Result<Self> {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().context("can't start a fresh process")?;
         let input = child.stdin.take().context("its standard input is a pipe")?;
         let output = child.stdout.take().context("its standard output is a pipe")?;
-        Ok(Self { child, input, answers: BufReader::new(output).lines() })
+        Ok(Self { child, input, responses: BufReader::new(output).lines() })
     }
 
-    /// Tells it something.
+    /// Sends a message to the process.
     pub async fn tell(&mut self, what: &impl Serialize) -> anyhow::Result<()> {
         let line = serde_json::to_string(what)? + "\n";
         self.input.write_all(line.as_bytes()).await.context("a process doesn't listen any more")
     }
 
-    /// What it says next, for which it has so much time.
+    /// Receives the next message, waiting at most `within`.
     pub async fn hear<S: DeserializeOwned>(&mut self, within: Duration) -> anyhow::Result<S> {
-        let line = tokio::time::timeout(within, self.answers.next_line()).await;
+        let line = tokio::time::timeout(within, self.responses.next_line()).await;
         let line = line.with_context(|| format!("a process said nothing for {within:?}"))??;
         let line = line.context("a process has ended")?;
         serde_json::from_str(&line).context("a process said something else")
     }
 
-    /// Says that there is nothing more to ask, and waits until it has ended.
+    /// Closes the process's stdin and waits for it to exit.
     pub async fn end(mut self) -> anyhow::Result<()> {
         drop(self.input);
         let ended = tokio::time::timeout(DEADLINE, self.child.wait()).await;
@@ -119,7 +119,7 @@ impl Asked {
     }
 }
 
-/// Processor time that this process has used, in all threads, user and system together.
+/// Returns the CPU time of this process: user plus system, over all threads.
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -127,7 +127,7 @@ pub fn cpu_time() -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// Likewise of another process and those that it has started, to the hundredth of a second.
+/// Returns the CPU time of another process and its descendants, to a hundredth of a second.
 pub fn cpu_time_of(process: u32) -> anyhow::Result<Duration> {
     let folder = format!("/proc/{process}");
     let status = std::fs::read_to_string(format!("{folder}/stat"))?;
@@ -138,22 +138,22 @@ pub fn cpu_time_of(process: u32) -> anyhow::Result<Duration> {
     children.try_fold(own, |sum, child| Ok(sum + cpu_time_of(child.parse()?)?))
 }
 
-/// The 14th and the 15th field; the second one is a name in brackets, which may have spaces.
+/// Sums fields 14 and 15. Field 2 is a name in parentheses, which may contain spaces.
 fn parse_ticks(status: &str) -> Option<u64> {
     let mut fields = status.rsplit_once(')')?.1.split_whitespace().skip(11);
     Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
 }
 
-/// Memory of this process.
+/// The memory usage of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// Resident now, in bytes.
+    /// The current resident set size, in bytes.
     pub resident: u64,
-    /// The most that was resident at a time, in bytes.
+    /// The peak resident set size, in bytes.
     pub peak: u64,
 }
 
-/// Memory of this process, as Linux tells it.
+/// Returns the memory usage of this process, as reported by Linux.
 pub fn memory() -> anyhow::Result<Memory> {
     let status = std::fs::read_to_string("/proc/self/status")
         .context("memory is read from /proc, so the bench needs Linux")?;
@@ -168,6 +168,10 @@ fn parse_status(status: &str) -> Option<Memory> {
     let (resident, peak) = (kibibytes("VmRSS:")?, kibibytes("VmHWM:")?);
     Some(Memory { resident: resident * 1024, peak: peak * 1024 })
 }
+
+#[deprecated = "renamed to `JsonProcess`"]
+#[doc(hidden)]
+pub type Asked = JsonProcess;
 
 #[cfg(test)]
 mod tests {
@@ -195,7 +199,7 @@ mod tests {
         let sum: u64 = pages.iter().map(|byte| u64::from(*byte)).sum();
         assert_eq!(sum, 32 << 20);
         assert!(cpu_time() > before.0);
-        // Those that it has started count, too.
+        // Child processes are included.
         assert!(cpu_time_of(std::process::id()).unwrap() + Duration::from_millis(20) > before.0);
         assert!(memory().unwrap().peak >= before.1.resident + (24 << 20));
     }

@@ -1,18 +1,18 @@
-//! Rows, the goals they are judged by, and how both are shown.
+//! Result rows, the goals they are checked against, and their rendering.
 
 use std::collections::BTreeSet;
 
 use comfy_table::{Cell, CellAlignment, Color, ContentArrangement, Table, presets};
 use serde::{Deserialize, Serialize};
 
-/// What a ratio, Aether's figure divided by the baseline's, has to be.
+/// A bound on the ratio of Aether's figure to the baseline's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bound {
-    /// As large as this or larger.
+    /// Greater than or equal to this value.
     AtLeast(f64),
-    /// Larger than this.
+    /// Greater than this value.
     Over(f64),
-    /// As large as this or smaller.
+    /// Less than or equal to this value.
     AtMost(f64),
 }
 
@@ -36,12 +36,12 @@ impl std::fmt::Display for Bound {
     }
 }
 
-/// A goal: its name is the work and the metric that it judges, and never changes.
+/// A performance goal. Its id names a workload and a metric, and never changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Goal {
     /// `work/metric`.
     pub id: &'static str,
-    /// What the ratio has to be.
+    /// The bound that the ratio must satisfy.
     pub bound: Bound,
 }
 
@@ -57,7 +57,7 @@ const fn at_most(id: &'static str, bound: f64) -> Goal {
     Goal { id, bound: Bound::AtMost(bound) }
 }
 
-/// All goals. Each has a row in every complete run of its work.
+/// All goals. Each has a row in every complete run of its workload.
 pub const GOALS: &[Goal] = &[
     at_least("gossip/throughput-64/tcp", 50.0),
     at_least("gossip/throughput-64/quic", 50.0),
@@ -104,29 +104,29 @@ pub const GOALS: &[Goal] = &[
 /// One figure of one subject.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// What was measured: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`,
-    /// `ledger` or `cdn`.
+    /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger` or
+    /// `cdn`.
     pub work: String,
-    /// Who was measured.
+    /// The system under test.
     pub subject: String,
-    /// What the figure is.
+    /// The name of the metric.
     pub metric: String,
-    /// The median; `None` if most runs didn't count.
+    /// The median; `None` unless most runs were valid.
     pub value: Option<f64>,
-    /// What `value` counts.
+    /// The unit of `value`.
     pub unit: String,
-    /// All that has to be known to compare the figure with another.
+    /// The measurement conditions, as needed to compare the figure with another.
     pub conditions: String,
     /// The figure divided by the baseline's.
     pub ratio: Option<f64>,
-    /// The goal that it is judged by.
+    /// The id of the goal that applies to this row.
     pub goal: Option<String>,
-    /// Whether the goal is met; `None` where there is none.
+    /// Whether the goal is met; `None` if there is no goal.
     pub met: Option<bool>,
 }
 
 impl Row {
-    /// A figure that is compared with no other so far.
+    /// Creates a row without a baseline.
     pub fn new(work: &str, subject: &str, metric: &str, unit: &str, value: Option<f64>) -> Self {
         Self {
             work: work.to_owned(),
@@ -141,17 +141,17 @@ impl Row {
         }
     }
 
-    /// The same figure with its conditions.
+    /// Sets the measurement conditions.
     #[must_use]
     pub fn under(mut self, conditions: &str) -> Self {
         conditions.clone_into(&mut self.conditions);
         self
     }
 
-    /// Compares the figure with a baseline's, and judges it if there is a goal of its name.
+    /// Computes the ratio to a baseline, and checks it against this metric's goal, if any.
     ///
-    /// A figure that couldn't be had where the baseline's could doesn't meet the goal. Without a
-    /// baseline nothing can be judged, and the goal is left without a row.
+    /// A missing figure fails the goal if the baseline has a figure. Without a baseline figure the
+    /// goal can't be checked and is left without a row.
     #[must_use]
     pub fn against(mut self, baseline: &Self) -> Self {
         let Some(base) = baseline.value.filter(|base| *base > 0.0) else { return self };
@@ -165,7 +165,7 @@ impl Row {
     }
 }
 
-/// The median of what was measured: of an even number, the mean of the two in the middle.
+/// Returns the median; for an even count, the mean of the two middle values.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let upper = *values.get(values.len() / 2)?;
@@ -183,18 +183,18 @@ pub struct Report {
 }
 
 impl Report {
-    /// Takes a row.
+    /// Appends a row.
     pub fn push(&mut self, row: Row) {
         self.rows.push(row);
     }
 
-    /// The rows so far.
+    /// Returns the rows so far.
     pub fn rows(&self) -> &[Row] {
         &self.rows
     }
 
-    /// Ends the report: each goal of these works that has no row gets one that isn't met. Returns
-    /// their names.
+    /// Completes the report by adding a failing row for each goal of these workloads that has no
+    /// row. Returns the ids of those goals.
     pub fn complete(&mut self, works: &[&str]) -> Vec<&'static str> {
         let judged: BTreeSet<_> = self.rows.iter().filter_map(|row| row.goal.clone()).collect();
         let mut missing = Vec::new();
@@ -212,13 +212,13 @@ impl Report {
         missing
     }
 
-    /// The rows as a JSON array, one row a line.
+    /// Serializes the rows as a JSON array, one row per line.
     pub fn json(&self) -> serde_json::Result<String> {
         let rows: Vec<_> = self.rows.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
         Ok(format!("[\n{}\n]\n", rows.join(",\n")))
     }
 
-    /// The rows as a table; conditions stand below it, numbered.
+    /// Renders the rows as a table, with the conditions as numbered footnotes.
     pub fn render(&self) -> String {
         let mut notes: Vec<&str> = Vec::new();
         let mut table = Table::new();
@@ -265,7 +265,7 @@ fn cells(row: &Row, note: usize) -> Vec<Cell> {
     ]
 }
 
-/// Three significant digits, or all of the whole ones, in groups of three.
+/// Formats a value with three significant digits, or all integer digits in groups of three.
 fn figure(value: f64) -> String {
     let digits = match value.abs() {
         v if v >= 99.95 => 0,
@@ -367,7 +367,7 @@ mod tests {
     fn goal_names_are_unique_and_belong_to_a_work() {
         let ids: BTreeSet<_> = GOALS.iter().map(|goal| goal.id).collect();
         assert_eq!(ids.len(), GOALS.len());
-        let works = crate::Name::All.works();
+        let works = crate::Name::All.workloads();
         assert!(
             ids.iter().all(|id| id.split_once('/').is_some_and(|(work, _)| works.contains(&work)))
         );

@@ -1,7 +1,7 @@
-//! Who is measured: each subject is some nodes in this process, all connected to all, that read one
-//! topic.
+//! The pub/sub systems under test. Each subject is a fully connected set of nodes in this process,
+//! subscribed to one topic.
 //!
-//! [`Tracker`] is what a subject reports to: which node got which message, and when.
+//! Subjects report to a [`Tracker`], which records which node received which message, and when.
 
 pub(crate) mod aether;
 pub(crate) mod plain;
@@ -14,14 +14,13 @@ use serde::{Deserialize, Serialize};
 
 pub use tracker::{Payloads, Tracker};
 
-/// How long the nodes may take to find each other and to form their gossip mesh.
-const FORMING: Duration = Duration::from_secs(60);
+/// The time limit for the nodes to discover each other and form their gossip mesh.
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Gossipsub's `mesh_n_low`: with fewer neighbours than these a node still looks for more; with as
-/// many it is content.
+/// Gossipsub's `mesh_n_low`: a node grafts more neighbours only while it has fewer than this.
 const MESH_LOW: usize = 5;
 
-/// Who is measured.
+/// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Subject {
@@ -31,7 +30,7 @@ pub enum Subject {
     Plain,
 }
 
-/// What the nodes are connected by.
+/// The transport between the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
@@ -42,7 +41,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Its short name, in metrics and goals.
+    /// Returns the short name used in metrics and goals.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
@@ -50,7 +49,7 @@ impl Transport {
         }
     }
 
-    /// Its parts, in conditions.
+    /// Describes the protocol stack, for a row's conditions.
     pub fn describe(self) -> &'static str {
         match self {
             Self::Tcp => "loopback tcp, noise, yamux",
@@ -66,19 +65,19 @@ impl Transport {
     }
 }
 
-/// What the nodes know of themselves.
+/// Statistics reported by the nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct State {
-    /// Bytes that all nodes have written to their streams: before encryption and the transport's
-    /// own framing.
+    /// The bytes that all nodes have written to their streams, before encryption and transport
+    /// framing.
     pub(crate) sent_bytes: u64,
-    /// Gossip mesh neighbours per node, on average.
+    /// The average number of gossip mesh neighbours per node.
     pub(crate) mesh_degree: f64,
 }
 
-/// Some nodes that are connected, all to all, and subscribed to one topic.
+/// A fully connected set of nodes, subscribed to one topic.
 ///
-/// Node 0 publishes; each other node reports what it gets to the tracker.
+/// Node 0 publishes; the other nodes report their deliveries to the tracker.
 pub(crate) trait Cluster: Sized {
     /// Starts the nodes and returns when their gossip mesh has formed.
     async fn start(
@@ -87,18 +86,18 @@ pub(crate) trait Cluster: Sized {
         tracker: Arc<Tracker>,
     ) -> anyhow::Result<Self>;
 
-    /// Publishes as the subject's users do: returns when the subject has taken the message, and
-    /// waits for as long as it makes its users wait.
+    /// Publishes as an application would: waits out any back-pressure, and returns once the subject
+    /// has accepted the message.
     async fn publish(&self, payload: Vec<u8>, express: bool) -> anyhow::Result<()>;
 
-    /// What the nodes know now.
+    /// Returns the nodes' current statistics.
     async fn state(&self) -> anyhow::Result<State>;
 
     /// Stops all nodes.
     async fn stop(self);
 }
 
-/// How many neighbours each node must have in its gossip mesh before the measurement.
+/// Returns the number of gossip mesh neighbours that each node needs before measuring starts.
 fn enough_neighbours(nodes: usize) -> usize {
     MESH_LOW.min(nodes.saturating_sub(1))
 }
@@ -114,13 +113,12 @@ where
         }
         Ok(())
     };
-    tokio::time::timeout(FORMING, wait)
+    tokio::time::timeout(FORM_TIMEOUT, wait)
         .await
-        .with_context(|| format!("waited {FORMING:?} in vain for {what}"))?
+        .with_context(|| format!("waited {FORM_TIMEOUT:?} in vain for {what}"))?
 }
 
-/// The outbound bytes in libp2p's bandwidth counters, given all counters in the OpenMetrics text
-/// format.
+/// Sums libp2p's outbound bandwidth counters, given all metrics in OpenMetrics text format.
 fn outbound_bytes(metrics: &str) -> u64 {
     let counters = metrics.lines().filter(|line| {
         line.starts_with("libp2p_bandwidth_bytes_total{") && line.contains("direction=\"Outbound\"")

@@ -1,4 +1,4 @@
-//! What can be measured, one module each.
+//! The workloads, one per module.
 
 pub mod blob;
 pub mod cdn;
@@ -12,22 +12,22 @@ pub mod service;
 pub mod soak;
 pub mod transfer;
 
-/// How much is done for each figure.
+/// The number and length of the runs behind each figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// Runs, of which the median is quoted.
+    /// The number of runs; the median is reported.
     pub runs: u32,
-    /// Short runs, for trying.
+    /// Whether to use short runs, for a quick check.
     pub quick: bool,
 }
 
 impl Effort {
-    /// How long a step takes where a figure is of some time.
+    /// Returns the duration of a timed step, in seconds.
     pub fn seconds(self) -> u64 {
         if self.quick { 2 } else { 10 }
     }
 
-    /// What a row's conditions say about it.
+    /// Describes the effort, for a row's conditions.
     pub fn describe(self) -> String {
         let quick = if self.quick { ", quick" } else { "" };
         let build = if cfg!(debug_assertions) { ", debug build" } else { "" };

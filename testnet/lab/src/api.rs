@@ -1,8 +1,8 @@
-//! The client of one node's HTTP API.
+//! A client for one node's HTTP API.
 //!
-//! The lab has its own idea of what the API answers, as a client in another language would: of
-//! each answer it reads what it needs, so that it can drive nodes of other releases too. The node's
-//! own client shares its types with the node, so it would never notice that they have changed.
+//! The lab defines its own response types, as a client in another language would. It reads only the
+//! fields it needs, so that it can also drive nodes of other releases. The node's own client shares
+//! its types with the server, so it would never notice a breaking change.
 
 mod documents;
 mod groups;
@@ -25,65 +25,65 @@ pub use self::{
 };
 use crate::sse::{SseEvent, SseParser};
 
-/// How long a call may take on a machine that runs fifty nodes.
+/// The request timeout, sized for a machine that runs fifty nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// `GET /v1/status`.
+/// The response to `GET /v1/status`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Status {
     /// The node's peer id.
     pub peer: String,
-    /// Where others reach it, each with its peer id.
+    /// The node's addresses, each including its peer id.
     pub addresses: Vec<String>,
-    /// The mesh that it is part of.
+    /// The node's mesh.
     pub mesh: Mesh,
-    /// How many connections it has.
+    /// The number of connections.
     pub connections: usize,
 }
 
 /// A mesh, in a [`Status`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct Mesh {
-    /// Its id, in hexadecimal.
+    /// The mesh id, in hexadecimal.
     pub id: String,
 }
 
-/// One of `GET /v1/peers`.
+/// An element of the response to `GET /v1/peers`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Peer {
-    /// Its peer id.
+    /// The peer's id.
     pub peer: String,
-    /// `alive`, `suspect`, or something else for those that are no members.
+    /// `alive` or `suspect` for members; another value for non-members.
     pub state: String,
-    /// Where it says it can be reached.
+    /// The peer's advertised addresses.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// In how many of the node's topics it is a gossip neighbour, if it is connected.
+    /// The number of the node's topics in which the peer is a gossip neighbour, if connected.
     #[serde(default)]
     pub meshes: Option<usize>,
 }
 
 impl Peer {
-    /// Whether the node holds it for a member, be it in doubt.
+    /// Whether the node considers the peer a member, even a suspect one.
     pub fn is_member(&self) -> bool {
         matches!(self.state.as_str(), "alive" | "suspect")
     }
 }
 
-/// What a worker of the example `pool` answers.
+/// The reply of a worker from the `pool` example.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
-    /// How many primes there are.
+    /// The number of primes.
     pub primes: u64,
-    /// Who counted.
+    /// The name of the worker.
     pub by: String,
 }
 
-/// Why a call has no answer, for people.
+/// A human-readable reason why a call failed.
 #[derive(Clone, Debug)]
 pub struct CallError(pub String);
 
-/// `GET /v1/services`.
+/// The response to `GET /v1/services`.
 #[derive(Debug, Deserialize)]
 struct Services {
     instances: Vec<Instance>,
@@ -96,7 +96,7 @@ struct Instance {
     health: String,
 }
 
-/// The API of one node. Cheap to clone.
+/// A client for one node's API. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Api {
     http: reqwest::Client,
@@ -104,48 +104,48 @@ pub struct Api {
 }
 
 impl Api {
-    /// The API at this URL, through a client that several may share.
+    /// Creates a client for the API at `url`. The HTTP client may be shared.
     pub fn new(http: reqwest::Client, url: impl Into<String>) -> Self {
         Self { http, url: url.into() }
     }
 
-    /// A client that suits: without a proxy, as nodes are on this machine.
+    /// Builds an HTTP client that bypasses proxies, since all nodes are local.
     pub fn client() -> Result<reqwest::Client> {
-        // Without TLS nobody has to be trusted, and some machines have no certificates to read.
+        // Plain HTTP needs no root certificates, and some machines have none to load.
         let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]);
         Ok(builder.connect_timeout(CALL_TIMEOUT).build()?)
     }
 
-    /// Where it is.
+    /// Returns the API's base URL.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Who the node is.
+    /// Returns the node's status.
     pub async fn status(&self) -> Result<Status> {
         self.get("/v1/status").await
     }
 
-    /// Whom the node knows.
+    /// Returns the peers known to the node.
     pub async fn peers(&self) -> Result<Vec<Peer>> {
         self.get("/v1/peers").await
     }
 
-    /// How many instances of a service serve, as the node knows.
+    /// Returns the number of serving instances of a service known to the node.
     pub async fn serving(&self, service: &str) -> Result<usize> {
         let known: Services = self.get("/v1/services").await?;
         let serves = |each: &&Instance| each.service == service && each.health == "serving";
         Ok(known.instances.iter().filter(serves).count())
     }
 
-    /// The peer ids of those who serve it, as the node knows.
+    /// Returns the peer ids of all instances of a service known to the node.
     pub async fn servers(&self, service: &str) -> Result<Vec<String>> {
         let known: Services = self.get("/v1/services").await?;
         let serving = known.instances.into_iter().filter(|each| each.service == service);
         Ok(serving.map(|each| each.peer).collect())
     }
 
-    /// Calls a service with a number, idempotently.
+    /// Makes an idempotent service call with a number as its argument.
     pub async fn call(
         &self,
         service: &str,
@@ -168,7 +168,7 @@ impl Api {
         answer.await.map_err(|error| CallError(format!("{error:#}")))
     }
 
-    /// Adds a file of this machine as a blob, and gives its id.
+    /// Adds a local file as a blob and returns its id.
     pub async fn add_blob(&self, path: &Path) -> Result<String> {
         let call = self.http.post(format!("{}/v1/blobs/add", self.url));
         let body = serde_json::json!({ "path": path }).to_string();
@@ -178,13 +178,13 @@ impl Api {
         Ok(id.to_owned())
     }
 
-    /// Has a blob on the node, and hears how many bytes are there.
+    /// Fetches a blob to the node, reporting the bytes received to `progress`.
     pub async fn get_blob(&self, id: &str, progress: impl FnMut(u64)) -> Result<()> {
         let call = self.http.post(format!("{}/v1/blobs/{id}/get", self.url));
         self.follow(call, progress).await.map(drop)
     }
 
-    /// Whether the node has all of a blob of this size.
+    /// Whether the node has the complete blob, with this size.
     pub async fn has_blob(&self, id: &str, size: u64) -> Result<bool> {
         let held: Value = self.get("/v1/blobs").await?;
         let blobs = held["blobs"].as_array().context("the node lists blobs")?;
@@ -193,7 +193,7 @@ impl Api {
         Ok(blobs.iter().any(is_whole))
     }
 
-    /// A counter of the node's metrics.
+    /// Returns the value of a counter from the node's metrics.
     pub async fn metric(&self, name: &str) -> Result<u64> {
         let call = self.http.get(format!("{}/metrics", self.url)).timeout(CALL_TIMEOUT);
         let text = check(call.send().await?).await?.text().await?;
@@ -202,7 +202,7 @@ impl Api {
         value.with_context(|| format!("the node has no counter {name}"))
     }
 
-    /// Reads the events of a transfer to its end, and gives what the last one says.
+    /// Reads a transfer's events to the end, and returns the data of the last one.
     async fn follow(
         &self,
         call: reqwest::RequestBuilder,
@@ -221,7 +221,7 @@ impl Api {
         bail!("{} has ended a transfer", self.url)
     }
 
-    /// Publishes each of these as a message.
+    /// Publishes each string as a message.
     pub async fn publish(&self, topic: &str, messages: &[String]) -> Result<()> {
         let mut body = String::new();
         for message in messages {
@@ -237,7 +237,7 @@ impl Api {
         check(call.send().await?).await.map(drop)
     }
 
-    /// Subscribes to a topic. When this returns, the subscription stands.
+    /// Subscribes to a topic. The subscription is active when this returns.
     pub async fn subscribe(&self, topic: &str) -> Result<Events> {
         let call = self.http.get(format!("{}/v1/topics/{topic}/messages?echo=false", self.url));
         let response = tokio::time::timeout(CALL_TIMEOUT, call.send()).await??;
@@ -269,7 +269,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// The next event; `None` when the node ended the stream.
+    /// Returns the next event, or `None` once the node has closed the stream.
     pub async fn next(&mut self) -> Result<Option<SseEvent>> {
         loop {
             if let Some(event) = self.ready.pop_front() {

@@ -1,4 +1,4 @@
-//! The processes: started, killed, restarted, and ended whatever happens.
+//! The node processes: starting, killing, restarting, and guaranteed cleanup.
 
 use std::{
     fs::{self, File},
@@ -15,12 +15,12 @@ use tempfile::TempDir;
 
 use crate::{api::Api, leash};
 
-/// How often a file or a node is asked again.
+/// The interval for polling a file or a node.
 const POLL: Duration = Duration::from_millis(50);
-/// How much of a dead node's log is shown, in lines.
+/// The number of log lines shown when a node dies.
 const LOG_LINES: usize = 15;
 
-/// The file in a data folder that says where the node's API is.
+/// The file in a data folder that holds the URL of the node's API.
 #[derive(Debug, Deserialize)]
 struct ApiFile {
     api: String,
@@ -32,13 +32,13 @@ struct ApiFile {
 pub struct Node {
     /// `node0`, `node1`, and so on.
     pub name: String,
-    /// Its data folder, kept over restarts.
+    /// The node's data folder, which persists across restarts.
     pub data: PathBuf,
-    /// What it logged, over all its lives.
+    /// The log file, shared by all incarnations.
     pub log: PathBuf,
-    /// Its peer id.
+    /// The node's peer id.
     pub peer: String,
-    /// Where it listens in this life, each with its peer id.
+    /// The listen addresses of the current incarnation, each including the peer id.
     pub addresses: Vec<String>,
     settings: Vec<(String, String)>,
     api: Option<Api>,
@@ -55,24 +55,24 @@ impl Node {
         Ok(Self { name, data, log, peer, addresses, settings, api: None, child: None })
     }
 
-    /// Its API.
+    /// Returns the client for the node's API.
     pub fn api(&self) -> Result<&Api> {
         self.api.as_ref().with_context(|| format!("{} isn't running", self.name))
     }
 
-    /// Its process id, while it runs.
+    /// Returns the process id, if the node is running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Fails if the process ended though nobody killed it, and shows why.
+    /// Fails with the tail of the log if the process exited without being killed.
     fn check(&mut self) -> Result<()> {
         let Some(child) = &mut self.child else { return Ok(()) };
         let Some(status) = child.try_wait()? else { return Ok(()) };
         bail!("{} ended by itself ({status}); it logged:\n{}", self.name, tail(&self.log))
     }
 
-    /// Kills the process with -9, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     fn kill(&mut self) -> io::Result<()> {
         self.api = None;
         let Some(mut child) = self.child.take() else { return Ok(()) };
@@ -81,7 +81,7 @@ impl Node {
     }
 }
 
-/// The last lines of a log.
+/// Returns the last lines of a log.
 fn tail(log: &Path) -> String {
     let text = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
@@ -89,8 +89,8 @@ fn tail(log: &Path) -> String {
     lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
 }
 
-/// Nodes in processes of their own. Dropping it kills them with -9, and removes their folders
-/// unless they were given a place.
+/// A set of node processes. Dropping the cluster kills them with SIGKILL, and removes their folders
+/// unless a location was given.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -113,10 +113,10 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Makes folders for so many nodes: in `data`, where they stay, or in a temporary place.
+    /// Creates folders for `count` nodes: in `data`, where they persist, or in a temporary folder.
     ///
-    /// `aether` is the program that a node is, `leash` the lab's own (see [`leash`](mod@leash)),
-    /// and `mesh` the name of the mesh, which must be nobody else's.
+    /// `aether` is the node executable and `leash` the lab's own (see [`leash`](mod@leash)). `mesh`
+    /// is the mesh name, which must be unique.
     pub fn new(
         count: usize,
         mesh: &str,
@@ -140,56 +140,55 @@ impl Cluster {
         Ok(Self { nodes, aether, leash, mesh, http, folder, _temporary: temporary })
     }
 
-    /// The nodes, the first of which is the seed of the others.
+    /// Returns the nodes. The first is the seed for the others.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The program that a node is.
+    /// Returns the path of the node executable.
     pub fn aether(&self) -> &Path {
         &self.aether
     }
 
-    /// The lab's own program.
+    /// Returns the path of the lab's own executable.
     pub(crate) fn leash(&self) -> &Path {
         &self.leash
     }
 
-    /// The name of the mesh.
+    /// Returns the name of the mesh.
     pub(crate) fn mesh(&self) -> &str {
         &self.mesh
     }
 
-    /// Where data and logs are.
+    /// Returns the folder with the nodes' data and logs.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// How many there are.
+    /// Returns the number of nodes.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Whether there are none.
+    /// Whether the cluster has no nodes.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Gives a node these settings, by their names in the environment, and none else, from its next
-    /// start on.
+    /// Replaces a node's settings, given as environment variables. Takes effect at its next start.
     pub fn configure(&mut self, node: usize, settings: &[(&str, String)]) {
         let owned = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
         self.nodes[node].settings = owned.collect();
     }
 
-    /// Starts all nodes: the first, and when it listens the others at once.
+    /// Starts the first node and, once it listens, all others concurrently.
     pub async fn start(&mut self, timeout: Duration) -> Result<()> {
         let all: Vec<usize> = (0..self.len()).collect();
         self.launch(&all[..1], timeout).await?;
         self.launch(&all[1..], timeout).await
     }
 
-    /// Kills these nodes with -9, all at once, and waits until they are gone.
+    /// Kills these nodes simultaneously with SIGKILL, and waits for them to exit.
     pub fn kill(&mut self, which: &[usize]) -> Result<()> {
         for &index in which {
             let node = &mut self.nodes[index];
@@ -204,17 +203,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops a node where it is (SIGSTOP): it is there, and says and hears nothing.
+    /// Suspends a node with SIGSTOP: the process exists, but neither sends nor receives.
     pub fn stop(&self, index: usize) -> Result<()> {
         self.signal(index, "STOP")
     }
 
-    /// Has a node go on that was stopped.
+    /// Resumes a suspended node.
     pub fn go_on(&self, index: usize) -> Result<()> {
         self.signal(index, "CONT")
     }
 
-    /// Sends a signal by the system's own tool: the standard library has only the hardest one.
+    /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
     fn signal(&self, index: usize, name: &str) -> Result<()> {
         let node = &self.nodes[index];
         let pid = node.pid().with_context(|| format!("{} doesn't run", node.name))?;
@@ -223,25 +222,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts nodes that don't run, with the data that they have, and waits until they answer.
-    /// Each is told the address that the first node has by now, and none other.
+    /// Starts stopped nodes with their existing data, and waits until they respond. Their only seed
+    /// is the first node's current address.
     pub async fn launch(&mut self, which: &[usize], timeout: Duration) -> Result<()> {
         for &index in which {
             self.spawn(index).with_context(|| format!("can't start {}", self.nodes[index].name))?;
         }
-        let answers = async {
+        let ready = async {
             for &index in which {
-                self.answers(index).await?;
+                self.wait_until_ready(index).await?;
             }
             Ok(())
         };
-        match tokio::time::timeout(timeout, answers).await {
+        match tokio::time::timeout(timeout, ready).await {
             Ok(result) => result,
             Err(_) => bail!("not all nodes answered within {timeout:?} of their start"),
         }
     }
 
-    /// Starts a node that doesn't run, and kills it with -9 after a time, be it ready or not.
+    /// Starts a stopped node and kills it with SIGKILL after `time`, ready or not.
     pub async fn launch_briefly(&mut self, index: usize, time: Duration) -> Result<()> {
         self.spawn(index).with_context(|| format!("can't start {}", self.nodes[index].name))?;
         tokio::time::sleep(time).await;
@@ -256,7 +255,7 @@ impl Cluster {
         command.args(["run", "--preset", "local", "--api", "127.0.0.1:0", "--mesh", &self.mesh]);
         command.args(["--log-format", "json", "--data"]).arg(&node.data);
         command.args(seed.iter().flat_map(|seed| ["--seed", seed]));
-        // What the user has configured for a node of their own is none of ours.
+        // Don't inherit the user's own node settings.
         for (key, _) in std::env::vars_os() {
             if key.as_encoded_bytes().starts_with(b"AETHER_") {
                 command.env_remove(key);
@@ -265,19 +264,19 @@ impl Cluster {
         command.envs(node.settings.iter().map(|(key, value)| (key, value)));
         command.env("XDG_CONFIG_HOME", &node.data);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // A Ctrl-C is for the lab, which ends its nodes in its own way.
+        // Ctrl-C should reach only the lab, which stops its nodes itself.
         command.process_group(0);
         self.nodes[index].child = Some(command.spawn()?);
         Ok(())
     }
 
-    /// Waits until a node that was started has written where its API is, and says who it is.
-    async fn answers(&mut self, index: usize) -> Result<()> {
+    /// Waits until a started node has written `api.json`, then fetches its id and addresses.
+    async fn wait_until_ready(&mut self, index: usize) -> Result<()> {
         let node = &mut self.nodes[index];
         let file = node.data.join("api.json");
         let url = loop {
             node.check()?;
-            // The file of an earlier life names another process.
+            // A file left by an earlier incarnation has a different pid.
             let found = fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
             match found {
                 Some(ApiFile { api, pid }) if Some(pid) == node.pid() => break api,
@@ -291,7 +290,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Fails if a node ended by itself.
+    /// Fails if a node exited unexpectedly.
     pub fn check(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::check)
     }

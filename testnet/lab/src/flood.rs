@@ -1,12 +1,12 @@
-//! A flooder: what a stranger without manners does to one node, over its own libp2p.
+//! A flooder: a malicious peer that attacks one node through its own libp2p stack.
 //!
-//! It speaks to the transports and not through a swarm, so that it keeps none of a swarm's limits,
-//! answers nothing that it is asked, and can leave each exchange where that is dearest for the
-//! other end. Each connection has an identity of its own, and one that is closed is replaced.
+//! The flooder uses the transports directly rather than a swarm. It therefore ignores a swarm's
+//! limits, answers no requests, and can abandon each exchange at the point most expensive for the
+//! target. Each connection has its own identity, and closed connections are replaced.
 
+mod attack;
 mod peer;
-mod speech;
-mod turn;
+mod stream_plan;
 
 use std::{
     sync::{
@@ -22,105 +22,105 @@ use anyhow::{Context as _, Result};
 use libp2p::Multiaddr;
 use tokio::sync::oneshot;
 
-pub use self::turn::Turn;
+pub use self::attack::Attack;
 
-/// How long the end of a flood may take.
-const CLOSING: Duration = Duration::from_millis(200);
+/// The time allowed for connections to close after a flood.
+const CLOSE_GRACE: Duration = Duration::from_millis(200);
 
-/// Whom a flooder floods.
+/// The node to flood.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Where the node listens, by each transport that is to be tried.
+    /// The node's listen addresses, for each transport to use.
     pub addresses: Vec<Multiaddr>,
-    /// The mesh as protocol names have it.
+    /// The mesh id as it appears in protocol names.
     pub mesh: String,
-    /// A blob that the node holds, and its size in bytes.
+    /// A blob that the node stores, and its size in bytes.
     pub blob: (BlobId, u64),
 }
 
-/// How many of something were tried, and how many there were at a time.
+/// Counts of attempted and concurrently open connections or streams.
 #[derive(Debug, Default)]
 pub struct Count {
     tried: AtomicUsize,
     open: AtomicUsize,
-    most: AtomicUsize,
+    peak: AtomicUsize,
 }
 
 impl Count {
-    /// How many were tried.
+    /// Returns the number of attempts.
     pub fn tried(&self) -> usize {
         self.tried.load(Ordering::Relaxed)
     }
 
-    /// How many there were at most at a time.
+    /// Returns the peak number open at the same time.
     pub fn most(&self) -> usize {
-        self.most.load(Ordering::Relaxed)
+        self.peak.load(Ordering::Relaxed)
     }
 
-    fn another(&self) {
+    fn record_attempt(&self) {
         self.tried.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One is open until this is dropped.
-    fn open(&self) -> Open<'_> {
+    /// Counts one as open until the returned guard is dropped.
+    fn open(&self) -> OpenGuard<'_> {
         let open = self.open.fetch_add(1, Ordering::Relaxed) + 1;
-        self.most.fetch_max(open, Ordering::Relaxed);
-        Open(self)
+        self.peak.fetch_max(open, Ordering::Relaxed);
+        OpenGuard(self)
     }
 }
 
-struct Open<'a>(&'a Count);
+struct OpenGuard<'a>(&'a Count);
 
-impl Drop for Open<'_> {
+impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// What a flooder has done.
+/// A flooder's statistics.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// Connections, those included that never end their handshake.
+    /// Connections, including those that never complete their handshake.
     pub connections: Count,
-    /// Streams. One counts as open once the other end has agreed to its protocol, or, if none is
-    /// ever named, once its beginning is written.
+    /// Streams. A stream counts as open once the target has accepted its protocol or, if it never
+    /// names one, once its first bytes are written.
     pub streams: Count,
-    /// Bytes said on streams once their protocol was agreed.
+    /// Bytes sent on streams after protocol negotiation.
     pub said: AtomicUsize,
 }
 
-/// A flooder at work, on a thread of its own: whoever measures has another. Dropping it ends its
+/// A running flooder. It has its own thread, separate from the measurements. Dropping it closes its
 /// connections.
 #[derive(Debug)]
 pub struct Flood {
     tally: Arc<Tally>,
-    end: Option<oneshot::Sender<()>>,
+    stop: Option<oneshot::Sender<()>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
 impl Flood {
-    /// Begins a turn.
-    pub fn start(turn: Turn, target: Target) -> Result<Self> {
+    /// Starts an attack.
+    pub fn start(attack: Attack, target: Target) -> Result<Self> {
         let tally = Arc::<Tally>::default();
-        let (end, ended) = oneshot::channel();
+        let (end, stopped) = oneshot::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let counts = tally.clone();
         let flood = move || {
             runtime.block_on(async {
                 tokio::select! {
-                    _ = ended => {}
-                    () = turn.run(target, counts) => {}
+                    _ = stopped => {}
+                    () = attack.run(target, counts) => {}
                 }
-                // For QUIC to say that its connections are closed.
-                tokio::time::sleep(CLOSING).await;
+                // Give QUIC time to notify the target that the connections are closed.
+                tokio::time::sleep(CLOSE_GRACE).await;
             });
         };
         let thread = thread::Builder::new().name("flood".to_owned()).spawn(flood);
         let thread = thread.context("can't start a thread")?;
-        Ok(Self { tally, end: Some(end), thread: Some(thread) })
+        Ok(Self { tally, stop: Some(end), thread: Some(thread) })
     }
 
-    /// What it has done until now.
+    /// Returns the statistics so far.
     pub fn tally(&self) -> &Tally {
         &self.tally
     }
@@ -128,13 +128,17 @@ impl Flood {
 
 impl Drop for Flood {
     fn drop(&mut self) {
-        drop(self.end.take());
+        drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // What it has measured is in the tally, also if it panicked.
+            // The tally holds the thread's results even if it panicked.
             let _ = thread.join();
         }
     }
 }
+
+#[deprecated = "renamed to `Attack`"]
+#[doc(hidden)]
+pub type Turn = Attack;
 
 #[cfg(test)]
 mod tests {

@@ -1,18 +1,18 @@
-//! Hosts on one machine, with the networks between them that people have.
+//! Virtual hosts on one machine, connected by realistic networks.
 //!
-//! A [`World`] has an Internet of its own, which leads nowhere else: public hosts, and sites behind
-//! routers that translate addresses: a home, an office. Cables can be pulled, addresses changed,
-//! packets lost. It is made of Linux's namespaces, and all of it is gone when it is dropped, and
-//! also if the program that made it is killed: what runs on its hosts dies with it.
+//! A [`World`] is an isolated Internet with public hosts and with sites behind NAT routers, such as
+//! homes and offices. Tests can disconnect hosts, change addresses and drop packets. A world is
+//! built from Linux namespaces. It is torn down, with all processes on its hosts, when it is
+//! dropped or the program that created it is killed.
 //!
-//! It needs Linux, `unshare` and `nsenter` (util-linux), `ip` (iproute2), `nft` (nftables), and to
-//! be allowed to make namespaces: [`World::new`] says so if one is missing.
+//! Requires Linux, `unshare` and `nsenter` (util-linux), `ip` (iproute2), `nft` (nftables), and
+//! permission to create namespaces. [`World::new`] fails if any of these is missing.
 //!
-//! | who | has |
+//! | host or network | addresses |
 //! |---|---|
 //! | the n-th public host | 203.0.113.(9 + n), 2001:db8::(9 + n), or both |
 //! | the n-th site's router | 203.0.113.(100 + n), and after the m-th move of a site 198.51.100.m |
-//! | the hosts there | 192.168.n.2, 192.168.n.3 … |
+//! | the n-th site's hosts | 192.168.n.2, 192.168.n.3 … |
 //! | between two routers of a site | 100.64.n.0/24 |
 //!
 //! ```no_run
@@ -29,37 +29,38 @@
 //! # }
 //! ```
 
-mod keeper;
+mod shell;
 
 use std::{ffi::OsStr, fmt::Write as _, io, process::Command};
 
-use self::keeper::Keeper;
+use self::shell::NamespaceShell;
 
-/// How a router translates addresses.
+/// A router's NAT behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nat {
-    /// A host keeps its port, whomever it talks to, if no other host there has it: others can be
-    /// told where it is, and both ends get through by sending at once. Most homes.
+    /// Preserves a host's port for all destinations, unless another host at the site uses it. The
+    /// mapping can be advertised, so hole punching works. Typical of homes.
     PortKeeping,
-    /// Each connection has a port of its own: nobody gets through. Offices, and some carriers.
+    /// Maps each connection to its own port, so hole punching fails. Typical of offices and some
+    /// carriers.
     Symmetric,
 }
 
-/// By what a public host is reached.
+/// The IP versions of a public host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ip {
-    /// IPv4 alone.
+    /// IPv4 only.
     V4,
-    /// IPv6 alone.
+    /// IPv6 only.
     V6,
-    /// Either.
+    /// Dual stack.
     Both,
 }
 
-/// Hosts and what is between them.
+/// A set of hosts and the networks between them.
 #[derive(Debug)]
 pub struct World {
-    keeper: Keeper,
+    shell: NamespaceShell,
     public: u8,
     sites: u8,
     moves: u8,
@@ -69,16 +70,16 @@ pub struct World {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     name: String,
-    /// The shell that holds the namespaces.
-    keeper: u32,
-    /// Those between it and the Internet, the nearest first.
+    /// The pid of the shell that holds the namespaces.
+    shell_pid: u32,
+    /// The routers between the host and the Internet, nearest first.
     routers: Vec<String>,
-    /// What its device has to be told whenever it goes up: addresses and routes go with it.
+    /// The script that restores addresses and routes, which are lost when the device goes down.
     settings: String,
 }
 
-/// A namespace with a device whose cable leads to a bridge.
-fn plugged(name: &str, device: &str, bridge: &str) -> String {
+/// Returns a script that connects a namespace to a bridge through a veth device.
+fn attach_script(name: &str, device: &str, bridge: &str) -> String {
     format!(
         "ip link add {name}-{device} type veth peer name {device} netns {name}
          ip link set {name}-{device} master {bridge} up
@@ -87,17 +88,17 @@ fn plugged(name: &str, device: &str, bridge: &str) -> String {
 }
 
 impl World {
-    /// An Internet without hosts.
+    /// Creates an Internet without hosts.
     ///
     /// # Errors
-    /// This machine doesn't let the program make namespaces, or lacks one of the programs.
+    /// Fails if creating namespaces isn't permitted, or a required program is missing.
     pub fn new() -> io::Result<Self> {
-        let mut keeper = Keeper::new()?;
-        keeper.run("ip link add internet type bridge && ip link set internet up")?;
-        Ok(Self { keeper, public: 0, sites: 0, moves: 0 })
+        let mut shell = NamespaceShell::new()?;
+        shell.run("ip link add internet type bridge && ip link set internet up")?;
+        Ok(Self { shell, public: 0, sites: 0, moves: 0 })
     }
 
-    /// Makes a host on a bridge.
+    /// Creates a host on a bridge.
     fn host(
         &mut self,
         name: String,
@@ -105,27 +106,27 @@ impl World {
         settings: String,
         routers: &[String],
     ) -> io::Result<Host> {
-        let plugged = plugged(&name, "eth0", bridge);
-        self.keeper.run(&format!(
+        let plugged = attach_script(&name, "eth0", bridge);
+        self.shell.run(&format!(
             "ip netns add {name}\nip -n {name} link set lo up\n{plugged}{settings}"
         ))?;
-        Ok(Host { name, keeper: self.keeper.pid, routers: routers.to_vec(), settings })
+        Ok(Host { name, shell_pid: self.shell.pid, routers: routers.to_vec(), settings })
     }
 
-    /// One more host that everybody reaches by IPv4, and its address.
+    /// Adds a public IPv4 host, and returns it with its address.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn public(&mut self) -> io::Result<(Host, String)> {
         let (host, mut addresses) = self.public_by(Ip::V4)?;
         Ok((host, addresses.remove(0)))
     }
 
-    /// One more host that everybody reaches who has the same kind of address, and its addresses,
-    /// IPv4 first.
+    /// Adds a public host, reachable from all hosts with the same IP version, and returns it with
+    /// its addresses, IPv4 first.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn public_by(&mut self, ip: Ip) -> io::Result<(Host, Vec<String>)> {
         let (name, n) = (format!("pub{}", self.public), 10 + self.public);
         self.public = next(self.public, 90)?;
@@ -144,20 +145,20 @@ impl World {
         Ok((self.host(name, "internet", settings, &[])?, addresses))
     }
 
-    /// One more host behind a router of its own, which lets nobody in unasked.
+    /// Adds a host behind its own router, which blocks unsolicited inbound traffic.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn home(&mut self, nat: Nat) -> io::Result<Host> {
         Ok(self.site(&[nat], 1)?.remove(0))
     }
 
-    /// One more local network with so many hosts, which reach each other directly and by multicast.
-    /// Its way out leads through these routers, the nearest first, none of which lets anybody in
-    /// unasked. Without routers there is no way out.
+    /// Adds a LAN whose hosts reach each other directly and by multicast. Its uplink passes through
+    /// `routers`, nearest first, each of which blocks unsolicited inbound traffic. Without routers
+    /// the LAN is isolated.
     ///
     /// # Errors
-    /// The system refuses it, or there are more than 250 hosts.
+    /// Fails if the OS rejects the change, or there are more than 250 hosts.
     pub fn site(&mut self, routers: &[Nat], hosts: u8) -> io::Result<Vec<Host>> {
         self.sites = next(self.sites, 100)?;
         let n = self.sites;
@@ -171,7 +172,7 @@ impl World {
         };
         for k in 0..routers.len().max(1) {
             let bridge = bridge(k);
-            self.keeper
+            self.shell
                 .run(&format!("ip link add {bridge} type bridge; ip link set {bridge} up"))?;
         }
         let mut names = Vec::new();
@@ -182,8 +183,8 @@ impl World {
                 false => (format!("{}.2", network(k + 1)), format!("via {}.1", network(k + 1))),
             };
             let [lan, out] =
-                [("lan", k), ("wan", k + 1)].map(|(d, k)| plugged(&name, d, &bridge(k)));
-            self.keeper.run(&format!(
+                [("lan", k), ("wan", k + 1)].map(|(d, k)| attach_script(&name, d, &bridge(k)));
+            self.shell.run(&format!(
                 "ip netns add {name}\n{lan}{out}
                  ip -n {name} link set lo up
                  ip -n {name} addr add {inner}.1/24 dev lan
@@ -191,7 +192,7 @@ impl World {
                  ip -n {name} route add default {way}
                  {rules}",
                 inner = network(k),
-                rules = translate(&name, *nat),
+                rules = nat_script(&name, *nat),
             ))?;
             names.push(name);
         }
@@ -206,15 +207,15 @@ impl World {
         hosts.collect()
     }
 
-    /// One more host that has a private address alone, to which a public one is forwarded, as in
-    /// most clouds; and that public address.
+    /// Adds a host with only a private address, to which a public address is forwarded, as in most
+    /// clouds. Returns the host and the public address.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn cloud(&mut self) -> io::Result<(Host, String)> {
         let host = self.home(Nat::PortKeeping)?;
         let (router, n) = (&host.routers[0], self.sites);
-        self.keeper.run(&format!(
+        self.shell.run(&format!(
             "ip netns exec {router} nft 'flush chain ip site through
              add chain ip site inward {{ type nat hook prerouting priority -100; }}
              add rule ip site inward iifname wan dnat to 192.168.{n}.2'"
@@ -222,30 +223,30 @@ impl World {
         Ok((host, format!("203.0.113.{}", 100 + n)))
     }
 
-    /// Pulls a host's cable.
+    /// Disconnects a host from its network.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn cut(&mut self, host: &Host) -> io::Result<()> {
-        self.keeper.run(&format!("ip -n {} link set eth0 down", host.name))
+        self.shell.run(&format!("ip -n {} link set eth0 down", host.name))
     }
 
-    /// Puts it in again.
+    /// Reconnects a host to its network.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn heal(&mut self, host: &Host) -> io::Result<()> {
-        self.keeper.run(&format!("ip -n {} link set eth0 up\n{}", host.name, host.settings))
+        self.shell.run(&format!("ip -n {} link set eth0 up\n{}", host.name, host.settings))
     }
 
-    /// Gives a host's site another public address, as providers do at night.
+    /// Gives a host's site a new public address, as ISPs do overnight.
     ///
     /// # Errors
-    /// It is at no site with a way out, or the system refuses it.
+    /// Fails if the host is not behind a router, or the OS rejects the change.
     pub fn move_home(&mut self, host: &Host) -> io::Result<()> {
         let router = host.routers.last().ok_or(io::ErrorKind::InvalidInput)?;
         self.moves = next(self.moves, 254)?;
-        self.keeper.run(&format!(
+        self.shell.run(&format!(
             "ip -n {router} addr flush dev wan
              ip -n {router} addr add 198.51.100.{}/24 dev wan
              ip -n {router} route replace default dev wan",
@@ -253,27 +254,27 @@ impl World {
         ))
     }
 
-    /// From now on the router of a host's site lets nothing out but TCP to this port.
+    /// Makes the router of a host's site block all outbound traffic except TCP to `port`.
     ///
     /// # Errors
-    /// It is at no site with a way out, or the system refuses it.
+    /// Fails if the host is not behind a router, or the OS rejects the change.
     pub fn let_out_only(&mut self, host: &Host, port: u16) -> io::Result<()> {
         let router = host.routers.first().ok_or(io::ErrorKind::InvalidInput)?;
-        self.keeper.run(&format!(
+        self.shell.run(&format!(
             "for what in 'meta l4proto != tcp' 'tcp dport != {port}'; do
                  ip netns exec {router} nft add rule ip site through iifname lan $what drop
              done"
         ))
     }
 
-    /// From now on so many of a hundred packets to and from a host are lost.
+    /// Starts dropping `percent` percent of the packets to and from a host.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// Fails if the OS rejects the change.
     pub fn lose(&mut self, host: &Host, percent: u8) -> io::Result<()> {
         let name = &host.name;
         let lose = format!("numgen random mod 100 < {percent} drop");
-        self.keeper.run(&format!(
+        self.shell.run(&format!(
             "nft -f - <<'RULES'
              table bridge {name} {{
                  chain through {{
@@ -288,7 +289,7 @@ impl World {
     }
 }
 
-/// One more of at most so many.
+/// Increments `count`, or fails if it has reached `most`.
 fn next(count: u8, most: u8) -> io::Result<u8> {
     if count == most {
         return Err(io::Error::other(format!("a world has {most} of these at most")));
@@ -296,8 +297,8 @@ fn next(count: u8, most: u8) -> io::Result<u8> {
     Ok(count + 1)
 }
 
-/// Makes a router of a namespace that has the devices `lan` and `wan`.
-fn translate(name: &str, nat: Nat) -> String {
+/// Returns a script that turns a namespace with the devices `lan` and `wan` into a NAT router.
+fn nat_script(name: &str, nat: Nat) -> String {
     let masquerade = match nat {
         Nat::PortKeeping => "masquerade",
         Nat::Symmetric => "masquerade fully-random",
@@ -326,7 +327,7 @@ impl Host {
     /// A command that runs there.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
-        command.args(["--all", "--target", &self.keeper.to_string()]);
+        command.args(["--all", "--target", &self.shell_pid.to_string()]);
         command.args(["ip", "netns", "exec", &self.name]).arg(program);
         command
     }

@@ -1,4 +1,4 @@
-//! What a stage works with.
+//! The shared context of the stages.
 
 use std::{
     collections::BTreeSet,
@@ -16,39 +16,39 @@ use rand_chacha::{
 use crate::{
     api::Peer,
     cluster::Cluster,
+    convergence::{bare, components, mutual_edges, roster_problem},
     report::{Report, float},
-    settled::{bare, both_ways, components, wrong_members},
     traffic::{Outcome, Traffic},
 };
 
-/// The topic that a lab's nodes read.
+/// The topic that a lab's nodes subscribe to.
 pub const TOPIC: &str = "tour";
 
-/// What a lab is told.
+/// The configuration of a lab.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The program that a node is.
+    /// The node executable.
     pub aether: PathBuf,
-    /// The lab's own program, which becomes a node on a [leash](crate::leash).
+    /// The lab's own executable, which launches each node on a [leash](crate::leash).
     pub leash: PathBuf,
-    /// How many nodes, two at least.
+    /// The number of nodes, at least two.
     pub nodes: usize,
-    /// Decides whatever is drawn: which nodes are killed, and for how long.
+    /// The seed for all random choices: which nodes are killed, and for how long.
     pub seed: u64,
-    /// What the nodes publish, over and over.
+    /// The lines that the nodes publish, in a cycle.
     pub lines: Vec<String>,
-    /// Where to keep data folders and logs, instead of in a temporary place.
+    /// A folder for data folders and logs, instead of a temporary one.
     pub data: Option<PathBuf>,
 }
 
-/// A cluster with traffic through it, and the report on both.
+/// A cluster, the traffic through it, and the report on both.
 #[derive(Debug)]
 pub struct Lab {
     /// The nodes.
     pub cluster: Cluster,
-    /// What they say to each other.
+    /// The messages that the nodes exchange.
     pub traffic: Traffic,
-    /// What was measured.
+    /// The measurements.
     pub report: Report,
     rng: ChaCha12Rng,
     lines: Vec<String>,
@@ -56,13 +56,13 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// A lab where nothing runs yet.
+    /// Creates a lab without starting any nodes.
     pub fn new(options: Options) -> Result<Self> {
         let Options { aether, leash, nodes, seed, lines, data } = options;
         if nodes < 2 || lines.is_empty() {
             bail!("a lab needs two nodes and one line of input at least");
         }
-        // Two labs with the same seed side by side must not meet.
+        // Concurrent labs with the same seed must not join the same mesh.
         let mesh = format!("lab-{seed}-{}", std::process::id());
         Ok(Self {
             cluster: Cluster::new(nodes, &mesh, aether, leash, data.as_deref())?,
@@ -74,24 +74,24 @@ impl Lab {
         })
     }
 
-    /// How long anything is waited for. Only a defect takes so long, on any machine that can run
-    /// so many nodes at all.
+    /// Returns the time limit for any wait. On a machine that can run this many nodes at all, only
+    /// a bug exceeds it.
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(60 + 3 * u64::try_from(self.nodes()).unwrap_or(0))
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub fn nodes(&self) -> usize {
         self.cluster.len()
     }
 
-    /// A number below `bound`, which is small, by the seed.
+    /// Returns a seeded random number below `bound`, which must be small.
     pub fn draw(&mut self, bound: usize) -> usize {
         let drawn = usize::try_from(self.rng.next_u32()).expect("usize has 32 bits at least");
         drawn % bound.max(1)
     }
 
-    /// So many different nodes, by the seed.
+    /// Returns a seeded random choice of `count` distinct nodes.
     pub fn draw_nodes(&mut self, count: usize) -> Vec<usize> {
         let mut left: Vec<usize> = (0..self.nodes()).collect();
         let count = count.min(left.len());
@@ -103,20 +103,20 @@ impl Lab {
         drawn
     }
 
-    /// Kills nodes with -9.
+    /// Kills nodes with SIGKILL.
     pub fn kill(&mut self, which: &[usize]) -> Result<()> {
         which.iter().for_each(|node| self.traffic.detach(*node));
         self.cluster.kill(which)
     }
 
-    /// Waits until every node lists every other as an alive member, and nobody else, with the
-    /// addresses of its present life.
+    /// Waits until every node lists exactly the other nodes as alive members, each with the
+    /// addresses of its current incarnation.
     pub async fn wait_for_members(&mut self) -> Result<()> {
         self.until(async |lab| {
             for node in 0..lab.nodes() {
                 let peers = lab.peers(node).await?;
-                if let Some(wrong) = wrong_members(node, lab.cluster.nodes(), &peers) {
-                    return Ok(Some(wrong));
+                if let Some(problem) = roster_problem(node, lab.cluster.nodes(), &peers) {
+                    return Ok(Some(problem));
                 }
             }
             Ok(None)
@@ -124,7 +124,7 @@ impl Lab {
         .await
     }
 
-    /// Waits until these nodes hold none of those for members.
+    /// Waits until none of the `watchers` lists any of the `dead` as a member.
     pub async fn wait_for_deaths(&mut self, watchers: &[usize], dead: &[usize]) -> Result<()> {
         let dead: Vec<String> =
             dead.iter().map(|&i| self.cluster.nodes()[i].peer.clone()).collect();
@@ -140,8 +140,8 @@ impl Lab {
         .await
     }
 
-    /// Subscribes those nodes that don't read yet, and waits until gossip can go from each node to
-    /// each. Gives the number of edges of the gossip graph.
+    /// Subscribes the nodes that aren't subscribed yet, and waits until the gossip graph is
+    /// connected. Returns its number of edges.
     pub async fn wait_for_gossip(&mut self) -> Result<usize> {
         for node in 0..self.nodes() {
             if !self.traffic.is_reading(node) {
@@ -160,7 +160,7 @@ impl Lab {
         Ok(edges.len())
     }
 
-    /// Lets every node publish so many lines, and reports whether all others got them once.
+    /// Publishes `lines` lines from every node, and reports whether all others received each once.
     pub async fn exchange(&mut self, stage: &str, lines: usize) -> Result<Outcome> {
         let timeout = self.timeout();
         let (nodes, total) = (self.cluster.nodes(), self.lines.len());
@@ -193,7 +193,7 @@ impl Lab {
         report.measure(stage, "rate", float(delivered) / seconds, "deliveries/s");
     }
 
-    /// Publishes a line through a node, and gives the time until the last reader had it.
+    /// Publishes a line from a node, and returns the time until the last subscriber received it.
     pub async fn time_one(&mut self, author: usize) -> Result<Option<Duration>> {
         let line = &self.lines[self.next_line % self.lines.len()];
         self.next_line += 1;
@@ -201,7 +201,7 @@ impl Lab {
         self.traffic.time_one(author, api, line, self.timeout()).await
     }
 
-    /// The nodes: name, peer id, addresses, API, process, log.
+    /// Returns a table of the nodes: name, peer id, addresses, API, process and log.
     pub fn table(&self) -> Table {
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
@@ -225,43 +225,43 @@ impl Lab {
         peers.with_context(|| format!("node{node} doesn't tell its peers"))
     }
 
-    /// Pairs of nodes, lower first, that gossip to each other. One that is heard and not listened
-    /// to, or the other way round, is no pair.
+    /// Returns the pairs of mutual gossip neighbours, lower index first. One-way links don't count.
     async fn gossip_graph(&self) -> Result<BTreeSet<(usize, usize)>> {
-        let mut ways = BTreeSet::new();
+        let mut arcs = BTreeSet::new();
         for node in 0..self.nodes() {
             for peer in self.peers(node).await?.iter().filter(|peer| peer.meshes > Some(0)) {
                 let other = self.cluster.nodes().iter().position(|other| other.peer == peer.peer);
-                ways.extend(other.map(|other| (node, other)));
+                arcs.extend(other.map(|other| (node, other)));
             }
         }
-        Ok(both_ways(&ways))
+        Ok(mutual_edges(&arcs))
     }
 
-    /// Asks again and again until `check` has nothing to say against it.
+    /// Polls until `check` reports no problem.
     async fn until(
         &mut self,
         mut check: impl AsyncFnMut(&Self) -> Result<Option<String>>,
     ) -> Result<()> {
         let (started, timeout) = (now(), self.timeout());
-        // Fifty nodes take longer to be asked, and have less time to spare for it.
+        // Poll large clusters less often: queries take longer, and the nodes have less CPU to
+        // spare.
         let pause = Duration::from_millis(50 + 10 * u64::try_from(self.nodes())?);
         loop {
             self.cluster.check()?;
-            let wrong = match check(self).await {
+            let problem = match check(self).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(wrong)) => wrong,
+                Ok(Some(problem)) => problem,
                 Err(error) => format!("{error:#}"),
             };
             if started.elapsed() > timeout {
-                bail!("{wrong}, after {timeout:?}");
+                bail!("{problem}, after {timeout:?}");
             }
             tokio::time::sleep(pause).await;
         }
     }
 }
 
-/// The time: a lab measures real processes.
+/// Returns the real time, since a lab measures real processes.
 #[expect(clippy::disallowed_methods, reason = "a lab runs in real time")]
 pub(crate) fn now() -> Instant {
     Instant::now()

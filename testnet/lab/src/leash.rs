@@ -1,10 +1,10 @@
-//! How a node is made to die with the lab.
+//! Ties the lifetime of a node's process to the lab's.
 //!
-//! A lab that is killed with -9 can't stop its nodes. The kernel can: a process may ask for a
-//! signal when its parent dies (Linux, `PR_SET_PDEATHSIG`), and keeps that wish when it turns into
-//! another program. So the lab starts itself, with [`COMMAND`] as first argument; that process
-//! puts itself on the leash and then becomes the node, under the same process id. Elsewhere than
-//! on Linux there is no leash, and only a lab that ends by itself stops its nodes.
+//! A lab killed with SIGKILL can't stop its nodes, but the kernel can: a process may request a
+//! signal on its parent's death (Linux, `PR_SET_PDEATHSIG`), and the setting survives `exec`. So
+//! the lab spawns itself with [`COMMAND`] as the first argument; that process requests the signal
+//! (the "leash") and then executes the node under the same pid. Other systems have no leash, so
+//! nodes are stopped only if the lab exits normally.
 
 use std::{
     convert::Infallible,
@@ -15,17 +15,17 @@ use std::{
     process::{self, Command},
 };
 
-/// The first argument that makes the lab's program a leash.
+/// The first argument that makes the lab's executable act as a leash.
 pub const COMMAND: &str = "leash";
 
-/// A command that runs `program` on a leash held by this very thread: it must outlive the node.
+/// Returns a command that runs `program` on a leash. The spawning thread must outlive the node.
 pub fn command(leash: &Path, program: &Path) -> Command {
     let mut command = Command::new(leash);
     command.arg(COMMAND).arg(process::id().to_string()).arg(program);
     command
 }
 
-/// Becomes a node on a leash; `args` is what follows [`COMMAND`]. Returns only with an error.
+/// Executes a node on a leash, given the arguments after [`COMMAND`]. Returns only on error.
 pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<Infallible> {
     let wrong = || io::Error::new(io::ErrorKind::InvalidInput, "usage: leash PARENT PROGRAM ARGS");
     let parent = args.next().and_then(|id| id.to_str()?.parse().ok()).ok_or_else(wrong)?;
@@ -38,7 +38,7 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<Infallible> {
 fn tie(parent: i32) -> io::Result<()> {
     use rustix::process::{Signal, getppid, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // The parent may have died just before: then nobody will ever pull the leash.
+    // If the parent died just before the call, the signal will never arrive.
     if getppid().map(|id| id.as_raw_nonzero().get()) != Some(parent) {
         return Err(io::Error::other("the lab is gone"));
     }

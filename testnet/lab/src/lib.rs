@@ -1,22 +1,21 @@
-//! Real `aether` processes on one machine, and a tour of what they must do together.
+//! End-to-end tests of real `aether` processes on one machine, run as a tour of stages.
 //!
-//! A lab starts the program itself, as many times as asked, and knows of it only what everyone
-//! may: the command line, `api.json` in the data folder, and the HTTP API. It promises to leave
-//! nothing behind, neither processes nor folders, however it ends.
+//! A lab starts the requested number of node processes and uses only their public interfaces: the
+//! command line, `api.json` in the data folder, and the HTTP API. However it exits, it leaves no
+//! processes or folders behind.
 //!
 //! In reading order:
 //!
-//! - [`Options`] and [`tour`]: a whole run, from nothing to a [`Report`].
-//! - [`Stage`]: what is tried, one module each. This is where a new stage is added.
-//! - [`Lab`]: what a stage works with. [`Cluster`] starts, kills and restarts nodes; [`Traffic`]
-//!   publishes through them and counts what arrives where.
-//!   [`Workers`] serve beside the nodes.
-//! - [`flood`](mod@flood): the stranger who attacks one of them; [`memory`](mod@memory): what that
-//!   costs it.
-//! - [`liar`](mod@liar): the validator who signs what contradicts itself.
-//! - [`hosts`](mod@hosts): hosts of their own for nodes, with routers and cables between them.
-//! - [`Api`]: the client of one node's API.
-//! - [`leash`]: how a node is made to die with the lab.
+//! - [`Options`] and [`tour`]: a whole run, from startup to a [`Report`].
+//! - [`Stage`]: the scenarios, one per module. Add new stages here.
+//! - [`Lab`]: the stages' shared context. [`Cluster`] starts, kills and restarts nodes; [`Traffic`]
+//!   publishes through them and counts deliveries. [`Workers`] run services alongside the nodes.
+//! - [`flood`](mod@flood): a peer that attacks one node; [`memory`](mod@memory): that node's memory
+//!   usage.
+//! - [`equivocator`](mod@equivocator): a validator that signs conflicting votes.
+//! - [`hosts`](mod@hosts): virtual hosts for nodes, with routers and networks between them.
+//! - [`Api`]: a client for one node's API.
+//! - [`leash`]: kills the nodes when the lab dies.
 //!
 //! ```no_run
 //! # #[tokio::main(flavor = "current_thread")]
@@ -40,15 +39,15 @@
 
 mod api;
 mod cluster;
+mod convergence;
+pub mod equivocator;
 pub mod flood;
 pub mod hosts;
 mod lab;
 pub mod leash;
-pub mod liar;
 pub mod memory;
 mod progress;
 mod report;
-mod settled;
 mod sse;
 mod stages;
 mod traffic;
@@ -67,3 +66,7 @@ pub use self::{
     traffic::{Outcome, Traffic},
     workers::Workers,
 };
+
+// The released name of `equivocator`.
+#[doc(hidden)]
+pub use self::equivocator as liar;

@@ -1,4 +1,4 @@
-//! `aether-lab`: starts nodes, takes the tour, reports, and leaves nothing behind.
+//! `aether-lab`: starts nodes, runs the tour, prints a report, and cleans up.
 
 use std::{
     env, fs,
@@ -12,32 +12,32 @@ use clap::Parser;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Starts aether nodes on this machine and shows what they do together.
+/// Starts aether nodes on this machine and runs end-to-end scenarios on them.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Args {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = parse_nodes)]
     nodes: usize,
-    /// Repeats what an earlier run drew: which nodes are killed, and for how long
+    /// Repeat an earlier run's random choices: which nodes are killed, and for how long
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Text whose lines are published; the project's README.md unless given
+    /// Text file whose lines are published [default: the project's README.md]
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Write what was measured to this file
+    /// Write the measurements to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     /// Leave the nodes running after the tour, until Ctrl-C
     #[arg(long)]
     keep: bool,
-    /// Stages to take [default: all; churn from 25 nodes on, flood on Linux]
+    /// Stages to run [default: all; churn with 25 nodes or more, flood on Linux]
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     stages: Vec<Stage>,
     /// Keep data folders and logs in this folder, which should be empty
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// The program that a node is; the one beside this program unless given
+    /// The node executable [default: aether next to this program]
     #[arg(long, value_name = "FILE")]
     aether: Option<PathBuf>,
 }
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
         let Err(error) = leash::run(args);
         return fail(&format!("can't become a node: {error}"));
     }
-    // One thread: the nodes need the processors, and the thread that starts them must stay.
+    // Single-threaded: the nodes need the CPUs, and the thread that spawns them must stay alive.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime
         .context("can't start")
@@ -68,20 +68,20 @@ fn fail(error: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs until done or told to stop. In each case the lab is dropped here, and its nodes with it.
+/// Runs until completion or a signal. Either way the lab is dropped here, which kills its nodes.
 async fn until_signal(args: Args) -> Result<ExitCode> {
     let stops = [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()];
-    let mut told = FuturesUnordered::new();
+    let mut signals = FuturesUnordered::new();
     for stop in stops {
         let mut signal = signal(stop)?;
-        told.push(async move { signal.recv().await.map(|()| stop) });
+        signals.push(async move { signal.recv().await.map(|()| stop) });
     }
     let kind = tokio::select! {
         result = run(args) => return result,
-        Some(Some(kind)) = told.next() => kind,
+        Some(Some(kind)) = signals.next() => kind,
     };
     eprintln!("stopped by a signal; the nodes have ended");
-    // As a shell has it.
+    // Shell convention: 128 plus the signal number.
     Ok(ExitCode::from(u8::try_from(128 + kind.as_raw_value())?))
 }
 
@@ -113,18 +113,18 @@ async fn run(args: Args) -> Result<ExitCode> {
         let (nodes, names) = (args.nodes, names.join(","));
         let again = format!("testnet/run.sh --nodes {nodes} --seed {seed} --stages {names}");
         println!("\nFAILED; to try again: {again}");
-        // Said once more where a log that was cut ends.
+        // Repeat the failures at the end, where they survive log truncation.
         for row in lab.report.failed() {
             println!("  {}: {}", row.stage, row.to_string().trim());
         }
     }
     if args.keep {
-        keep(&lab).await?;
+        keep_running(&lab).await?;
     }
     Ok(if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The lines of the input that say anything.
+/// Returns the non-blank lines of the input.
 fn read_lines(input: Option<&Path>) -> Result<Vec<String>> {
     let readme = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md"));
     let input = input.unwrap_or(readme);
@@ -140,8 +140,8 @@ fn read_lines(input: Option<&Path>) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Says what to try, and waits for the signal that ends all.
-async fn keep(lab: &Lab) -> Result<()> {
+/// Prints commands to try, and waits until a signal stops the lab.
+async fn keep_running(lab: &Lab) -> Result<()> {
     let nodes = lab.cluster.nodes();
     let running = |node: &&aether_lab::Node| node.pid().is_some();
     let first = nodes.iter().find(running).context("no node is left to keep")?;

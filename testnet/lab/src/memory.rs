@@ -1,21 +1,21 @@
-//! What a process has in memory, as Linux tells it.
+//! Process memory usage, as reported by Linux.
 
 use std::fs;
 
 use anyhow::{Context as _, Result};
 
-/// Resident bytes of a process, now.
+/// Returns a process's current resident set size, in bytes.
 pub fn resident(pid: u32) -> Result<u64> {
     field(pid, "VmRSS")
 }
 
-/// The most that was resident since [`forget_peak`], or since the process began where that isn't
-/// allowed.
+/// Returns the peak resident set size since [`forget_peak`], or since process start if resetting
+/// isn't permitted.
 pub fn peak(pid: u32) -> Result<u64> {
     field(pid, "VmHWM")
 }
 
-/// Begins a new peak. False where it isn't allowed.
+/// Resets the peak. Returns `false` if that isn't permitted.
 pub fn forget_peak(pid: u32) -> bool {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").is_ok()
 }
@@ -27,7 +27,7 @@ fn field(pid: u32, name: &str) -> Result<u64> {
     parse(&status, name).with_context(|| format!("{path} has no {name}"))
 }
 
-/// A field of the file, which says it in KiB.
+/// Parses a field of the status file, converting KiB to bytes.
 fn parse(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

@@ -1,4 +1,4 @@
-//! What was measured.
+//! The measurements of a run.
 
 use std::{fmt, fs, io, path::Path, time::Duration};
 
@@ -7,15 +7,15 @@ use serde::Serialize;
 /// One measured value.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Row {
-    /// The stage that measured it.
+    /// The stage that took the measurement.
     pub stage: String,
-    /// What was measured.
+    /// The name of the metric.
     pub metric: String,
-    /// How much of it.
+    /// The measured value.
     pub value: f64,
-    /// In which unit.
+    /// The unit of `value`.
     pub unit: String,
-    /// Whether that is as it must be. Always true of what is only reported.
+    /// Whether the check passed. Always true for informational rows.
     pub ok: bool,
 }
 
@@ -28,14 +28,14 @@ impl fmt::Display for Row {
     }
 }
 
-/// The rows of a run, each printed as it comes.
+/// The rows of a run, each printed when it is added.
 #[derive(Debug, Default)]
 pub struct Report {
     rows: Vec<Row>,
 }
 
 impl Report {
-    /// Adds a value that is only reported.
+    /// Adds an informational value.
     pub fn measure(&mut self, stage: &str, metric: &str, value: f64, unit: &str) {
         self.check(stage, metric, value, unit, true);
     }
@@ -50,7 +50,7 @@ impl Report {
         self.check(stage, metric, float(count), "", count == 0);
     }
 
-    /// Adds a value that must be right.
+    /// Adds a value with the result of its check.
     pub fn check(&mut self, stage: &str, metric: &str, value: f64, unit: &str, ok: bool) {
         let (stage, metric, unit) = (stage.to_owned(), metric.to_owned(), unit.to_owned());
         let row = Row { stage, metric, value, unit, ok };
@@ -58,41 +58,41 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// All rows.
+    /// Returns all rows.
     pub fn rows(&self) -> &[Row] {
         &self.rows
     }
 
-    /// The rows that aren't as they must be.
+    /// Returns the rows whose check failed.
     pub fn failed(&self) -> impl Iterator<Item = &Row> {
         self.rows.iter().filter(|row| !row.ok)
     }
 
-    /// Whether all is as it must be, and anything was tried at all.
+    /// Whether there is at least one row and all checks passed.
     pub fn is_ok(&self) -> bool {
         !self.rows.is_empty() && self.failed().next().is_none()
     }
 
-    /// Whether all rows of a stage are as they must be.
+    /// Whether all checks of a stage passed.
     pub fn is_stage_ok(&self, stage: &str) -> bool {
         self.rows.iter().filter(|row| row.stage == stage).all(|row| row.ok)
     }
 
-    /// Writes the rows as a JSON array, one row a line.
+    /// Writes the rows as a JSON array, one row per line.
     pub fn write_json(&self, path: &Path) -> io::Result<()> {
         let rows = self.rows.iter().map(serde_json::to_string).collect::<Result<Vec<_>, _>>()?;
         fs::write(path, format!("[\n{}\n]\n", rows.join(",\n")))
     }
 }
 
-/// A count as a row has it.
+/// Converts a count to a row's value.
 #[expect(clippy::cast_precision_loss, reason = "no count comes near 2^52")]
 pub(crate) fn float(count: usize) -> f64 {
     count as f64
 }
 
-/// The nearest-rank percentile of times in any order: the least of them that `percent` in a
-/// hundred don't exceed. Zero if there are none.
+/// Returns the nearest-rank percentile of unsorted times: the smallest time that `percent` percent
+/// of them don't exceed. Returns zero if there are none.
 pub fn percentile(times: &[Duration], percent: usize) -> Duration {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();

@@ -1,16 +1,16 @@
-//! Server-sent events, as the HTML standard has them (section 9.2.6), of which `event` and `data`
+//! Server-sent events, per section 9.2.6 of the HTML standard. Only the `event` and `data` fields
 //! are used.
 
-/// One event.
+/// A server-sent event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SseEvent {
-    /// Its kind; `message` if it has no other.
+    /// The event type; `message` by default.
     pub event: String,
-    /// What it carries, lines joined by `\n`.
+    /// The data lines, joined by `\n`.
     pub data: String,
 }
 
-/// Puts events together from a stream of bytes cut anywhere.
+/// An incremental parser for an event stream that arrives in arbitrary chunks.
 #[derive(Debug, Default)]
 pub struct SseParser {
     line: Vec<u8>,
@@ -19,7 +19,7 @@ pub struct SseParser {
 }
 
 impl SseParser {
-    /// Takes the next bytes of the stream, and gives the events that they complete.
+    /// Consumes the next chunk of the stream, and returns the events that it completes.
     pub fn feed(&mut self, mut bytes: &[u8]) -> Vec<SseEvent> {
         let mut events = Vec::new();
         while let Some(end) = bytes.iter().position(|byte| *byte == b'\n') {
@@ -51,7 +51,7 @@ impl SseParser {
                 }
                 None => self.data = Some(value.to_owned()),
             },
-            // A comment has an empty field; ids and retry times mean nothing here.
+            // Ignore comments (an empty field name), ids and retry times.
             _ => {}
         }
         None

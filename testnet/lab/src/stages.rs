@@ -1,8 +1,8 @@
-//! What is tried, in the order of the tour. A stage is a variant here and a module with a `run`.
+//! The stages, in tour order. Each is a variant here and a module with a `run` function.
 
-mod accident;
 mod agree;
 mod churn;
+mod crash;
 mod edge;
 mod flood;
 mod form;
@@ -25,57 +25,57 @@ use crate::{
     lab::{Lab, now},
 };
 
-/// From so many nodes on, the tour takes [`Stage::Churn`] in.
-const CHURN_FROM: usize = 25;
+/// The minimum number of nodes for the tour to include [`Stage::Churn`].
+const MIN_CHURN_NODES: usize = 25;
 
-/// Says how often stages kill what they kill again and again.
+/// The environment variable that sets the number of kills in stages that kill repeatedly.
 const KILLS_VARIABLE: &str = "AETHER_KILLS";
 
 /// One stage of the tour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum Stage {
-    /// All nodes find each other from one address.
+    /// All nodes discover each other from one seed address.
     Form,
-    /// All nodes publish, and all get everything once.
+    /// All nodes publish, and every node receives every message exactly once.
     Publish,
-    /// A node is killed with -9, comes back, and takes part again.
+    /// A node is killed with SIGKILL, restarts, and rejoins.
     Restart,
-    /// Workers serve, one of them slow, and one of them dies.
+    /// Workers serve calls; one of them is slow, and one is killed.
     Serve,
-    /// A large file goes from one node to all, and its first holder dies half way.
+    /// A large file spreads from one node to all, and its first provider is killed halfway.
     Spread,
-    /// All nodes write to one map, one of them dies in the middle, and all end with the same.
+    /// All nodes write to one map, one is killed midway, and all converge.
     Maps,
-    /// All nodes type into one text, one of them dies in the middle, and nothing is lost.
+    /// All nodes type into one text, one is killed midway, and no edit is lost.
     Type,
-    /// A node is killed with -9 again and again while it is written to, and loses nothing.
+    /// A node is repeatedly killed with SIGKILL during writes, and loses nothing.
     Kills,
-    /// Four validators and a follower count together while one dies, one stops, one lies, and
-    /// at last all validators die at once.
+    /// Four validators and a follower increment a counter while one is killed, one is suspended,
+    /// one equivocates, and finally all validators are killed at once.
     Agree,
-    /// Accounts of a ledger pay each other through all nodes, and a validator dies.
+    /// Accounts of a ledger pay each other through all nodes, and a validator is killed.
     Pay,
-    /// Three nodes serve a site from their caches; its origin dies, and one of them.
+    /// Three nodes serve a site from their caches; the origin fails, then one of the nodes.
     Edge,
-    /// A stranger floods one node with all that it can, and the mesh goes on.
+    /// A malicious peer floods one node in every way it can, and the mesh keeps working.
     Flood,
-    /// A fifth of the nodes is killed with -9 and comes back, three times.
+    /// A fifth of the nodes are killed with SIGKILL and restarted, three times.
     Churn,
 }
 
 impl Stage {
-    /// The stages of the tour of so many nodes.
+    /// Returns the default stages for this number of nodes.
     pub fn tour(nodes: usize) -> Vec<Self> {
-        let churn = (nodes >= CHURN_FROM).then_some(Self::Churn);
-        // What a process has in memory is read as Linux tells it.
+        let churn = (nodes >= MIN_CHURN_NODES).then_some(Self::Churn);
+        // Measuring a process's memory requires Linux.
         let flood = cfg!(target_os = "linux").then_some(Self::Flood);
         let usual = [Self::Form, Self::Publish, Self::Restart, Self::Serve, Self::Spread];
         let state = [Self::Maps, Self::Type, Self::Kills, Self::Agree, Self::Pay, Self::Edge];
         usual.into_iter().chain(state).chain(flood).chain(churn).collect()
     }
 
-    /// The name, in lower case.
+    /// Returns the stage's name, in lower case.
     pub fn name(self) -> &'static str {
         match self {
             Self::Form => "form",
@@ -94,8 +94,8 @@ impl Stage {
         }
     }
 
-    /// Takes the stage, and adds what it measured to the report. An error is what a later stage
-    /// can't build on: a node that died, or one that was waited for in vain.
+    /// Runs the stage and adds its measurements to the report. An error means that later stages
+    /// can't run: a node died, or a wait timed out.
     async fn run(self, lab: &mut Lab) -> Result<()> {
         match self {
             Self::Form => form::run(lab).await,
@@ -115,8 +115,8 @@ impl Stage {
     }
 }
 
-/// Starts the nodes and takes the stages one after the other, until one can't go on. All that is
-/// found out, failures included, is in the lab's report.
+/// Starts the nodes and runs the stages in order, until one aborts. All results, including
+/// failures, go to the lab's report.
 pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
     let started = now();
     let timeout = lab.timeout();
@@ -128,7 +128,7 @@ pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
         return;
     }
     for stage in stages {
-        // A stage relies on a whole mesh, whichever came before; only the first has to wait.
+        // Every stage needs a fully formed mesh, whatever ran before; only the first has to wait.
         let whole = if *stage == Stage::Form { Ok(()) } else { form::wait(lab).await.map(drop) };
         let result = match whole {
             Ok(()) => stage.run(lab).await,
@@ -140,8 +140,8 @@ pub async fn tour(lab: &mut Lab, stages: &[Stage]) {
     }
 }
 
-/// Waits until a node says of a group what is wanted.
-async fn agreed(
+/// Waits until a node's consensus state for a group satisfies `is_wanted`.
+async fn wait_for(
     lab: &Lab,
     group: &str,
     node: usize,
@@ -160,7 +160,7 @@ async fn agreed(
     }
 }
 
-/// How often to kill, unless the user says another number.
+/// Returns the number of kills from the environment, or else the stage's default.
 fn kills(usually: usize) -> Result<usize> {
     match std::env::var(KILLS_VARIABLE) {
         Ok(text) => text.parse().with_context(|| format!("{KILLS_VARIABLE} is no number")),
@@ -168,7 +168,7 @@ fn kills(usually: usize) -> Result<usize> {
     }
 }
 
-/// Says how a stage ended, and whether the next may begin.
+/// Reports a stage's result, and returns whether the next stage may start.
 fn conclude(lab: &mut Lab, stage: &str, result: Result<()>) -> bool {
     if let Err(error) = &result {
         lab.report.none(stage, "aborted", 1);

@@ -1,7 +1,7 @@
-//! Messages through all nodes, and the count of what arrived where.
+//! Publishes messages through all nodes, and counts their deliveries.
 //!
-//! Each message begins with a number of its own, so that every copy can be told from every other;
-//! the rest is a line of the input, and is compared.
+//! Each message starts with a unique number, which identifies its deliveries. The rest is a line of
+//! the input, which is verified on delivery.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -21,29 +21,29 @@ use crate::{
     lab::now,
 };
 
-/// How long copies too many are waited for.
+/// The extra time to wait for duplicates.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// What became of a batch of messages.
+/// The delivery statistics of a batch of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// Messages published.
+    /// The number of messages published.
     pub messages: usize,
-    /// Deliveries that this makes: one to each reader but the author.
+    /// Expected deliveries: one per message to each subscriber except the author.
     pub expected: usize,
-    /// Of these, how many didn't come in time.
+    /// Expected deliveries that didn't arrive in time.
     pub missing: usize,
-    /// Deliveries of what was delivered already.
+    /// Repeated deliveries of a message.
     pub duplicates: usize,
-    /// Deliveries of an author's message after a later one of the same author.
+    /// Deliveries that arrived after a later message from the same author.
     pub reordered: usize,
-    /// Deliveries of what nobody published, or of a node's own messages to itself.
+    /// Deliveries of unpublished messages, or of a node's own messages to itself.
     pub foreign: usize,
     /// Messages that nodes reported as missed or undecodable.
     pub reported: usize,
-    /// Subscriptions that ended before their time.
+    /// Subscriptions that ended prematurely.
     pub broken: usize,
-    /// From the first publication to the last delivery.
+    /// The time from the first publish to the last delivery.
     pub elapsed: Duration,
 }
 
@@ -53,37 +53,40 @@ struct Sent {
     text: String,
 }
 
-/// A node that reads.
+/// The delivery state of one subscriber.
 #[derive(Clone, Debug, Default)]
 struct Reader {
-    /// The first message that it must get: the subscription began before that.
+    /// The first message published after the node subscribed, from which on delivery is required.
     since: Option<usize>,
-    /// How often each message came.
+    /// The delivery count of each message.
     counts: Vec<u8>,
-    /// The last message of each author.
+    /// The latest message received from each author.
     last: Vec<usize>,
 }
 
-/// The books: what was sent, and what came.
+/// The record of sent and delivered messages.
 #[derive(Debug)]
-struct Ledger {
+struct Tracker {
     sent: Vec<Sent>,
     readers: Vec<Reader>,
-    /// The first message of the present batch.
+    /// The first message of the current batch.
     batch: usize,
     last_delivery: Option<Instant>,
     outcome: Outcome,
 }
 
-impl Ledger {
+impl Tracker {
     fn new(nodes: usize) -> Self {
         let reader = Reader { last: vec![0; nodes], ..Reader::default() };
         let (sent, readers) = (Vec::new(), vec![reader; nodes]);
         Self { sent, readers, batch: 0, last_delivery: None, outcome: Outcome::default() }
     }
 
-    /// Begins a batch of these messages, by author, and gives their texts.
-    fn begin<'a>(&mut self, lines: impl IntoIterator<Item = (usize, &'a str)>) -> Vec<String> {
+    /// Starts a batch from `(author, line)` pairs, and returns the message texts.
+    fn start_batch<'a>(
+        &mut self,
+        lines: impl IntoIterator<Item = (usize, &'a str)>,
+    ) -> Vec<String> {
         self.batch = self.sent.len();
         self.outcome = Outcome::default();
         self.last_delivery = None;
@@ -100,7 +103,7 @@ impl Ledger {
         texts
     }
 
-    /// Books a delivery. True if it was the last that the batch lacked.
+    /// Records a delivery. Returns whether it completed the batch.
     fn deliver(&mut self, reader: usize, text: &str, at: Instant) -> bool {
         let number = text.split_once(' ').and_then(|(number, _)| number.parse::<usize>().ok());
         let sent = number.and_then(|number| Some((number, self.sent.get(number)?)));
@@ -111,7 +114,7 @@ impl Ledger {
         };
         let Reader { since, counts, last } = &mut self.readers[reader];
         if since.is_none_or(|since| number < since) {
-            // From before the subscription: nothing is promised of that, and it is no copy.
+            // Published before the subscription: neither guaranteed nor a duplicate.
             return false;
         }
         counts.resize(self.sent.len(), 0);
@@ -120,7 +123,7 @@ impl Ledger {
             self.outcome.duplicates += 1;
             return false;
         }
-        // Numbers of one author ascend, also over its restarts.
+        // An author's message numbers ascend, even across restarts.
         self.outcome.reordered += usize::from(number < last[sent.author]);
         last[sent.author] = last[sent.author].max(number);
         if number < self.batch {
@@ -132,32 +135,32 @@ impl Ledger {
     }
 }
 
-/// The data of a `message`.
+/// The data of a `message` event.
 #[derive(Deserialize)]
-struct Said {
+struct MessageData {
     value: String,
 }
 
-/// The data of a `missed`.
+/// The data of a `missed` event.
 #[derive(Deserialize)]
-struct Missed {
+struct MissedData {
     count: usize,
 }
 
 #[derive(Debug)]
 struct Shared {
-    ledger: Mutex<Ledger>,
+    tracker: Mutex<Tracker>,
     complete: Notify,
 }
 
 impl Shared {
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tracker(&self) -> MutexGuard<'_, Tracker> {
+        self.tracker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Subscriptions of all nodes to one topic, and batches of messages through it. Dropping it ends
-/// the subscriptions.
+/// The nodes' subscriptions to one topic, and the batches of messages published to it. Dropping
+/// this value ends the subscriptions.
 #[derive(Debug)]
 pub struct Traffic {
     topic: String,
@@ -167,40 +170,40 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Traffic between so many nodes, none of which reads yet.
+    /// Creates the traffic state for `nodes` nodes, none of them subscribed yet.
     pub fn new(topic: &str, nodes: usize) -> Self {
-        let shared = Shared { ledger: Mutex::new(Ledger::new(nodes)), complete: Notify::new() };
+        let shared = Shared { tracker: Mutex::new(Tracker::new(nodes)), complete: Notify::new() };
         let readers = vec![None; nodes];
         Self { topic: topic.to_owned(), shared: Arc::new(shared), readers, tasks: JoinSet::new() }
     }
 
-    /// Whether a node reads.
+    /// Whether a node is subscribed.
     pub fn is_reading(&self, node: usize) -> bool {
         self.readers[node].is_some()
     }
 
-    /// Subscribes a node. It must get what is published after this.
+    /// Subscribes a node, which must then receive every later message.
     pub async fn attach(&mut self, node: usize, api: &Api) -> Result<()> {
         self.detach(node);
         let events = api.subscribe(&self.topic).await?;
-        let mut ledger = self.shared.ledger();
-        let sent = ledger.sent.len();
-        ledger.readers[node].since = Some(sent);
-        drop(ledger);
+        let mut tracker = self.shared.tracker();
+        let sent = tracker.sent.len();
+        tracker.readers[node].since = Some(sent);
+        drop(tracker);
         self.readers[node] = Some(self.tasks.spawn(read(self.shared.clone(), node, events)));
         Ok(())
     }
 
-    /// Forgets a node's subscription: the node is about to be killed.
+    /// Drops the subscription of a node that is about to be killed.
     pub fn detach(&mut self, node: usize) {
         if let Some(reader) = self.readers[node].take() {
             reader.abort();
         }
-        self.shared.ledger().readers[node].since = None;
+        self.shared.tracker().readers[node].since = None;
     }
 
-    /// Publishes lines, through all authors at once, and waits for the deliveries, and a little
-    /// longer for those that mustn't come.
+    /// Publishes lines from all authors concurrently and waits for the deliveries, then a little
+    /// longer to catch unexpected ones.
     pub async fn exchange(
         &self,
         lines: &[(usize, &Api, Vec<&str>)],
@@ -208,11 +211,11 @@ impl Traffic {
     ) -> Result<Outcome> {
         let outcome = self.send(lines, timeout).await?;
         tokio::time::sleep(SETTLE).await;
-        let ledger = self.shared.ledger();
-        Ok(Outcome { elapsed: outcome.elapsed, ..ledger.outcome })
+        let tracker = self.shared.tracker();
+        Ok(Outcome { elapsed: outcome.elapsed, ..tracker.outcome })
     }
 
-    /// Publishes one line, and gives the time until the last reader had it, if all had it.
+    /// Publishes one line and returns the time to its last delivery, or `None` if one is missing.
     pub async fn time_one(
         &self,
         author: usize,
@@ -227,7 +230,7 @@ impl Traffic {
     async fn send(&self, lines: &[(usize, &Api, Vec<&str>)], timeout: Duration) -> Result<Outcome> {
         let batch = lines.iter().flat_map(|(author, _, lines)| lines.iter().map(|l| (*author, *l)));
         let complete = self.shared.complete.notified();
-        let mut texts = self.shared.ledger().begin(batch).into_iter();
+        let mut texts = self.shared.tracker().start_batch(batch).into_iter();
         let started = now();
         let calls = lines.iter().map(|(author, api, lines)| {
             let texts: Vec<String> = texts.by_ref().take(lines.len()).collect();
@@ -238,55 +241,56 @@ impl Traffic {
         });
         let calls: Vec<_> = calls.collect();
         future::try_join_all(calls).await?;
-        if self.shared.ledger().outcome.missing > 0 {
-            // What is still missing when time is up is in the outcome.
+        if self.shared.tracker().outcome.missing > 0 {
+            // On timeout, the outcome records the missing deliveries.
             let _ = tokio::time::timeout(timeout, complete).await;
         }
-        let ledger = self.shared.ledger();
-        let last = ledger.last_delivery.unwrap_or(started);
-        Ok(Outcome { elapsed: last.saturating_duration_since(started), ..ledger.outcome })
+        let tracker = self.shared.tracker();
+        let last = tracker.last_delivery.unwrap_or(started);
+        Ok(Outcome { elapsed: last.saturating_duration_since(started), ..tracker.outcome })
     }
 }
 
-/// Reads one subscription to its end, which should not come.
+/// Reads a subscription, and counts it as broken if it ends.
 async fn read(shared: Arc<Shared>, node: usize, mut events: Events) {
     while let Ok(Some(event)) = events.next().await {
         let at = now();
-        let mut ledger = shared.ledger();
+        let mut tracker = shared.tracker();
         match event.event.as_str() {
             "message" => {
-                let said: Result<Said, _> = serde_json::from_str(&event.data);
-                let text = said.map_or(String::new(), |said| said.value);
-                if ledger.deliver(node, &text, at) {
+                let data: Result<MessageData, _> = serde_json::from_str(&event.data);
+                let text = data.map_or(String::new(), |data| data.value);
+                if tracker.deliver(node, &text, at) {
                     shared.complete.notify_waiters();
                 }
             }
             "missed" => {
-                let count = serde_json::from_str(&event.data).map_or(1, |m: Missed| m.count);
-                ledger.outcome.reported += count;
+                let count = serde_json::from_str(&event.data).map_or(1, |m: MissedData| m.count);
+                tracker.outcome.reported += count;
             }
-            _ => ledger.outcome.reported += 1,
+            _ => tracker.outcome.reported += 1,
         }
     }
-    shared.ledger().outcome.broken += 1;
+    shared.tracker().outcome.broken += 1;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Three nodes, of which the first two read, and two messages by the first and one by the last.
-    fn ledger() -> (Ledger, Vec<String>) {
-        let mut ledger = Ledger::new(3);
+    /// Three nodes, the first two subscribed, with two messages from the first and one from the
+    /// last.
+    fn tracker() -> (Tracker, Vec<String>) {
+        let mut ledger = Tracker::new(3);
         ledger.readers[0].since = Some(0);
         ledger.readers[1].since = Some(0);
-        let texts = ledger.begin([(0, "a"), (0, "a"), (2, "b")]);
+        let texts = ledger.start_batch([(0, "a"), (0, "a"), (2, "b")]);
         (ledger, texts)
     }
 
     #[test]
     fn each_reader_but_the_author_gets_each_message_once() {
-        let (mut ledger, texts) = ledger();
+        let (mut ledger, texts) = tracker();
         assert_eq!(ledger.outcome.expected, 1 + 1 + 2);
         assert!(!ledger.deliver(1, &texts[0], now()));
         assert!(!ledger.deliver(1, &texts[1], now()));
@@ -298,7 +302,7 @@ mod tests {
 
     #[test]
     fn copies_strangers_and_disorder_are_counted() {
-        let (mut ledger, texts) = ledger();
+        let (mut ledger, texts) = tracker();
         for text in [&texts[1], &texts[0], &texts[0], "1 other", "9 a", "", "x"] {
             assert!(!ledger.deliver(1, text, now()));
         }
@@ -309,10 +313,10 @@ mod tests {
 
     #[test]
     fn a_reader_that_comes_back_need_not_get_what_was_before() {
-        let (mut ledger, texts) = ledger();
+        let (mut ledger, texts) = tracker();
         ledger.deliver(1, &texts[0], now());
         ledger.readers[1].since = Some(3);
-        let later = ledger.begin([(0, "c")]);
+        let later = ledger.start_batch([(0, "c")]);
         assert!(!ledger.deliver(1, &texts[0], now()));
         assert!(!ledger.deliver(1, &texts[1], now()));
         assert!(ledger.deliver(1, &later[0], now()));

@@ -1,4 +1,4 @@
-//! Workers: programs of a user's own beside the nodes, that serve.
+//! Workers: user programs that run services alongside the nodes.
 
 use std::{
     fs::File,
@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::{cluster::Cluster, leash};
 
-/// Processes of the example `pool`. Dropping it kills them with -9.
+/// Processes of the `pool` example, killed with SIGKILL on drop.
 #[derive(Debug)]
 pub struct Workers {
     program: PathBuf,
@@ -29,7 +29,7 @@ impl Drop for Workers {
 }
 
 impl Workers {
-    /// None yet. The program is found beside the node's.
+    /// Creates an empty set. The `pool` executable must be next to the node's.
     pub fn new(cluster: &Cluster) -> Result<Self> {
         let program = cluster.aether().with_file_name("pool");
         if !program.is_file() {
@@ -39,12 +39,12 @@ impl Workers {
         Ok(Self { program, running: Vec::new() })
     }
 
-    /// Starts a worker that takes so many milliseconds longer over each answer.
+    /// Starts a worker that delays each response by `slow` milliseconds.
     pub fn start(&mut self, cluster: &Cluster, name: &str, slow: u64) -> Result<()> {
         self.start_at(cluster, 0, name, slow)
     }
 
-    /// The same, with the address of this node and none other to begin with.
+    /// Like `start`, but with `node` as the only seed.
     pub fn start_at(
         &mut self,
         cluster: &Cluster,
@@ -58,18 +58,18 @@ impl Workers {
         command.args(["--local", "--mesh", cluster.mesh(), "--seed", seed, "work"]);
         command.args(["--name", name, "--slow", &slow.to_string()]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // A Ctrl-C is for the lab, which ends its workers in its own way.
+        // Ctrl-C should reach only the lab, which stops its workers itself.
         command.process_group(0);
         self.running.push((name.to_owned(), command.spawn()?));
         Ok(())
     }
 
-    /// The process id of one that runs.
+    /// Returns the process id of a running worker.
     pub fn pid(&self, name: &str) -> Option<u32> {
         self.running.iter().find(|(other, _)| other == name).map(|(_, worker)| worker.id())
     }
 
-    /// Kills one with -9.
+    /// Kills a worker with SIGKILL.
     pub fn kill(&mut self, name: &str) -> io::Result<()> {
         if let Some(at) = self.running.iter().position(|(other, _)| other == name) {
             let (_, mut worker) = self.running.swap_remove(at);
@@ -79,7 +79,7 @@ impl Workers {
         Ok(())
     }
 
-    /// Has all stop in order, and waits for it.
+    /// Stops all workers gracefully and waits for them to exit.
     pub fn stop(&mut self) -> io::Result<()> {
         for (_, worker) in &self.running {
             let kill = format!("kill -INT {}", worker.id());

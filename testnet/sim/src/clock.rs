@@ -1,4 +1,4 @@
-//! Clocks that disagree.
+//! Clock skew and drift.
 
 use std::time::Duration;
 
@@ -6,21 +6,21 @@ use aether_core::Time;
 
 use crate::{Draw, draw::micros};
 
-/// How wrong a node's clocks are.
+/// The skew and drift of a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Clock {
-    /// How much faster than virtual time the monotonic clock runs, in millionths; slower if
-    /// negative. Real ones stay within 200. At least -900,000 and at most 9,000,000.
+    /// Drift of the monotonic clock against virtual time, in parts per million; negative is slower.
+    /// Real clocks stay within 200. Must be between -900,000 and 9,000,000.
     pub drift: i32,
-    /// Each life of the node draws the origin of its monotonic clock up to this, so that a time
-    /// that a protocol stored or sent is found out. Zero: the clock starts at virtual time.
+    /// Upper bound of the monotonic clock's random starting value in each incarnation, which
+    /// exposes protocols that store or send a time. If zero, the clock starts at virtual time.
     pub origin: Duration,
-    /// How far the wall clock is ahead. It doesn't drift: somebody sets it.
+    /// How far the wall clock is ahead. It doesn't drift, as it is set externally.
     pub ahead: Duration,
 }
 
 impl Clock {
-    /// Clocks that show virtual time.
+    /// Clocks that match virtual time exactly.
     pub const TRUE: Self = Self { drift: 0, origin: Duration::ZERO, ahead: Duration::ZERO };
 
     pub(crate) fn boot(self, now: Time, draw: &mut Draw) -> RunningClock {
@@ -38,7 +38,7 @@ impl Clock {
     }
 }
 
-/// A node's clocks during one life.
+/// A node's clocks during one incarnation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningClock {
     booted: Time,
@@ -48,21 +48,21 @@ pub(crate) struct RunningClock {
 }
 
 impl RunningClock {
-    /// What the monotonic clock shows at a virtual time.
+    /// Converts a virtual time to the node's monotonic time.
     pub(crate) fn local(&self, now: Time) -> Time {
         let elapsed = u128::from(micros(now.since(self.booted)));
         let shown = elapsed * u128::from(self.rate) / 1_000_000;
         self.offset + Duration::from_micros(u64::try_from(shown).unwrap_or(u64::MAX))
     }
 
-    /// The first virtual time at which the monotonic clock shows `local` or later.
+    /// Returns the first virtual time at which the monotonic clock reads `local` or later.
     pub(crate) fn global(&self, local: Time) -> Time {
         let shown = u128::from(micros(local.since(self.offset)));
         let elapsed = (shown * 1_000_000).div_ceil(u128::from(self.rate));
         self.booted + Duration::from_micros(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
-    /// What the wall clock shows.
+    /// Converts a virtual time to the node's wall-clock time.
     pub(crate) fn wall(&self, now: Time) -> Time {
         now + self.ahead
     }

@@ -1,4 +1,4 @@
-//! Connections: streams that break as a whole instead of losing a message in silence.
+//! Connections: streams that break as a whole instead of silently losing a message.
 
 use std::time::Duration;
 
@@ -8,23 +8,23 @@ use crate::NodeId;
 enum State {
     Down,
     Up,
-    /// Something was lost or an end died, and the ends don't know it yet.
+    /// A message was lost or an endpoint crashed, and the endpoints haven't noticed yet.
     Breaking,
 }
 
 #[derive(Clone, Debug)]
 struct Pair {
     state: State,
-    /// Grows with every connection of the pair, so that nothing of an old one arrives in a new one.
+    /// Incremented for each connection, so that old messages never arrive on a new one.
     session: u64,
-    /// Whether the way from the lower to the higher node, and the way back, has failed.
+    /// Whether each direction has failed: lower node to higher, then the reverse.
     broken: [bool; 2],
-    /// The lives of the two ends that were told of the connection.
-    lives: [u32; 2],
+    /// The incarnations of the two endpoints that were notified of the connection.
+    incarnations: [u32; 2],
     connecting: bool,
 }
 
-/// One connection at most between each two nodes; the world says when its ends can reach each
+/// The connections, at most one per pair of nodes. The world decides when two nodes can reach each
 /// other.
 #[derive(Debug)]
 pub(crate) struct Connections {
@@ -39,30 +39,30 @@ impl Connections {
             state: State::Down,
             session: 0,
             broken: [false; 2],
-            lives: [0; 2],
+            incarnations: [0; 2],
             connecting: false,
         };
         Self { detection, nodes, pairs: vec![pair; nodes * nodes] }
     }
 
-    /// How long it takes to notice a break, and again to connect.
+    /// Returns the time needed to detect a break, and again to reconnect.
     pub(crate) fn detection(&self) -> Duration {
         self.detection
     }
 
-    /// The connection that carries a message this way, if there is one that still does.
+    /// Returns the session that carries messages from `from` to `to`, if one still does.
     pub(crate) fn session(&mut self, from: NodeId, to: NodeId) -> Option<u64> {
-        let way = usize::from(from > to);
+        let direction = usize::from(from > to);
         let pair = self.pair(from, to);
-        (pair.state != State::Down && !pair.broken[way]).then_some(pair.session)
+        (pair.state != State::Down && !pair.broken[direction]).then_some(pair.session)
     }
 
-    /// A message was lost this way. True if both ends are to be told later that the connection is
-    /// gone: the caller then calls [`close`](Self::close).
-    pub(crate) fn lose(&mut self, from: NodeId, to: NodeId) -> bool {
-        let way = usize::from(from > to);
+    /// Records a message loss in this direction. Returns `true` if the caller must later call
+    /// [`close`](Self::close) and notify both endpoints.
+    pub(crate) fn on_loss(&mut self, from: NodeId, to: NodeId) -> bool {
+        let direction = usize::from(from > to);
         let pair = self.pair(from, to);
-        pair.broken[way] = true;
+        pair.broken[direction] = true;
         let first = pair.state == State::Up;
         if first {
             pair.state = State::Breaking;
@@ -70,15 +70,15 @@ impl Connections {
         first
     }
 
-    /// The break is noticed. Gives the lives of the lower and the higher end to tell.
+    /// Closes a broken connection. Returns the incarnations to notify, lower node first.
     pub(crate) fn close(&mut self, a: NodeId, b: NodeId) -> [u32; 2] {
         let pair = self.pair(a, b);
         assert_eq!(pair.state, State::Breaking, "a connection closes once");
         pair.state = State::Down;
-        pair.lives
+        pair.incarnations
     }
 
-    /// Whether to begin to connect: true once until [`open`](Self::open).
+    /// Returns whether to start connecting: true only once until [`open`](Self::open).
     pub(crate) fn connect(&mut self, a: NodeId, b: NodeId) -> bool {
         let pair = self.pair(a, b);
         let begin = pair.state == State::Down && !pair.connecting;
@@ -86,17 +86,17 @@ impl Connections {
         begin
     }
 
-    /// Ends the attempt to connect: with the ends in these lives, or in vain.
-    pub(crate) fn open(&mut self, a: NodeId, b: NodeId, lives: Option<[u32; 2]>) {
+    /// Completes a connection attempt between these incarnations, or fails it if `None`.
+    pub(crate) fn open(&mut self, a: NodeId, b: NodeId, incarnations: Option<[u32; 2]>) {
         let pair = self.pair(a, b);
         assert!(pair.connecting, "an attempt ends once");
         pair.connecting = false;
-        if let Some(lives) = lives {
+        if let Some(incarnations) = incarnations {
             *pair = Pair {
                 state: State::Up,
                 session: pair.session + 1,
                 broken: [false; 2],
-                lives,
+                incarnations,
                 connecting: false,
             };
         }
@@ -122,8 +122,8 @@ mod tests {
         assert!(!connections.connect(B, A), "it is being tried");
         connections.open(A, B, Some([1, 2]));
         assert_eq!(connections.session(B, A), Some(1));
-        assert!(connections.lose(B, A));
-        assert!(!connections.lose(B, A), "told once");
+        assert!(connections.on_loss(B, A));
+        assert!(!connections.on_loss(B, A), "reported once");
         assert_eq!((connections.session(A, B), connections.session(B, A)), (Some(1), None));
         assert!(!connections.connect(A, B), "not before both know");
         assert_eq!(connections.close(A, B), [1, 2]);

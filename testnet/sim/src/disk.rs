@@ -1,4 +1,4 @@
-//! The disk of a node: what was written, and what of it would survive.
+//! A node's simulated disk, which separates durable writes from unsynced ones.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
 /// A key-value disk with a volatile tail.
 ///
-/// Writes go to the tail in batches; a sync makes the whole tail durable. A crash keeps all that
-/// was synced and a drawn prefix of the tail, whole batches only: what an engine with a checksummed
-/// journal recovers.
+/// Writes are appended to the tail in batches, and a sync makes the whole tail durable. A crash
+/// preserves the synced data and a random prefix of the tail, in whole batches, like an engine that
+/// recovers from a checksummed journal.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     synced: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -19,27 +19,27 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The value of a key that would survive a crash now.
+    /// Returns the durable value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.synced.get(key).map(Vec::as_slice)
     }
 
-    /// All that would survive a crash now, by ascending key.
+    /// Iterates over the durable keys and values, in ascending key order.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.synced.iter().map(|(key, value)| (key.as_slice(), value.as_slice()))
     }
 
-    /// How many batches were written and not yet synced.
+    /// Returns the number of batches written but not yet synced.
     pub fn unsynced(&self) -> usize {
         self.tail.len()
     }
 
-    /// What would survive a crash now, as a disk of its own.
+    /// Returns a new disk with a copy of the durable data.
     pub(crate) fn copy(&self) -> Self {
         Self { synced: self.synced.clone(), tail: Vec::new() }
     }
 
-    /// Becomes the copy, but for keys that begin with `but`, unless that is empty.
+    /// Restores `copy`, except for keys that start with `but`, if that is non-empty.
     pub(crate) fn restore(&mut self, copy: &Self, but: &[u8]) {
         let stays = |key: &[u8]| !but.is_empty() && key.starts_with(but);
         self.tail.clear();
@@ -53,18 +53,18 @@ impl Disk {
     }
 
     pub(crate) fn sync(&mut self) {
-        self.keep(self.tail.len());
+        self.persist(self.tail.len());
     }
 
-    /// Loses the tail but for a drawn prefix; says how many batches are lost.
+    /// Discards all but a random prefix of the tail. Returns the number of batches lost.
     pub(crate) fn crash(&mut self, draw: &mut Draw) -> usize {
         let kept = if self.tail.is_empty() { 0 } else { draw.below(self.tail.len() + 1) };
         let lost = self.tail.len() - kept;
-        self.keep(kept);
+        self.persist(kept);
         lost
     }
 
-    fn keep(&mut self, batches: usize) {
+    fn persist(&mut self, batches: usize) {
         for (key, value) in self.tail.drain(..).take(batches).flatten() {
             match value {
                 Some(value) => self.synced.insert(key, value),

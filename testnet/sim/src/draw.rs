@@ -1,4 +1,4 @@
-//! The one source of chance.
+//! The simulator's only source of randomness.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -10,20 +10,20 @@ use rand_chacha::{
 
 const SEED: Domain = Domain::new("aether 2026-11 simulator seed v1");
 
-/// Everything drawn in one run: a ChaCha12 stream keyed by the seed.
+/// The random number generator of a run: a ChaCha12 stream keyed by the seed.
 ///
-/// The same calls in the same order give the same answers on every machine. Ranges are inclusive,
-/// and their bias is below one part in 2^32 for ranges below 2^32.
+/// The same sequence of calls returns the same results on every machine. Ranges are inclusive, and
+/// their bias is below one part in 2^32 for ranges below 2^32.
 #[derive(Clone, Debug)]
 pub struct Draw(ChaCha12Rng);
 
 impl Draw {
-    /// The stream of a seed.
+    /// Creates the generator for `seed`.
     pub fn new(seed: u64) -> Self {
         Self(ChaCha12Rng::from_seed(*SEED.hash(&seed.to_be_bytes()).as_bytes()))
     }
 
-    /// A number below `bound`.
+    /// Draws a number below `bound`.
     ///
     /// # Panics
     /// If `bound` is zero.
@@ -33,7 +33,7 @@ impl Draw {
         usize::try_from(self.scaled(bound)).expect("below a usize")
     }
 
-    /// A number of `range`. Its start, without drawing, if there is no other number in it.
+    /// Draws a number from `range`. If there is no choice, returns its start without drawing.
     pub fn number(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (low, high) = range.into_inner();
         match high.saturating_sub(low) {
@@ -43,53 +43,53 @@ impl Draw {
         }
     }
 
-    /// A duration of `range` in whole microseconds, as [`number`](Self::number) draws it.
+    /// Draws a duration from `range` in whole microseconds, like [`number`](Self::number).
     pub fn duration(&mut self, range: RangeInclusive<Duration>) -> Duration {
         let (low, high) = range.into_inner();
         Duration::from_micros(self.number(micros(low)..=micros(high)))
     }
 
-    /// A fraction at or above 0 and below 1.
+    /// Draws a fraction from 0 (inclusive) to 1 (exclusive).
     pub fn fraction(&mut self) -> f64 {
-        // 53 bits are what an f64 holds exactly.
+        // An f64 holds 53 bits exactly.
         #[expect(clippy::cast_precision_loss, reason = "53 bits fit")]
         let numerator = (self.0.next_u64() >> 11) as f64;
         numerator / 9_007_199_254_740_992.0
     }
 
-    /// Whether something of this probability happens. A probability of 0 or less, or of 1 or more,
-    /// is decided without drawing.
+    /// Returns `true` with the given probability. A probability of 0 or less, or of 1 or more, is
+    /// decided without drawing.
     pub fn chance(&mut self, probability: f64) -> bool {
         probability >= 1.0 || (probability > 0.0 && self.fraction() < probability)
     }
 
-    /// One of the items, or `None` if there are none.
+    /// Picks a random item, or returns `None` if there are none.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         if items.is_empty() { None } else { items.get(self.below(items.len())) }
     }
 
-    /// Puts the items in a drawn order.
+    /// Shuffles the items.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
         }
     }
 
-    /// 32 bytes, to seed a generator or a key.
+    /// Draws 32 bytes, to seed a generator or a key.
     pub fn seed(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         self.0.fill_bytes(&mut bytes);
         bytes
     }
 
-    /// A number below `width`, which isn't zero, by multiplication instead of division.
+    /// Draws a number below the non-zero `width`, by multiplication instead of division.
     fn scaled(&mut self, width: u64) -> u64 {
         let wide = u128::from(self.0.next_u64()) * u128::from(width);
         u64::try_from(wide >> 64).expect("the upper half of 128 bits")
     }
 }
 
-/// A duration in whole microseconds, or the largest number of them.
+/// Converts a duration to whole microseconds, saturating on overflow.
 pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! What goes wrong, and schedules of it.
+//! Faults and fault schedules.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -6,12 +6,12 @@ use aether_core::Time;
 
 use crate::{Draw, Link, NodeId, draw::micros};
 
-/// One thing that goes wrong, or right again. Each is harmless where it changes nothing.
-/// The nodes it names must exist.
+/// A fault, or the recovery from one. A redundant fault is harmless. The nodes that it names must
+/// exist.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// Messages this way are lost, those on their way included; the way back is open.
+    /// Drops all messages in one direction, including those in flight. The reverse is unaffected.
     Cut {
         /// Sender.
         from: NodeId,
@@ -25,68 +25,68 @@ pub enum Fault {
         /// Receiver.
         to: NodeId,
     },
-    /// Cuts all links between groups and mends all within. Who is in no group is alone.
+    /// Cuts all links between groups and restores all within them. Unlisted nodes are isolated.
     Partition(Vec<Vec<NodeId>>),
-    /// Messages to and from a node stop on their way, up to a queue's worth for each link.
+    /// Holds back messages to and from a node, up to each link's queue size.
     Clog(NodeId),
-    /// Undoes a clog: what waited arrives at once.
+    /// Undoes a clog: the held messages arrive immediately.
     Unclog(NodeId),
-    /// A link gets another quality.
+    /// Changes the quality of a link.
     Degrade {
         /// Sender.
         from: NodeId,
         /// Receiver.
         to: NodeId,
-        /// The quality from now on.
+        /// The new quality.
         link: Link,
     },
-    /// A node stops, and loses what it holds in memory and a drawn tail of its unsynced writes.
+    /// Stops a node, which loses its memory and a random tail of its unsynced writes.
     Crash(NodeId),
-    /// A node that is down starts.
+    /// Starts a node that is down.
     Start {
         /// The node.
         node: NodeId,
-        /// Whether its disk is empty.
+        /// Whether the node starts with an empty disk.
         wiped: bool,
     },
-    /// What would survive a crash of a node now is copied aside, in the place of an older copy.
+    /// Takes a backup of a node's durable data, replacing any earlier backup.
     Copy(NodeId),
-    /// The disk of a node that is down becomes the [copy](Self::Copy) that was made of it: a backup
-    /// is restored. Nothing happens if there is none, or if the node is up.
+    /// Restores a stopped node's disk from its [backup](Self::Copy). Does nothing if there is no
+    /// backup, or if the node is up.
     Restore {
         /// The node.
         node: NodeId,
-        /// Keys that begin so lie on another disk, which isn't restored; none, if it is empty.
+        /// Keys with this prefix are on another disk and aren't restored. Empty means none.
         but: Vec<u8>,
     },
-    /// Everything is well: no cut, no clog, no loss, duplication or reordering; every node that is
-    /// down starts with its disk. Latency, bandwidth and wrong clocks stay.
+    /// Removes all cuts, clogs, loss, duplication and reordering, and starts every stopped node
+    /// with its disk. Latency, bandwidth and clock skew remain.
     Heal,
 }
 
-/// A way to make trouble over some time. All of it is undone by the end of that time.
+/// A generator of faults over a period. All its faults are undone by the end of the period.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Schedule {
-    /// Clogs a drawn set of nodes one by one, then unclogs them one by one in another order, again
-    /// and again. FoundationDB's *swizzle-clogging* (SIGMOD 2021, section 4.2): it finds bugs that
-    /// only show when the parts of a system fail and return in different orders.
+    /// Repeatedly clogs a random set of nodes one by one, then unclogs them in a different order.
+    /// This is FoundationDB's *swizzle-clogging* (SIGMOD 2021, section 4.2), which finds bugs that
+    /// appear only when components fail and recover in different orders.
     Swizzle,
-    /// Divides the nodes into two or three groups, and divides them anew after a drawn time.
+    /// Partitions the nodes into two or three groups, and repartitions at random intervals.
     Partitions,
-    /// Cuts drawn links in one direction.
+    /// Cuts random links in one direction.
     OneWayCuts,
-    /// Crashes nodes and starts them again.
+    /// Crashes and restarts nodes.
     Churn {
-        /// Most nodes that are down at one time.
+        /// Maximum number of nodes down at once.
         max_down: usize,
-        /// Probability that a node comes back with an empty disk.
+        /// Probability that a node restarts with an empty disk.
         wiped: f64,
     },
 }
 
 impl Schedule {
-    /// Draws the faults between two times, for a world of so many nodes, in order of time.
+    /// Draws the faults between two times for a world of `nodes` nodes, sorted by time.
     pub fn draw(&self, draw: &mut Draw, nodes: usize, from: Time, until: Time) -> Timeline {
         let mut faults = Vec::new();
         for (begin, end) in spans(draw, from, until) {
@@ -101,10 +101,10 @@ impl Schedule {
                 }
                 Self::OneWayCuts => one_way_cuts(draw, nodes, first, second, &mut faults),
                 Self::Churn { max_down, wiped } => {
-                    for node in some_nodes(draw, nodes, 1..=*max_down) {
+                    for node in sample_nodes(draw, nodes, 1..=*max_down) {
                         let wiped = draw.chance(*wiped);
-                        faults.push((moment(draw, first), Fault::Crash(node)));
-                        faults.push((moment(draw, second), Fault::Start { node, wiped }));
+                        faults.push((random_time(draw, first), Fault::Crash(node)));
+                        faults.push((random_time(draw, second), Fault::Start { node, wiped }));
                     }
                 }
             }
@@ -117,10 +117,10 @@ impl Schedule {
 /// Faults and when they happen.
 pub type Timeline = Vec<(Time, Fault)>;
 
-/// Half of a span: begin and end.
+/// The start and end of one half of a span.
 type Half = (Time, Time);
 
-/// Cuts the time into spans of a sixteenth to a quarter of it. The last may be shorter.
+/// Splits the period into spans of 1/16 to 1/4 of its length. The last may be shorter.
 fn spans(draw: &mut Draw, from: Time, until: Time) -> Vec<(Time, Time)> {
     let whole = micros(until.since(from));
     let mut spans = Vec::new();
@@ -134,12 +134,12 @@ fn spans(draw: &mut Draw, from: Time, until: Time) -> Vec<(Time, Time)> {
     spans
 }
 
-fn moment(draw: &mut Draw, (begin, end): Half) -> Time {
+fn random_time(draw: &mut Draw, (begin, end): Half) -> Time {
     begin + draw.duration(Duration::ZERO..=end.since(begin))
 }
 
-/// So many different nodes, in a drawn order; all of them if there are too few.
-fn some_nodes(draw: &mut Draw, nodes: usize, count: RangeInclusive<usize>) -> Vec<NodeId> {
+/// Picks `count` distinct nodes in random order, or all nodes if there are too few.
+fn sample_nodes(draw: &mut Draw, nodes: usize, count: RangeInclusive<usize>) -> Vec<NodeId> {
     let mut all: Vec<_> = (0..nodes).map(NodeId).collect();
     draw.shuffle(&mut all);
     let (low, high) = count.into_inner();
@@ -149,7 +149,7 @@ fn some_nodes(draw: &mut Draw, nodes: usize, count: RangeInclusive<usize>) -> Ve
 
 fn groups(draw: &mut Draw, nodes: usize) -> Vec<Vec<NodeId>> {
     let mut groups = vec![Vec::new(); 2 + draw.below(2)];
-    for (index, node) in some_nodes(draw, nodes, nodes..=nodes).into_iter().enumerate() {
+    for (index, node) in sample_nodes(draw, nodes, nodes..=nodes).into_iter().enumerate() {
         // The first nodes give every group a member.
         let group = if index < groups.len() { index } else { draw.below(groups.len()) };
         groups[group].push(node);
@@ -158,10 +158,10 @@ fn groups(draw: &mut Draw, nodes: usize) -> Vec<Vec<NodeId>> {
 }
 
 fn swizzle(draw: &mut Draw, nodes: usize, first: Half, second: Half, faults: &mut Timeline) {
-    // The moments are independent, so the order of return has nothing to do with that of failure.
-    for node in some_nodes(draw, nodes, 1..=nodes) {
-        faults.push((moment(draw, first), Fault::Clog(node)));
-        faults.push((moment(draw, second), Fault::Unclog(node)));
+    // The times are drawn independently, so recovery order is unrelated to failure order.
+    for node in sample_nodes(draw, nodes, 1..=nodes) {
+        faults.push((random_time(draw, first), Fault::Clog(node)));
+        faults.push((random_time(draw, second), Fault::Unclog(node)));
     }
 }
 
@@ -170,10 +170,10 @@ fn one_way_cuts(draw: &mut Draw, nodes: usize, first: Half, second: Half, faults
         return;
     }
     for _ in 0..=draw.below(nodes) {
-        let ends = some_nodes(draw, nodes, 2..=2);
+        let ends = sample_nodes(draw, nodes, 2..=2);
         let (from, to) = (ends[0], ends[1]);
-        faults.push((moment(draw, first), Fault::Cut { from, to }));
-        faults.push((moment(draw, second), Fault::Mend { from, to }));
+        faults.push((random_time(draw, first), Fault::Cut { from, to }));
+        faults.push((random_time(draw, second), Fault::Mend { from, to }));
     }
 }
 

@@ -1,24 +1,24 @@
 //! A deterministic discrete-event simulator for pure protocols, those of Aether and your own.
 //!
-//! It drives any [`Protocol`](aether_core::Protocol) through virtual time, over a network, clocks
-//! and disks that fail in the ways real ones do. It promises that a seed and a test decide
-//! everything: a run that fails prints one line, and that line repeats it event for event. It
-//! promises nothing about what lies outside the protocol, such as sockets, threads and real disks.
+//! It drives any [`Protocol`](aether_core::Protocol) through virtual time, with a network, clocks
+//! and disks that fail as real ones do. The seed and the test determine everything: a failing run
+//! prints a command that replays it event for event. Nothing outside the protocol is covered, such
+//! as sockets, threads and real disks.
 //!
 //! In reading order:
 //!
-//! - [`Subject`]: the adapter you write, and [`Effects`], what a protocol's outputs may do.
-//! - [`Scenario`]: the conditions of a run. Written by hand for a test of one rule, or drawn within
+//! - [`Subject`]: the adapter that you write, and the [`Effects`] that outputs can have.
+//! - [`Scenario`]: the conditions of a run. Written by hand to test one rule, or drawn within
 //!   [`Limits`] for a search: [`Link`], [`Clock`], [`Fault`], [`Schedule`].
 //! - [`World`]: the nodes, the event loop, invariants, commands, and [`Disk`].
-//! - [`Runner`]: a test over many seeds, one [`Run`] each. It reads `AETHER_SEEDS`,
-//!   `AETHER_SECONDS` and `AETHER_SEED`, and demands that what must happen [`Sometimes`] did.
+//! - [`Runner`]: runs a test over many seeds, one [`Run`] each. It reads `AETHER_SEEDS`,
+//!   `AETHER_SECONDS` and `AETHER_SEED`, and checks that required [`Sometimes`] counters were hit.
 //!
-//! A search has two phases. While faults happen, invariants say what must never be (safety). Once
-//! [everything has healed](Fault::Heal), [`World::eventually`] says what must come (liveness).
+//! A search has two phases. While faults are injected, invariants check safety. Once [everything
+//! has healed](Fault::Heal), [`World::eventually`] checks liveness.
 //!
-//! The example spreads a rumor to all nodes and lets none be thanked for it by one that could
-//! forget it in a crash. Take the `sync` away, and a seed shows the bug.
+//! The example spreads a rumor to all nodes, and checks that no node acknowledges it before it is
+//! durable. Remove the `sync`, and a seed exposes the bug.
 //!
 //! ```
 //! use std::{collections::{BTreeSet, VecDeque}, time::Duration};

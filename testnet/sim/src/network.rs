@@ -1,4 +1,4 @@
-//! Links between nodes: how long a message takes and whether it comes at all.
+//! Links between nodes: message delay and loss.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use crate::{Draw, NodeId, draw::micros};
 
 /// The quality of one directed link.
 ///
-/// A link with neither loss nor reordering keeps the order of its messages, whatever its jitter.
+/// A link without loss or reordering delivers messages in order, regardless of jitter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Link {
-    /// Time that every message takes.
+    /// Base delay of every message.
     pub latency: Duration,
-    /// Up to this much more, drawn for each message.
+    /// Maximum extra delay, drawn for each message.
     pub jitter: Duration,
     /// Probability that a message is lost.
     pub loss: f64,
@@ -21,11 +21,11 @@ pub struct Link {
     pub duplication: f64,
     /// Probability that a message is held up by [`delay`](Self::delay) while later ones overtake.
     pub reorder: f64,
-    /// Up to this much more for such a message.
+    /// Maximum extra delay of a reordered message.
     pub delay: Duration,
-    /// Bytes a second; unlimited if `None`. Messages queue for their turn.
+    /// Bytes per second, or `None` for unlimited. Messages queue for transmission.
     pub bandwidth: Option<u64>,
-    /// Most bytes that queue for their turn, or wait while the link is clogged. Further messages
+    /// Maximum bytes queued for transmission, or held while the link is clogged. Further messages
     /// are lost.
     pub queue: u64,
 }
@@ -43,31 +43,31 @@ impl Link {
         queue: 16 << 20,
     };
 
-    /// The same link without loss, duplication and reordering.
+    /// Returns the same link without loss, duplication or reordering.
     #[must_use]
     pub fn calmed(self) -> Self {
         Self { loss: 0.0, duplication: 0.0, reorder: 0.0, ..self }
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) bytes: Vec<u8>,
-    /// The connection it belongs to; 0 in a world without connections.
+    /// The packet's connection; 0 in a world without connections.
     pub(crate) session: u64,
 }
 
-/// What became of a message that was sent.
+/// The outcome of sending a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Passage {
+pub(crate) enum SendOutcome {
     Lost(&'static str),
     Arrives { at: Time, copy: Option<Time>, reordered: bool },
 }
 
-/// What becomes of a message at its arrival.
+/// The outcome for a message that reaches the end of its link.
 #[derive(Debug)]
 pub(crate) enum Arrival {
     Lost(&'static str),
@@ -83,19 +83,19 @@ pub(crate) const FULL: &str = "sim: message lost at a full queue";
 struct State {
     link: Link,
     cut: bool,
-    /// When the last byte accepted so far has left.
-    busy: Time,
-    /// When the last message that kept its place arrives.
-    last: Time,
+    /// When transmission of the bytes accepted so far ends.
+    busy_until: Time,
+    /// Arrival time of the last message that wasn't reordered.
+    last_arrival: Time,
     held: Vec<Packet>,
     held_bytes: u64,
 }
 
-/// All links. Sending costs no allocation and no search.
+/// The state of all links. Sending needs no allocation and no search.
 #[derive(Debug)]
 pub(crate) struct Network {
     nodes: usize,
-    /// The link from `a` to `b` at `a * nodes + b`.
+    /// The link from `a` to `b` is at index `a * nodes + b`.
     links: Vec<State>,
     clogged: Vec<bool>,
 }
@@ -105,8 +105,8 @@ impl Network {
         let state = |index: usize| State {
             link: link(NodeId(index / nodes), NodeId(index % nodes)),
             cut: false,
-            busy: Time::ZERO,
-            last: Time::ZERO,
+            busy_until: Time::ZERO,
+            last_arrival: Time::ZERO,
             held: Vec::new(),
             held_bytes: 0,
         };
@@ -114,25 +114,25 @@ impl Network {
         Self { nodes, links, clogged: vec![false; nodes] }
     }
 
-    /// Sends so many bytes.
+    /// Sends a message of `len` bytes.
     pub(crate) fn send(
         &mut self,
         now: Time,
         (from, to): (NodeId, NodeId),
         len: usize,
         draw: &mut Draw,
-    ) -> Passage {
+    ) -> SendOutcome {
         if from == to {
-            return Passage::Arrives { at: now, copy: None, reordered: false };
+            return SendOutcome::Arrives { at: now, copy: None, reordered: false };
         }
         let state = self.state(from, to);
         if state.cut {
-            return Passage::Lost(CUT);
+            return SendOutcome::Lost(CUT);
         }
-        let Some(departure) = state.enqueue(now, len) else { return Passage::Lost(FULL) };
+        let Some(departure) = state.enqueue(now, len) else { return SendOutcome::Lost(FULL) };
         let link = state.link;
         if draw.chance(link.loss) {
-            return Passage::Lost(LOST);
+            return SendOutcome::Lost(LOST);
         }
         let travel = |draw: &mut Draw| link.latency + draw.duration(Duration::ZERO..=link.jitter);
         let mut at = departure + travel(draw);
@@ -140,14 +140,14 @@ impl Network {
         if reordered {
             at = at + draw.duration(Duration::ZERO..=link.delay);
         } else {
-            at = at.max(state.last);
-            state.last = at;
+            at = at.max(state.last_arrival);
+            state.last_arrival = at;
         }
         let copy = draw.chance(link.duplication).then(|| departure + travel(draw));
-        Passage::Arrives { at, copy, reordered }
+        SendOutcome::Arrives { at, copy, reordered }
     }
 
-    /// Whether a message that has come to the end of its link goes on to its receiver.
+    /// Delivers, holds or drops a message that has reached the end of its link.
     pub(crate) fn arrive(&mut self, packet: Packet) -> Arrival {
         let (from, to) = (packet.from, packet.to);
         if from == to {
@@ -190,8 +190,8 @@ impl Network {
         self.clogged[node.0] = true;
     }
 
-    /// Opens a node's links again, but for those to nodes that are still clogged, and hands out
-    /// what waited, link by link in order.
+    /// Unclogs a node's links, except those to nodes that are still clogged. Returns the held
+    /// packets in order, link by link.
     pub(crate) fn unclog(&mut self, node: NodeId) -> Vec<Packet> {
         self.clogged[node.0] = false;
         let mut released = Vec::new();
@@ -208,8 +208,8 @@ impl Network {
         released
     }
 
-    /// Takes loss, duplication and reordering off every link.
-    pub(crate) fn calm(&mut self) {
+    /// Disables loss, duplication and reordering on every link.
+    pub(crate) fn make_reliable(&mut self) {
         for state in &mut self.links {
             state.link = state.link.calmed();
         }
@@ -221,22 +221,22 @@ impl Network {
 }
 
 impl State {
-    /// When the last of `len` bytes leaves; `None` if the queue has no room for them.
+    /// Queues `len` bytes and returns when the last is sent, or `None` if the queue is full.
     fn enqueue(&mut self, now: Time, len: usize) -> Option<Time> {
         let Some(bandwidth) = self.link.bandwidth else { return Some(now) };
         let bandwidth = u128::from(bandwidth.max(1));
-        let waiting = u128::from(micros(self.busy.since(now))) * bandwidth / 1_000_000;
+        let waiting = u128::from(micros(self.busy_until.since(now))) * bandwidth / 1_000_000;
         if waiting + u128::from(size(len)) > u128::from(self.link.queue) {
             return None;
         }
         let takes = (u128::from(size(len)) * 1_000_000).div_ceil(bandwidth);
         let takes = Duration::from_micros(u64::try_from(takes).unwrap_or(u64::MAX));
-        self.busy = self.busy.max(now) + takes;
-        Some(self.busy)
+        self.busy_until = self.busy_until.max(now) + takes;
+        Some(self.busy_until)
     }
 }
 
-/// What a message takes in a queue. An empty one takes something, or a queue could hold any number.
+/// Returns a message's size in a queue: at least 1, so that empty messages are bounded too.
 fn size(len: usize) -> u64 {
     u64::try_from(len.max(1)).expect("usize has at most 64 bits")
 }
@@ -250,18 +250,18 @@ mod tests {
     const C: NodeId = NodeId(2);
 
     /// Sends `count` messages of `len` bytes from A to B, one each millisecond.
-    fn stream(link: Link, count: u64, len: usize) -> Vec<Passage> {
+    fn stream(link: Link, count: u64, len: usize) -> Vec<SendOutcome> {
         let mut network = Network::new(2, |_, _| link);
         let mut draw = Draw::new(11);
         (0..count).map(|n| network.send(Time::from_millis(n), (A, B), len, &mut draw)).collect()
     }
 
-    fn arrivals(passages: &[Passage]) -> Vec<Time> {
-        let arrival = |passage: &Passage| match passage {
-            Passage::Arrives { at, .. } => Some(*at),
-            Passage::Lost(_) => None,
+    fn arrivals(outcomes: &[SendOutcome]) -> Vec<Time> {
+        let arrival = |outcome: &SendOutcome| match outcome {
+            SendOutcome::Arrives { at, .. } => Some(*at),
+            SendOutcome::Lost(_) => None,
         };
-        passages.iter().filter_map(arrival).collect()
+        outcomes.iter().filter_map(arrival).collect()
     }
 
     fn packet(from: NodeId, to: NodeId, byte: u8) -> Packet {
@@ -271,16 +271,17 @@ mod tests {
     #[test]
     fn loss_matches_its_probability() {
         let lost = stream(Link { loss: 0.1, ..Link::GOOD }, 10_000, 1);
-        let lost = lost.iter().filter(|passage| **passage == Passage::Lost(LOST)).count();
+        let lost = lost.iter().filter(|outcome| **outcome == SendOutcome::Lost(LOST)).count();
         assert!((900..1_100).contains(&lost), "{lost}");
         assert_eq!(arrivals(&stream(Link::GOOD, 100, 1)).len(), 100);
     }
 
     #[test]
     fn duplication_matches_its_probability() {
-        let passages = stream(Link { duplication: 0.1, ..Link::GOOD }, 10_000, 1);
-        let copied = |passage: &&Passage| matches!(passage, Passage::Arrives { copy: Some(_), .. });
-        let copies = passages.iter().filter(copied).count();
+        let outcomes = stream(Link { duplication: 0.1, ..Link::GOOD }, 10_000, 1);
+        let copied =
+            |outcome: &&SendOutcome| matches!(outcome, SendOutcome::Arrives { copy: Some(_), .. });
+        let copies = outcomes.iter().filter(copied).count();
         assert!((900..1_100).contains(&copies), "{copies}");
     }
 
@@ -309,12 +310,12 @@ mod tests {
     #[test]
     fn a_full_queue_drops_and_drains() {
         let link = Link { bandwidth: Some(100_000), queue: 5_000, ..Link::GOOD };
-        let passages = stream(link, 1_000, 1_000);
-        // Of one second of sending, 100 messages fit through, and the queue holds five more.
-        let arrived = arrivals(&passages).len();
+        let outcomes = stream(link, 1_000, 1_000);
+        // In one second of sending, 100 messages get through, and the queue holds five more.
+        let arrived = arrivals(&outcomes).len();
         assert!((100..=105).contains(&arrived), "{arrived}");
-        assert!(passages.contains(&Passage::Lost(FULL)));
-        assert_eq!(stream(link, 1, 5_001), [Passage::Lost(FULL)]);
+        assert!(outcomes.contains(&SendOutcome::Lost(FULL)));
+        assert_eq!(stream(link, 1, 5_001), [SendOutcome::Lost(FULL)]);
     }
 
     #[test]
@@ -322,10 +323,10 @@ mod tests {
         let mut network = Network::new(2, |_, _| Link::GOOD);
         let mut draw = Draw::new(1);
         network.set_cut(A, B, true);
-        assert_eq!(network.send(Time::ZERO, (A, B), 1, &mut draw), Passage::Lost(CUT));
+        assert_eq!(network.send(Time::ZERO, (A, B), 1, &mut draw), SendOutcome::Lost(CUT));
         assert!(matches!(network.arrive(packet(A, B, 0)), Arrival::Lost(CUT)));
         let back = network.send(Time::ZERO, (B, A), 1, &mut draw);
-        assert!(matches!(back, Passage::Arrives { .. }));
+        assert!(matches!(back, SendOutcome::Arrives { .. }));
         assert!(matches!(network.arrive(packet(B, A, 0)), Arrival::Delivered(_)));
         network.set_cut(A, B, false);
         assert!(matches!(network.arrive(packet(A, B, 0)), Arrival::Delivered(_)));

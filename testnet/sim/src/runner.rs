@@ -1,4 +1,4 @@
-//! Seeds: which to run, and what a test says about them.
+//! The test runner: seed selection and reporting.
 
 use std::{
     any::Any,
@@ -11,20 +11,20 @@ use aether_core::Hash;
 
 use crate::{Draw, Sometimes};
 
-/// One run of a test: its seed and all that is drawn from it.
+/// One run of a test: its seed and random number generator.
 ///
-/// Displayed as the line that replays it.
+/// Displayed as the command that replays it.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// The seed.
     pub seed: u64,
-    /// The run's chance, from which a scenario is drawn before a world takes it.
+    /// The run's generator. Draw the scenario from it, then pass the run to a world.
     pub draw: Draw,
     replay: String,
 }
 
 impl Run {
-    /// A run outside of a [`Runner`].
+    /// Creates a run outside of a [`Runner`].
     pub fn new(seed: u64) -> Self {
         Self { seed, draw: Draw::new(seed), replay: format!("seed {seed}") }
     }
@@ -36,28 +36,27 @@ impl fmt::Display for Run {
     }
 }
 
-/// What a run amounts to. Two runs of one seed must have equal outcomes.
+/// The result of a run. Two runs with the same seed must have equal outcomes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// How many events took place.
+    /// Number of events.
     pub events: u64,
-    /// The hash of all of them.
+    /// The hash of all events.
     pub trace: Hash,
-    /// Counters.
+    /// The coverage counters.
     pub sometimes: Sometimes,
 }
 
 /// Runs a test over seeds.
 ///
-/// By default it takes the regression seeds and then the seeds 0, 1, 2 and so on, the first of
-/// them twice, to see that both runs have the same trace. Three variables of the environment
-/// change that:
+/// By default it runs the regression seeds, then seeds 0, 1, 2 and so on. The first seed is run
+/// twice, to check that the traces match. Three environment variables change this:
 ///
 /// | variable | effect |
 /// |---|---|
-/// | `AETHER_SEEDS` | takes so many seeds instead of the test's own number |
-/// | `AETHER_SECONDS` | goes on after them for so many seconds, with seeds nobody has seen |
-/// | `AETHER_SEED` | takes this one seed only, twice, and no counter is demanded |
+/// | `AETHER_SEEDS` | overrides the test's number of seeds |
+/// | `AETHER_SECONDS` | continues with fresh seeds until this many seconds have passed |
+/// | `AETHER_SEED` | runs only this seed, twice, and requires no counters |
 #[derive(Clone, Debug)]
 pub struct Runner {
     package: String,
@@ -65,12 +64,12 @@ pub struct Runner {
     test: String,
     seeds: u64,
     regressions: Vec<u64>,
-    demanded: Vec<&'static str>,
+    required: Vec<&'static str>,
 }
 
 impl Runner {
-    /// A runner for the test function `test` of the test target `sim` of a package, usually
-    /// `env!("CARGO_PKG_NAME")`. Five seeds.
+    /// Creates a runner for the function `test` in the `sim` test target of `package`, usually
+    /// `env!("CARGO_PKG_NAME")`. The default is five seeds.
     pub fn new(package: &str, test: &str) -> Self {
         Self {
             package: package.into(),
@@ -78,35 +77,35 @@ impl Runner {
             test: test.into(),
             seeds: 5,
             regressions: Vec::new(),
-            demanded: Vec::new(),
+            required: Vec::new(),
         }
     }
 
-    /// Names another target as it stands on cargo's command line, such as `--lib`.
+    /// Sets the test target, as written on cargo's command line, such as `--lib`.
     #[must_use]
     pub fn target(mut self, target: &str) -> Self {
         self.target = target.into();
         self
     }
 
-    /// How many seeds without `AETHER_SEEDS`.
+    /// Sets the number of seeds, unless `AETHER_SEEDS` overrides it.
     #[must_use]
     pub fn seeds(mut self, seeds: u64) -> Self {
         self.seeds = seeds;
         self
     }
 
-    /// Seeds that failed once and are tried first for ever.
+    /// Sets the seeds that failed in the past, which always run first.
     #[must_use]
     pub fn regressions(mut self, seeds: &[u64]) -> Self {
         self.regressions = seeds.into();
         self
     }
 
-    /// Names of which each must have been counted by the end, over all seeds together.
+    /// Sets the counters that must each be hit at least once across all seeds.
     #[must_use]
     pub fn sometimes(mut self, names: &[&'static str]) -> Self {
-        self.demanded = names.into();
+        self.required = names.into();
         self
     }
 
@@ -114,29 +113,29 @@ impl Runner {
     /// harness shows if a test fails or with `-- --nocapture`.
     ///
     /// # Panics
-    /// If a run does, with its message and the line that replays it; if a seed gives two traces;
-    /// if a demanded counter stays at zero; if a variable isn't a number.
+    /// If a run panics, with its message and replay command; if a seed produces different traces;
+    /// if a required counter stays at zero; or if an environment variable isn't a number.
     pub fn run(&self, body: impl Fn(Run) -> Outcome) -> Summary {
         let plan = Plan::read(self.seeds, |name| std::env::var(name).ok());
         let plan = plan.unwrap_or_else(|error| panic!("{error}"));
         let started = monotonic();
         let mut summary = Summary::new(&self.test);
-        let result = self.follow(&plan, &mut summary, started, &body);
+        let result = self.run_plan(&plan, &mut summary, started, &body);
         summary.elapsed = monotonic().duration_since(started);
         println!("{summary}");
         if let Err(failure) = result {
-            // The payload goes on as it is, so this line has to be printed here.
+            // The panic payload is rethrown unchanged, so print the replay command here.
             eprintln!("{}", failure.replay);
             resume_unwind(failure.payload);
         }
         if plan.replay.is_none() {
-            self.demand(&summary);
+            self.check_coverage(&summary);
         }
         summary
     }
 
-    fn demand(&self, summary: &Summary) {
-        let missing = summary.sometimes.missing(&self.demanded);
+    fn check_coverage(&self, summary: &Summary) {
+        let missing = summary.sometimes.missing(&self.required);
         let seeds = summary.seeds;
         assert!(
             missing.is_empty(),
@@ -144,7 +143,7 @@ impl Runner {
         );
     }
 
-    fn follow(
+    fn run_plan(
         &self,
         plan: &Plan,
         summary: &mut Summary,
@@ -152,22 +151,23 @@ impl Runner {
         body: &impl Fn(Run) -> Outcome,
     ) -> Result<(), Failure> {
         if let Some(seed) = plan.replay {
-            return self.twice(seed, body).map(|outcome| summary.add(&outcome));
+            return self.run_twice(seed, body).map(|outcome| summary.add(&outcome));
         }
         for (index, seed) in self.regressions.iter().copied().chain(0..plan.seeds).enumerate() {
-            let outcome = if index == 0 { self.twice(seed, body) } else { self.once(seed, body) };
+            let outcome =
+                if index == 0 { self.run_twice(seed, body) } else { self.run_once(seed, body) };
             summary.add(&outcome?);
         }
         let mut fresh = unseen_seed();
         while monotonic().duration_since(started) < plan.time {
-            summary.add(&self.once(fresh, body)?);
+            summary.add(&self.run_once(fresh, body)?);
             fresh = fresh.wrapping_add(1);
         }
         Ok(())
     }
 
-    fn twice(&self, seed: u64, body: &impl Fn(Run) -> Outcome) -> Result<Outcome, Failure> {
-        let (first, second) = (self.once(seed, body)?, self.once(seed, body)?);
+    fn run_twice(&self, seed: u64, body: &impl Fn(Run) -> Outcome) -> Result<Outcome, Failure> {
+        let (first, second) = (self.run_once(seed, body)?, self.run_once(seed, body)?);
         if first == second {
             return Ok(first);
         }
@@ -180,10 +180,10 @@ impl Runner {
         Err(Failure { replay, payload: Box::new(text) })
     }
 
-    fn once(&self, seed: u64, body: &impl Fn(Run) -> Outcome) -> Result<Outcome, Failure> {
+    fn run_once(&self, seed: u64, body: &impl Fn(Run) -> Outcome) -> Result<Outcome, Failure> {
         let run = self.replay(seed);
         let replay = run.to_string();
-        // Nothing of a run that panicked is used again but the payload.
+        // After a panic, only the payload is used.
         catch_unwind(AssertUnwindSafe(|| body(run))).map_err(|payload| Failure { replay, payload })
     }
 
@@ -200,17 +200,17 @@ struct Failure {
     payload: Box<dyn Any + Send>,
 }
 
-/// What a runner did.
+/// The totals over a runner's seeds.
 #[derive(Clone, Debug)]
 pub struct Summary {
     test: String,
-    /// How many seeds ran to their end.
+    /// Number of seeds that ran to completion.
     pub seeds: u64,
-    /// How many events they had.
+    /// Total number of events.
     pub events: u64,
-    /// How long they took.
+    /// Total real time taken.
     pub elapsed: Duration,
-    /// Their counters together.
+    /// The merged coverage counters.
     pub sometimes: Sometimes,
 }
 
@@ -237,7 +237,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// What the environment asks for.
+/// The seeds to run, as configured by the environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     seeds: u64,
@@ -271,7 +271,7 @@ fn monotonic() -> Instant {
     Instant::now()
 }
 
-/// Where seeds begin that no earlier run has taken.
+/// Returns a starting seed that no earlier run has used.
 #[expect(clippy::disallowed_methods, reason = "a soak explores; the seed that fails is printed")]
 fn unseen_seed() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -299,7 +299,7 @@ mod tests {
         body: impl Fn(Run) -> Outcome,
     ) -> (Result<(), Failure>, Summary) {
         let mut summary = Summary::new("t");
-        (runner.follow(plan, &mut summary, monotonic(), &body), summary)
+        (runner.run_plan(plan, &mut summary, monotonic(), &body), summary)
     }
 
     const FIVE: Plan = Plan { seeds: 5, time: Duration::ZERO, replay: None };
@@ -376,9 +376,9 @@ mod tests {
     #[test]
     fn what_never_happened_is_a_failure() {
         let (_, four) = follow(&Runner::new("p", "t"), &Plan { seeds: 4, ..FIVE }, |r| outcome(&r));
-        Runner::new("p", "t").sometimes(&["third"]).demand(&four);
+        Runner::new("p", "t").sometimes(&["third"]).check_coverage(&four);
         let runner = Runner::new("p", "t").sometimes(&["third", "fourth"]);
-        let payload = catch_unwind(|| runner.demand(&four)).unwrap_err();
+        let payload = catch_unwind(|| runner.check_coverage(&four)).unwrap_err();
         let text = payload.downcast_ref::<String>().unwrap();
         assert!(text.starts_with("never happened in 4 seeds: [\"fourth\"]"), "{text}");
         assert_eq!(four.to_string().lines().last(), Some("           1  third"));

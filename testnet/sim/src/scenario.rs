@@ -1,4 +1,4 @@
-//! What a run is like: sizes, qualities and faults, written by hand or drawn from a seed.
+//! Scenarios: a run's size, link qualities and faults, written by hand or drawn from a seed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,40 +15,39 @@ use crate::{
 
 /// The conditions of one run.
 ///
-/// A run has two phases. Up to [`heals`](Self::heals) anything may go wrong and a test checks that
-/// nothing bad happens (safety); then [`Fault::Heal`](crate::Fault::Heal) takes place and a test
-/// checks that something good does (liveness).
+/// A run has two phases. Until [`heals`](Self::heals), any fault may occur and the test checks
+/// safety. Then [`Fault::Heal`](crate::Fault::Heal) is applied and the test checks liveness.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    /// How many nodes, at most [`MAX_NODES`](Self::MAX_NODES).
+    /// Number of nodes, at most [`MAX_NODES`](Self::MAX_NODES).
     pub nodes: usize,
-    /// The quality of every link that isn't named in `links`.
+    /// The quality of every link that isn't listed in `links`.
     pub link: Link,
-    /// Links of their own quality, by sender and receiver.
+    /// Overrides for individual links, by sender and receiver.
     pub links: BTreeMap<(NodeId, NodeId), Link>,
-    /// Clocks by node; [`Clock::TRUE`] for those not named.
+    /// Clocks by node; unlisted nodes get [`Clock::TRUE`].
     pub clocks: BTreeMap<NodeId, Clock>,
-    /// How long a sync takes, drawn for each.
+    /// The range from which each sync's duration is drawn.
     pub sync: RangeInclusive<Duration>,
-    /// `None`: messages are datagrams. Otherwise nodes are connected: a message travels only
-    /// between two that were told that they are, what is sent without is dropped, and whatever
-    /// loses one (a cut, a crash, a full queue, loss) breaks the connection. This is how long both
-    /// ends take to notice, and again to connect. The end whose way is open is heard until then.
+    /// The time that both endpoints need to detect a broken connection, and again to reconnect; or
+    /// `None` if messages are datagrams. With connections, messages travel only between nodes that
+    /// were notified of one, and others are dropped. Any lost message (by a cut, a crash, a full
+    /// queue or loss) breaks the connection. An intact direction keeps delivering until detection.
     pub connections: Option<Duration>,
     /// Nodes that are down until a [`Fault::Start`](crate::Fault::Start) or the heal.
     pub late: BTreeSet<NodeId>,
-    /// Faults to come.
+    /// The scheduled faults.
     pub faults: Timeline,
     /// When everything heals.
     pub heals: Time,
 }
 
 impl Scenario {
-    /// Most nodes of a world. Memory for links grows with their square: 150 MB at this number.
+    /// Maximum nodes in a world. Memory for links grows quadratically, to 150 MB at this limit.
     pub const MAX_NODES: usize = 1000;
 
-    /// So many nodes on [good](Link::GOOD) links with true clocks, no faults, and syncs of 1 ms. It
-    /// heals at once: with faults or late nodes of your own, set `heals` too.
+    /// Returns a scenario with [good](Link::GOOD) links, exact clocks, no faults and 1 ms syncs. It
+    /// heals immediately, so also set `heals` if you add faults or late nodes.
     pub fn calm(nodes: usize) -> Self {
         Self {
             nodes,
@@ -65,18 +64,18 @@ impl Scenario {
 
     /// Draws a scenario within limits.
     ///
-    /// Each kind of trouble is absent from half of the runs: many bugs show only when something
-    /// else doesn't happen (Groce et al., "Swarm Testing", ISSTA 2012).
+    /// Each kind of fault is disabled in half of the runs, since many bugs appear only in the
+    /// absence of other faults (Groce et al., "Swarm Testing", ISSTA 2012).
     pub fn draw(draw: &mut Draw, limits: &Limits) -> Self {
         let (low, high) = limits.nodes.clone().into_inner();
         let nodes = low + draw.below(high.saturating_sub(low) + 1);
-        let worst = limits.drawn_worst(draw);
+        let worst = limits.draw_link_limits(draw);
         let ends = (0..nodes).flat_map(|a| (0..nodes).map(move |b| (NodeId(a), NodeId(b))));
-        let links = ends.filter(|(a, b)| a != b).map(|ends| (ends, worst.drawn_link(draw)));
+        let links = ends.filter(|(a, b)| a != b).map(|ends| (ends, worst.draw_link(draw)));
         let links = links.collect();
         let skewed = draw.chance(0.5);
         let clocks = (0..nodes).filter(|_| skewed);
-        let clocks = clocks.map(|node| (NodeId(node), limits.drawn_clock(draw))).collect();
+        let clocks = clocks.map(|node| (NodeId(node), limits.draw_clock(draw))).collect();
         let mut faults = Vec::new();
         for schedule in &limits.schedules {
             if draw.chance(0.5) {
@@ -98,43 +97,43 @@ impl Scenario {
     }
 }
 
-/// How bad a drawn scenario may be. The default is a bad internet: change what differs.
+/// The bounds on a random scenario. The defaults model a bad internet; override as needed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limits {
-    /// How many nodes. 3 to 7 by default.
+    /// Number of nodes. 3 to 7 by default.
     pub nodes: RangeInclusive<usize>,
-    /// Highest latency of a link, drawn for each. 150 ms.
+    /// Maximum latency, drawn per link. 150 ms by default.
     pub max_latency: Duration,
-    /// Highest jitter of a link, drawn for each. 50 ms.
+    /// Maximum jitter, drawn per link. 50 ms by default.
     pub max_jitter: Duration,
-    /// Highest loss of a link, drawn for each. 0.2.
+    /// Maximum loss probability, drawn per link. 0.2 by default.
     pub max_loss: f64,
-    /// Highest duplication of a link, drawn for each. 0.1.
+    /// Maximum duplication probability, drawn per link. 0.1 by default.
     pub max_duplication: f64,
-    /// Highest reordering of a link, drawn for each, and held up by four times the highest
-    /// latency. 0.1.
+    /// Maximum reordering probability, drawn per link. Reordered messages are delayed by up to four
+    /// times `max_latency`. 0.1 by default.
     pub max_reorder: f64,
-    /// Lowest bandwidth of a link in bytes a second; drawn up to sixteen times that. 64 KiB.
+    /// Minimum bandwidth in bytes per second; links get up to 16 times that. 64 KiB by default.
     pub min_bandwidth: u64,
-    /// The queue of each link, in bytes. 1 MiB.
+    /// Queue size of each link, in bytes. 1 MiB by default.
     pub queue: u64,
-    /// Highest drift of clocks in millionths, either way. 500.
+    /// Maximum clock drift in either direction, in parts per million. 500 by default.
     pub max_drift: u32,
-    /// How far wall clocks may be ahead. 2 s.
+    /// How far wall clocks may be ahead. 2 s by default.
     pub max_ahead: Duration,
-    /// Longest sync. 20 ms.
+    /// Maximum duration of a sync. 20 ms by default.
     pub max_sync: Duration,
-    /// As [`Scenario::connections`]. None.
+    /// See [`Scenario::connections`]. `None` by default.
     pub connections: Option<Duration>,
-    /// The trouble to choose from. All kinds, with one node down at a time and no wiped disks.
+    /// Fault schedules to draw from. By default all, with one node down at a time and no wipes.
     pub schedules: Vec<Schedule>,
-    /// When everything heals. After 30 s.
+    /// When everything heals. After 30 s by default.
     pub heals: Time,
 }
 
 impl Limits {
-    /// The default limits for a protocol over reliable streams: connections that take a second to
-    /// notice a break, and links that lose, double or reorder nothing.
+    /// Returns the default limits for a protocol over reliable streams: connections that detect a
+    /// break in one second, and links without loss, duplication or reordering.
     pub fn streams() -> Self {
         Self {
             max_loss: 0.0,
@@ -145,16 +144,16 @@ impl Limits {
         }
     }
 
-    /// The same limits with some kinds of link trouble left out.
-    fn drawn_worst(&self, draw: &mut Draw) -> Worst<'_> {
+    /// Draws the link limits for one run, with some kinds of fault disabled.
+    fn draw_link_limits(&self, draw: &mut Draw) -> LinkLimits<'_> {
         let mut severity = |max: f64| if draw.chance(0.5) { max } else { 0.0 };
         let loss = severity(self.max_loss);
         let duplication = severity(self.max_duplication);
         let reorder = severity(self.max_reorder);
-        Worst { limits: self, loss, duplication, reorder, narrow: draw.chance(0.5) }
+        LinkLimits { limits: self, loss, duplication, reorder, is_throttled: draw.chance(0.5) }
     }
 
-    fn drawn_clock(&self, draw: &mut Draw) -> Clock {
+    fn draw_clock(&self, draw: &mut Draw) -> Clock {
         let drift = i32::try_from(draw.number(0..=u64::from(self.max_drift)));
         let drift = drift.expect("the highest drift is far below an i32's");
         Clock {
@@ -191,16 +190,16 @@ impl Default for Limits {
     }
 }
 
-/// The worst link of one run.
-struct Worst<'a> {
+/// The worst link quality in one run.
+struct LinkLimits<'a> {
     limits: &'a Limits,
     loss: f64,
     duplication: f64,
     reorder: f64,
-    narrow: bool,
+    is_throttled: bool,
 }
 
-impl Worst<'_> {
+impl LinkLimits<'_> {
     fn link(&self) -> Link {
         Link {
             latency: self.limits.max_latency,
@@ -209,12 +208,12 @@ impl Worst<'_> {
             duplication: self.duplication,
             reorder: self.reorder,
             delay: self.limits.max_latency * 4,
-            bandwidth: self.narrow.then_some(self.limits.min_bandwidth),
+            bandwidth: self.is_throttled.then_some(self.limits.min_bandwidth),
             queue: self.limits.queue,
         }
     }
 
-    fn drawn_link(&self, draw: &mut Draw) -> Link {
+    fn draw_link(&self, draw: &mut Draw) -> Link {
         let worst = self.link();
         let highest = self.limits.min_bandwidth.saturating_mul(16);
         Link {

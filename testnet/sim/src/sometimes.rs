@@ -1,51 +1,51 @@
-//! Counters of what must happen sometimes.
+//! Coverage counters, for events that must happen at least sometimes.
 
 use std::{collections::BTreeMap, fmt};
 
-/// How often each named thing happened.
+/// A set of named coverage counters.
 ///
-/// A test that never reached a state hasn't tested it: count the states that matter and have the
-/// [`Runner`](crate::Runner) demand that each is above zero. The simulator counts its own faults
-/// under names that begin with `sim:`; [`World`](crate::World) lists them.
+/// A test that never reached a state hasn't tested it: count the states that matter, and have the
+/// [`Runner`](crate::Runner) require a non-zero count for each. The simulator counts its own faults
+/// under names that start with `sim:`; [`World`](crate::World) lists them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sometimes(BTreeMap<&'static str, u64>);
 
 impl Sometimes {
-    /// Counts one.
+    /// Increments a counter.
     pub fn hit(&mut self, name: &'static str) {
         self.add(name, 1);
     }
 
-    /// Counts several; none still makes the name appear.
+    /// Adds `count` to a counter. Adding zero still registers the name.
     pub fn add(&mut self, name: &'static str, count: u64) {
         let total = self.0.entry(name).or_insert(0);
         *total = total.saturating_add(count);
     }
 
-    /// How often it happened.
+    /// Returns the value of a counter.
     pub fn count(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    /// Every name seen, in order, with its count.
+    /// Iterates over the names and their counts, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.0.iter().map(|(name, count)| (*name, *count))
     }
 
-    /// Adds all counts of another.
+    /// Adds all counts from `other`.
     pub fn merge(&mut self, other: &Self) {
         for (name, count) in other.iter() {
             self.add(name, count);
         }
     }
 
-    /// Those of `names` that never happened.
+    /// Returns the entries of `names` that were never hit.
     pub fn missing<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         names.iter().copied().filter(|name| self.count(name) == 0).collect()
     }
 }
 
-/// A table, one name a line, counts first.
+/// Formats a table with one line per counter: the count, then the name.
 impl fmt::Display for Sometimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, count) in self.iter() {

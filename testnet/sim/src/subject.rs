@@ -1,4 +1,4 @@
-//! What binds a protocol to the simulator.
+//! The interface between a protocol and the simulator.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,7 @@ pub type InputOf<S> = <<S as Subject>::Node as Protocol>::Input;
 /// The output of a subject's protocol.
 pub type OutputOf<S> = <<S as Subject>::Node as Protocol>::Output;
 
-/// A node's number, from zero.
+/// A node's zero-based index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub usize);
 
@@ -30,68 +30,68 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// Which node, in which life, and what its clocks show.
+/// The context of an event: the node, its incarnation and its clock readings.
 #[derive(Clone, Copy, Debug)]
 pub struct At {
     /// The node.
     pub node: NodeId,
-    /// 1 for its first life, one more after each crash.
+    /// The node's incarnation: 1 at first, and one more after each crash.
     pub life: u32,
-    /// Its monotonic clock: what its protocol is told.
+    /// The node's monotonic time, as passed to its protocol.
     pub now: Time,
-    /// Its wall clock, counted from the simulation's begin. It may be ahead of the others'.
+    /// The node's wall-clock time since the simulation started. May be ahead of other nodes'.
     pub wall: Time,
 }
 
-/// What a node starts from.
+/// The information that a node starts with.
 #[derive(Debug)]
 pub struct Boot<'a> {
-    /// Node, life and clocks.
+    /// The node, its incarnation and its clocks.
     pub at: At,
-    /// How many nodes the world has, itself and those that are down included.
+    /// Number of nodes in the world, including this one and any that are down.
     pub nodes: usize,
-    /// Randomness of this life.
+    /// The random seed for this incarnation.
     pub seed: [u8; 32],
-    /// What its disk kept; nothing in a first life or after a wipe.
+    /// The node's disk, which is empty in the first incarnation and after a wipe.
     pub disk: &'a Disk,
 }
 
-/// The adapter between a [`Protocol`] and the [`World`](crate::World): it plays the driver's part.
+/// The adapter between a [`Protocol`] and the [`World`](crate::World), in the role of the driver.
 ///
-/// It is shared by all nodes and by nature without state: what a node knows belongs into its
-/// protocol, and what a checker wants to know is observed as an event. Messages are bytes, so that
-/// bandwidth is real and the encoding that will be used is the one that is tested.
+/// A subject is shared by all nodes and should be stateless: node state belongs in the protocol,
+/// and checkers get their information from observed events. Messages are bytes, so that bandwidth
+/// is realistic and the production encoding is tested.
 pub trait Subject {
-    /// The protocol; [`Mixed`] where some nodes lie.
+    /// The protocol; [`Mixed`] if some nodes are Byzantine.
     type Node: Protocol;
-    /// What a user of a node asks for.
+    /// A request from a node's user.
     type Command: fmt::Debug;
-    /// What checkers see. Its `Debug` form goes into the trace: keep it short.
+    /// An event for the checkers. Its `Debug` form goes into the trace, so keep it short.
     type Event: fmt::Debug;
 
-    /// Starts a node, for the first time or again.
+    /// Starts or restarts a node.
     fn boot(&self, boot: Boot<'_>) -> Self::Node;
 
-    /// Turns an arrived message into an input, or drops it.
+    /// Turns a received message into an input, or drops it.
     fn message(&self, at: At, from: NodeId, bytes: &[u8]) -> Option<InputOf<Self>>;
 
-    /// The input that says that the deadline of `poll_timeout` has come.
+    /// Returns the input for an expired `poll_timeout` deadline.
     fn timeout(&self, at: At) -> InputOf<Self>;
 
     /// Turns a user's command into an input.
     fn command(&self, at: At, command: Self::Command) -> InputOf<Self>;
 
-    /// Turns the begin (`up`) or end of a connection into an input. Called only in worlds with
-    /// [`Scenario::connections`](crate::Scenario::connections).
+    /// Turns the opening (`up`) or closing of a connection into an input. Called only in worlds
+    /// with [`Scenario::connections`](crate::Scenario::connections).
     fn connection(&self, at: At, peer: NodeId, up: bool) -> Option<InputOf<Self>> {
         let _ = (at, peer, up);
         None
     }
 
-    /// Turns an output into effects, which take place in the order given.
+    /// Turns an output into effects, which are applied in order.
     fn output(&self, at: At, output: OutputOf<Self>, effects: &mut Effects<Self>);
 
-    /// A message in words, for the trace of a failed run. Hexadecimal unless overridden.
+    /// Describes a message for the trace of a failed run. The default is hexadecimal.
     fn describe(&self, bytes: &[u8]) -> String {
         let mut text = format!("{} bytes ", bytes.len());
         for byte in bytes.iter().take(24) {
@@ -104,17 +104,17 @@ pub trait Subject {
     }
 }
 
-/// A node that keeps to its protocol, or one that speaks the same and lies.
+/// An honest node, or a Byzantine one with the same inputs and outputs.
 #[derive(Debug)]
 pub enum Mixed<H, L> {
     /// The protocol under test.
     Honest(Box<H>),
-    /// What attacks it.
+    /// The adversary.
     Liar(Box<L>),
 }
 
 impl<H, L> Mixed<H, L> {
-    /// The protocol under test, where this is one.
+    /// Returns the protocol under test, if this node is honest.
     pub fn honest(&self) -> Option<&H> {
         match self {
             Self::Honest(honest) => Some(honest),
@@ -122,7 +122,7 @@ impl<H, L> Mixed<H, L> {
         }
     }
 
-    /// What attacks it, where this is that.
+    /// Returns the adversary, if this node is Byzantine.
     pub fn liar(&self) -> Option<&L> {
         match self {
             Self::Honest(_) => None,
@@ -161,11 +161,11 @@ where
     }
 }
 
-/// What an output does to the world: a queue that is worked off in order.
+/// A queue of the effects of a node's outputs, applied in order.
 ///
-/// A [`sync`](Self::sync) takes time, and everything behind it waits. So what an output names
-/// before the sync is on disk before what it names after it is sent, and a crash in between loses
-/// both. The protocol meanwhile goes on handling inputs.
+/// A [`sync`](Self::sync) takes time and blocks the effects behind it. So writes queued before a
+/// sync are durable before messages queued after it are sent, and a crash during the sync can lose
+/// both. The protocol keeps handling inputs meanwhile.
 pub struct Effects<S: Subject + ?Sized> {
     pub(crate) queue: VecDeque<Effect<S>>,
     pub(crate) hits: Vec<&'static str>,
@@ -180,7 +180,7 @@ pub(crate) enum Effect<S: Subject + ?Sized> {
 }
 
 impl<S: Subject + ?Sized> Effects<S> {
-    /// Sends a message. One to the node itself arrives at once and is never lost.
+    /// Sends a message. A message to the node itself arrives immediately and is never lost.
     pub fn send(&mut self, to: NodeId, bytes: impl Into<Vec<u8>>) {
         self.queue.push_back(Effect::Send { to, bytes: bytes.into() });
     }
@@ -190,7 +190,7 @@ impl<S: Subject + ?Sized> Effects<S> {
         self.write(vec![(key.into(), Some(value.into()))]);
     }
 
-    /// Writes several changes, unsynced, of which a crash keeps all or none.
+    /// Writes several changes atomically, unsynced.
     pub fn write(&mut self, batch: Vec<Change>) {
         self.queue.push_back(Effect::Write(batch));
     }
@@ -200,17 +200,17 @@ impl<S: Subject + ?Sized> Effects<S> {
         self.queue.push_back(Effect::Sync);
     }
 
-    /// Gives the protocol an input, such as the answer to a sync.
+    /// Feeds an input to the protocol, such as the completion of a sync.
     pub fn input(&mut self, input: InputOf<S>) {
         self.queue.push_back(Effect::Input(input));
     }
 
-    /// Shows an event to the checkers.
+    /// Reports an event to the checkers.
     pub fn observe(&mut self, event: S::Event) {
         self.queue.push_back(Effect::Observe(event));
     }
 
-    /// Counts something that must happen sometimes; see [`Sometimes`](crate::Sometimes).
+    /// Increments a coverage counter; see [`Sometimes`](crate::Sometimes).
     pub fn sometimes(&mut self, name: &'static str) {
         self.hits.push(name);
     }

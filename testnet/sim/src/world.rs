@@ -11,52 +11,52 @@ use crate::{
     network::Network, trace::Trace,
 };
 
-mod agenda;
+mod event;
 mod faults;
 mod nodes;
 
-use agenda::{Entry, Event};
+use event::{Entry, Event};
 use nodes::Slot;
 
-/// How many of the last events a failed run prints.
+/// Number of recent events that a failed run prints.
 const TRACE_LINES: usize = 200;
-/// Most events at one instant: a protocol that goes on without time passing is stuck.
+/// Maximum events at one instant. A protocol that runs on without time passing is livelocked.
 const MAX_PER_INSTANT: u64 = 1 << 20;
-/// Most events to come, and most effects that wait for one node's disk.
+/// Maximum number of scheduled events, and of effects waiting for one node's disk.
 const MAX_PENDING: usize = 1 << 20;
 
 /// Nodes of one subject in a simulated network, driven through virtual time.
 ///
-/// A world is a heap of events ordered by time, then by when they were caused. Each
-/// [`step`](Self::step) takes one event, gives one input to one node, works off its outputs, and
-/// then asks every invariant. Nothing else runs, so the same seed and the same calls give the same
-/// trace, whose hash [`finish`](Self::finish) returns.
+/// A world is a heap of events, ordered by time and then by insertion. Each [`step`](Self::step)
+/// pops one event, feeds one input to one node, processes its outputs, and then checks every
+/// invariant. Nothing else runs, so the same seed and calls produce the same trace, whose hash
+/// [`finish`](Self::finish) returns.
 ///
-/// A world that is dropped by a panic prints its last 200 events to standard error.
+/// If dropped during a panic, a world prints its last 200 events to standard error.
 ///
-/// Some 10^5 to 10^6 events a second and core, if the protocol itself costs nothing.
+/// Throughput is about 10^5 to 10^6 events per second per core, excluding the protocol's cost.
 ///
-/// The simulator counts under these names, next to those of the subject and the invariants:
+/// The simulator adds these counters to those of the subject and the invariants:
 ///
-/// | name | what happened |
+/// | name | meaning |
 /// |---|---|
-/// | `sim: message lost` | by the loss of its link |
-/// | `sim: message lost at a cut`, `at a full queue`, `at a dead node` | as it says |
+/// | `sim: message lost` | random loss on a link |
+/// | `sim: message lost at a cut`, `at a full queue`, `at a dead node` | as named |
 /// | `sim: message sent without a connection` | dropped at its sender |
-/// | `sim: message duplicated`, `reordered`, `clogged` | as it says |
-/// | `sim: connection broken` | both ends were told, if alive |
-/// | `sim: crash`, `sim: restart`, `sim: restart with a wiped disk` | as it says |
-/// | `sim: unsynced write lost` | a batch that a crash took |
-/// | `sim: disk restored from a copy` | as it says |
+/// | `sim: message duplicated`, `reordered`, `clogged` | as named |
+/// | `sim: connection broken` | both endpoints were notified, if alive |
+/// | `sim: crash`, `sim: restart`, `sim: restart with a wiped disk` | as named |
+/// | `sim: unsynced write lost` | a batch was lost in a crash |
+/// | `sim: disk restored from a copy` | as named |
 pub struct World<S: Subject> {
     subject: S,
     run: Run,
     now: Time,
-    /// Events taken at the time `now`.
-    instant: u64,
+    /// Number of events processed at the time `now`.
+    events_now: u64,
     events: u64,
-    caused: u64,
-    agenda: BinaryHeap<Reverse<Entry<S>>>,
+    sequence: u64,
+    queue: BinaryHeap<Reverse<Entry<S>>>,
     nodes: Vec<Slot<S>>,
     network: Network,
     connections: Option<Connections>,
@@ -64,11 +64,11 @@ pub struct World<S: Subject> {
     heals: Time,
     invariants: Vec<(&'static str, Invariant<S>)>,
     observed: Vec<(NodeId, S::Event)>,
-    /// Whether the invariants have seen what was observed. They see what happens before the first
-    /// step, when nobody has named them yet, together with that step.
-    shown: bool,
+    /// Whether the invariants have seen `observed`. Events from before the first step, when no
+    /// invariants were registered yet, are checked together with that step.
+    is_checked: bool,
     touched: Option<NodeId>,
-    /// In a cell, so that an invariant, which only reads the world, can count.
+    /// In a cell, so that invariants can count through a shared reference.
     sometimes: RefCell<Sometimes>,
     trace: Trace,
 }
@@ -88,10 +88,10 @@ impl<S: Subject> World<S> {
             subject,
             run,
             now: Time::ZERO,
-            instant: 0,
+            events_now: 0,
             events: 0,
-            caused: 0,
-            agenda: BinaryHeap::new(),
+            sequence: 0,
+            queue: BinaryHeap::new(),
             nodes: Vec::with_capacity(count),
             network: Network::new(count, link),
             connections: scenario.connections.map(|time| Connections::new(count, time)),
@@ -99,7 +99,7 @@ impl<S: Subject> World<S> {
             heals: scenario.heals,
             invariants: Vec::new(),
             observed: Vec::new(),
-            shown: false,
+            is_checked: false,
             touched: None,
             sometimes: RefCell::default(),
             trace: Trace::new(TRACE_LINES),
@@ -119,10 +119,10 @@ impl<S: Subject> World<S> {
         world
     }
 
-    /// Adds a property that must hold after every event from now on. `name` says what holds.
+    /// Adds a property that must hold after every event from now on. `name` describes it.
     ///
-    /// Invariants added before the first step see everything that is ever
-    /// [observed](Self::observed), each event once.
+    /// Invariants added before the first step see every [observed](Self::observed) event exactly
+    /// once.
     pub fn invariant(
         &mut self,
         name: &'static str,
@@ -131,111 +131,111 @@ impl<S: Subject> World<S> {
         self.invariants.push((name, Box::new(check)));
     }
 
-    /// Virtual time.
+    /// Returns the current virtual time.
     pub fn now(&self) -> Time {
         self.now
     }
 
-    /// When the scenario heals.
+    /// Returns the time at which the scenario heals.
     pub fn heals(&self) -> Time {
         self.heals
     }
 
-    /// All nodes, up or down.
+    /// Returns the ids of all nodes, up or down.
     pub fn ids(&self) -> impl ExactSizeIterator<Item = NodeId> + Clone + use<S> {
         (0..self.nodes.len()).map(NodeId)
     }
 
-    /// A node's protocol, unless the node is down.
+    /// Returns a node's protocol, or `None` if the node is down.
     pub fn node(&self, node: NodeId) -> Option<&S::Node> {
         self.nodes[node.0].node.as_ref()
     }
 
-    /// The protocols of all nodes that are up.
+    /// Returns the protocols of all nodes that are up.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &S::Node)> {
         let slots = self.nodes.iter().enumerate();
         slots.filter_map(|(index, slot)| Some((NodeId(index), slot.node.as_ref()?)))
     }
 
-    /// A node's disk, whether the node is up or down.
+    /// Returns a node's disk, whether the node is up or down.
     pub fn disk(&self, node: NodeId) -> &Disk {
         &self.nodes[node.0].disk
     }
 
-    /// In which life a node is, or was last; zero if it never started.
+    /// Returns a node's current or last incarnation, or zero if it never started.
     pub fn life(&self, node: NodeId) -> u32 {
-        self.nodes[node.0].life
+        self.nodes[node.0].incarnation
     }
 
-    /// What was observed in the last step, in order; in the first step, also what nodes showed
-    /// when they started.
+    /// Returns the events observed in the last step, in order. The first step also includes the
+    /// events from node startup.
     pub fn observed(&self) -> &[(NodeId, S::Event)] {
         &self.observed
     }
 
-    /// The node whose state the last step may have changed. None after a fault that concerns the
-    /// network, or several nodes.
+    /// Returns the node whose state the last step may have changed, or `None` after a fault that
+    /// affects the network or several nodes.
     pub fn touched(&self) -> Option<NodeId> {
         self.touched
     }
 
-    /// The run's chance, for a workload that is part of the scenario.
+    /// Returns the run's generator, for workloads that are part of the scenario.
     pub fn draw(&mut self) -> &mut Draw {
         &mut self.run.draw
     }
 
-    /// Counts something that must happen sometimes.
+    /// Increments a coverage counter.
     pub fn sometimes(&self, name: &'static str) {
         self.sometimes.borrow_mut().hit(name);
     }
 
-    /// Gives a command to a node now, and says whether the node is up to take it.
+    /// Delivers a command to a node now. Returns `false` if the node is down.
     pub fn command(&mut self, node: NodeId, command: S::Command) -> bool {
-        let taken = self.begin(Event::Command { node, command });
+        let taken = self.dispatch(Event::Command { node, command });
         self.check();
         taken
     }
 
-    /// Gives a command to a node at a time, or now if that has passed. It is lost if the node is
-    /// then down.
+    /// Schedules a command for `at`, or for now if that has passed. The command is lost if the node
+    /// is down at that time.
     pub fn command_at(&mut self, at: Time, node: NodeId, command: S::Command) {
         self.schedule(at, Event::Command { node, command });
     }
 
-    /// Makes a fault happen now.
+    /// Injects a fault now.
     pub fn fault(&mut self, fault: Fault) {
-        self.begin(Event::Fault(fault));
+        self.dispatch(Event::Fault(fault));
         self.check();
     }
 
-    /// Makes a fault happen at a time, or now if that has passed.
+    /// Schedules a fault for `at`, or for now if that has passed.
     pub fn fault_at(&mut self, at: Time, fault: Fault) {
         self.schedule(at, Event::Fault(fault));
     }
 
-    /// Takes the next event. False if there is none: nothing will ever happen again.
+    /// Processes the next event. Returns `false` if none is left, so the world is idle for good.
     ///
     /// # Panics
-    /// If an invariant doesn't hold; with its name, the seed and the line that replays the run.
+    /// If an invariant is violated, with its name, the seed and the replay command.
     pub fn step(&mut self) -> bool {
         self.step_until(Time::MAX)
     }
 
-    /// Takes all events up to and at a time, and lets it be that time.
+    /// Processes all events up to and including `until`, and advances the clock to it.
     pub fn run_until(&mut self, until: Time) {
         while self.step_until(until) {}
         self.now = self.now.max(until);
     }
 
-    /// Takes all events of the next so much time.
+    /// Processes all events within the next `duration`.
     pub fn run_for(&mut self, duration: Duration) {
         self.run_until(self.now + duration);
     }
 
-    /// Runs until `goal` holds, which is asked after every event.
+    /// Runs until `goal` holds, checking it after every event.
     ///
     /// # Panics
-    /// If it doesn't hold within so much time; as in [`step`](Self::step).
+    /// If `goal` doesn't hold within the time limit, and as in [`step`](Self::step).
     pub fn eventually(
         &mut self,
         name: &str,
@@ -251,7 +251,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Ends the run: how many events it had, the hash of its trace, and its counters.
+    /// Ends the run, and returns its event count, trace hash and counters.
     pub fn finish(self) -> Outcome {
         Outcome {
             events: self.events,
@@ -260,27 +260,27 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The last events in words, oldest first.
+    /// Formats the most recent events, oldest first.
     pub fn trace(&self) -> String {
-        self.trace.words(&self.subject)
+        self.trace.render(&self.subject)
     }
 
     fn schedule(&mut self, at: Time, event: Event<S>) {
-        self.caused += 1;
-        self.agenda.push(Reverse(Entry { at: at.max(self.now), number: self.caused, event }));
-        if self.agenda.len() > MAX_PENDING {
+        self.sequence += 1;
+        self.queue.push(Reverse(Entry { at: at.max(self.now), sequence: self.sequence, event }));
+        if self.queue.len() > MAX_PENDING {
             self.fail("too much is on its way: the protocol multiplies its messages");
         }
     }
 
     fn step_until(&mut self, until: Time) -> bool {
-        while self.agenda.peek().is_some_and(|Reverse(entry)| entry.at <= until) {
-            let Some(Reverse(entry)) = self.agenda.pop() else { break };
+        while self.queue.peek().is_some_and(|Reverse(entry)| entry.at <= until) {
+            let Some(Reverse(entry)) = self.queue.pop() else { break };
             if entry.at > self.now {
                 self.now = entry.at;
-                self.instant = 0;
+                self.events_now = 0;
             }
-            if self.begin(entry.event) {
+            if self.dispatch(entry.event) {
                 self.check();
                 return true;
             }
@@ -288,9 +288,9 @@ impl<S: Subject> World<S> {
         false
     }
 
-    /// Lets an event happen. False if it is out of date and nothing did.
-    fn begin(&mut self, event: Event<S>) -> bool {
-        if std::mem::take(&mut self.shown) {
+    /// Applies an event. Returns `false` if it was stale and had no effect.
+    fn dispatch(&mut self, event: Event<S>) -> bool {
+        if std::mem::take(&mut self.is_checked) {
             self.observed.clear();
         }
         self.touched = match &event {
@@ -298,19 +298,21 @@ impl<S: Subject> World<S> {
             Event::Timer(node)
             | Event::Synced { node, .. }
             | Event::Command { node, .. }
-            | Event::Tell { node, .. }
+            | Event::Notify { node, .. }
             | Event::Fault(Fault::Crash(node) | Fault::Start { node, .. }) => Some(*node),
             Event::Fault(_) | Event::Close(..) | Event::Open(..) => None,
         };
         let happened = match event {
             Event::Arrive(packet) => self.on_arrival(packet),
             Event::Timer(node) => self.on_timer(node),
-            Event::Synced { node, life } => self.on_synced(node, life),
+            Event::Synced { node, incarnation } => self.on_synced(node, incarnation),
             Event::Command { node, command } => self.on_command(node, command),
             Event::Fault(fault) => self.on_fault(fault),
             Event::Close(a, b) => self.on_close(a, b),
             Event::Open(a, b) => self.on_open(a, b),
-            Event::Tell { node, life, peer, up } => self.on_tell(node, life, peer, up),
+            Event::Notify { node, incarnation, peer, up } => {
+                self.on_notify(node, incarnation, peer, up)
+            }
         };
         self.events += u64::from(happened);
         self.count_instant();
@@ -318,8 +320,8 @@ impl<S: Subject> World<S> {
     }
 
     fn count_instant(&mut self) {
-        self.instant += 1;
-        if self.instant > MAX_PER_INSTANT {
+        self.events_now += 1;
+        if self.events_now > MAX_PER_INSTANT {
             self.fail("time stands still: some node asks for a timeout or an input for ever");
         }
     }
@@ -332,7 +334,7 @@ impl<S: Subject> World<S> {
             }
         }
         self.invariants = invariants;
-        self.shown = true;
+        self.is_checked = true;
     }
 
     fn fail(&self, text: &str) -> ! {

@@ -1,12 +1,12 @@
-//! Which addresses mean the same (RFC 3986, section 6.2.2).
+//! URL normalization (RFC 3986, section 6.2.2).
 
 use std::borrow::Cow;
 
-/// The form that all spellings of a path and its query have in common: `/café`, `/caf%c3%a9` and
-/// `/%63af%C3%A9` are `/caf%C3%A9`.
+/// Returns the normal form of a path and its query: `/café`, `/caf%c3%a9` and `/%63af%C3%A9` all
+/// become `/caf%C3%A9`.
 ///
-/// What parts a path or a query isn't what stands for it encoded: `/` isn't `%2F`, and `+` neither
-/// `%2B` nor a space.
+/// Delimiters stay distinct from their encodings: `/` isn't `%2F`, and `+` is neither `%2B` nor a
+/// space.
 pub fn normal(path: &str) -> Cow<'_, str> {
     if path.bytes().all(|byte| is_plain(byte) || is_delimiter(byte)) {
         return Cow::Borrowed(path);
@@ -25,15 +25,15 @@ pub fn normal(path: &str) -> Cow<'_, str> {
     Cow::Owned(normal)
 }
 
-/// Whether a character means the same if it is encoded: it never parts anything.
+/// Whether a character is never a delimiter, and so is equivalent to its encoding.
 const fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric()
         || matches!(byte, b'-' | b'_' | b'~' | b'!' | b'$' | b'\'' | b'(' | b')' | b'*')
         || matches!(byte, b',' | b':' | b'@' | b'[' | b']')
 }
 
-/// Whether a character parts a path, a query, or the two. Two dots lead out of a folder, and some
-/// servers don't see that if they are encoded.
+/// Whether a character is a delimiter in or between a path and a query. This includes the dot: `..`
+/// leaves a folder, but some servers don't recognize it when encoded.
 const fn is_delimiter(byte: u8) -> bool {
     matches!(byte, b'.' | b'/' | b'?' | b'#' | b'&' | b'=' | b';' | b'+')
 }

@@ -1,11 +1,11 @@
-//! Requests that depend on what one has already, and responses that say that it is still good.
+//! Conditional requests and `304 Not Modified` responses.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use super::fields::{date, members, remove_hops};
 
-/// Whether a request is answered by saying that what the client has is still good (RFC 9110,
-/// section 13.2.2): `fields` are those of the response that it would get.
+/// Whether a request should get `304 Not Modified` (RFC 9110, section 13.2.2). `fields` are the
+/// headers of the response that it would otherwise get.
 pub fn is_unchanged(request: &HeaderMap, fields: &HeaderMap) -> bool {
     if request.contains_key(header::IF_NONE_MATCH) {
         let own = fields.get(header::ETAG).map(|tag| opaque(tag.as_bytes()));
@@ -18,12 +18,12 @@ pub fn is_unchanged(request: &HeaderMap, fields: &HeaderMap) -> bool {
     changed.is_some_and(|changed| changed <= since)
 }
 
-/// A tag without what says that it is weak.
+/// Strips the weakness indicator from an entity tag.
 fn opaque(tag: &[u8]) -> &[u8] {
     tag.strip_prefix(b"W/").unwrap_or(tag)
 }
 
-/// What a request has that makes it depend on what the client has.
+/// The headers that make a request conditional.
 pub const CONDITIONS: [HeaderName; 5] = [
     header::IF_NONE_MATCH,
     header::IF_MODIFIED_SINCE,
@@ -32,7 +32,7 @@ pub const CONDITIONS: [HeaderName; 5] = [
     header::IF_RANGE,
 ];
 
-/// Has a request ask whether a stored response is still good (RFC 9111, section 4.3.1).
+/// Adds a stored response's validators to a request (RFC 9111, section 4.3.1).
 pub fn ask(request: &mut HeaderMap, stored: &HeaderMap) {
     let known =
         [(header::IF_NONE_MATCH, header::ETAG), (header::IF_MODIFIED_SINCE, header::LAST_MODIFIED)];
@@ -43,8 +43,8 @@ pub fn ask(request: &mut HeaderMap, stored: &HeaderMap) {
     }
 }
 
-/// Takes over what a response says that the stored one is still good, but for what describes the
-/// stored bytes (RFC 9111, section 3.2).
+/// Updates stored headers from a 304 response, except those that describe the stored body (RFC
+/// 9111, section 3.2).
 pub fn freshen(stored: &mut HeaderMap, new: &HeaderMap) {
     let mut new = new.clone();
     remove_hops(&mut new);
@@ -59,7 +59,7 @@ pub fn freshen(stored: &mut HeaderMap, new: &HeaderMap) {
     for name in of_bytes {
         new.remove(name);
     }
-    // Its age is that of the new response.
+    // The age now comes from the new response.
     stored.remove(header::AGE);
     for name in new.keys() {
         stored.remove(name);
@@ -69,8 +69,7 @@ pub fn freshen(stored: &mut HeaderMap, new: &HeaderMap) {
     }
 }
 
-/// What is left of a response that says that what a client has is still good (RFC 9110, section
-/// 15.4.5).
+/// Removes the headers that don't belong in a 304 response (RFC 9110, section 15.4.5).
 pub fn unchanged(fields: &mut HeaderMap) {
     let of_content = [
         header::CONTENT_LENGTH,
@@ -84,7 +83,7 @@ pub fn unchanged(fields: &mut HeaderMap) {
     }
 }
 
-/// Whether the stored response is the one of which a client has a part (RFC 9110, section 13.1.5).
+/// Whether an `If-Range` value matches the stored response (RFC 9110, section 13.1.5).
 pub fn is_same(wanted: &HeaderValue, fields: &HeaderMap) -> bool {
     let is_weak = wanted.as_bytes().starts_with(b"W/");
     let is_tag = wanted.as_bytes().starts_with(b"\"") && fields.get(header::ETAG) == Some(wanted);

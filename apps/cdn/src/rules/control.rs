@@ -1,4 +1,4 @@
-//! `Cache-Control`, and the fields that say the same to a cache like this one alone.
+//! `Cache-Control`, and its equivalents targeted at CDN caches.
 
 use std::time::Duration;
 
@@ -6,67 +6,66 @@ use http::{HeaderMap, HeaderName, header};
 
 use super::fields::{members, split};
 
-/// The longest time: a larger number means it, too (RFC 9111, section 1.2.2).
+/// The maximum duration; larger values are clamped to it (RFC 9111, section 1.2.2).
 pub const MAX_AGE: Duration = Duration::from_secs(1 << 31);
 
-/// What origins may call this cache in `Surrogate-Control`, as it tells them in
-/// `Surrogate-Capability`.
+/// This cache's name in `Surrogate-Control`, advertised to origins in `Surrogate-Capability`.
 pub const SURROGATE: &str = "aether";
 
-/// What is said of caching, in a request or in a response.
+/// The caching directives of a request or a response.
 ///
-/// Where something is said twice, the more careful of both counts. A number that can't be read is
-/// taken for 0 (RFC 9111, section 4.2.1).
+/// If a directive is repeated, the more conservative value wins. An invalid number is treated as 0
+/// (RFC 9111, section 4.2.1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Control {
-    /// How long it is fresh.
+    /// The freshness lifetime.
     pub max_age: Option<Duration>,
-    /// The same for a shared cache like this.
+    /// The freshness lifetime in shared caches such as this one (`s-maxage`).
     pub shared_max_age: Option<Duration>,
-    /// It isn't stored.
+    /// The response must not be stored.
     pub no_store: bool,
-    /// It is used only when the origin has said that it is still good.
+    /// The response must be revalidated before each use.
     pub no_cache: bool,
-    /// It is for one user.
+    /// The response is for a single user.
     pub private: bool,
-    /// It may be stored though it was asked for with credentials, or its status says nothing of
-    /// caching.
+    /// The response may be stored even if the request had credentials, or the status isn't
+    /// cacheable by default.
     pub public: bool,
-    /// It isn't used stale, even if the origin can't be asked.
+    /// The response must not be served stale, even if the origin is unreachable.
     pub must_revalidate: bool,
-    /// The same for a shared cache like this.
+    /// Like `must_revalidate`, for shared caches such as this one.
     pub proxy_revalidate: bool,
-    /// It is stored only by who knows the rules of its status.
+    /// The response may be stored only by caches that understand its status code.
     pub must_understand: bool,
-    /// How long it may be used stale while it is asked for anew (RFC 5861, section 3).
+    /// How long the response may be served stale during revalidation (RFC 5861, section 3).
     pub stale_while_revalidate: Option<Duration>,
-    /// How long it may be used stale if the origin fails (section 4).
+    /// How long the response may be served stale if the origin fails (section 4).
     pub stale_if_error: Option<Duration>,
-    /// Nobody but a cache is to answer.
+    /// The request must be served from a cache, never by the origin.
     pub only_if_cached: bool,
-    /// Fields of the response that aren't stored with it.
+    /// Response headers that must not be stored.
     pub hidden: Vec<HeaderName>,
 }
 
 impl Control {
-    /// What `Cache-Control` says.
+    /// Parses `Cache-Control`.
     pub fn of(fields: &HeaderMap) -> Self {
         let mut control = Self::default();
         for member in members(fields, &header::CACHE_CONTROL) {
-            control.note(member);
+            control.add_directive(member);
         }
         control
     }
 
-    /// What is said to a cache like this one, if something is, and whether: in `CDN-Cache-Control`
-    /// (RFC 9213), else in `Surrogate-Control` (Edge Architecture Specification, section 2.2). It
-    /// stands for `Cache-Control` and `Expires` then.
+    /// Parses the directives targeted at this cache, if any: from `CDN-Cache-Control` (RFC 9213),
+    /// or else from `Surrogate-Control` (Edge Architecture Specification, section 2.2). They take
+    /// precedence over `Cache-Control` and `Expires`.
     pub fn targeted(fields: &HeaderMap) -> Option<Self> {
         let own = HeaderName::from_static("cdn-cache-control");
-        // One that can't be read counts for nothing.
-        if members(fields, &own).next().is_some() && members(fields, &own).all(is_sound) {
+        // A malformed header is ignored.
+        if members(fields, &own).next().is_some() && members(fields, &own).all(is_well_formed) {
             let mut control = Self::default();
-            members(fields, &own).for_each(|member| control.note(member));
+            members(fields, &own).for_each(|member| control.add_directive(member));
             return Some(control);
         }
         let surrogates = HeaderName::from_static("surrogate-control");
@@ -75,33 +74,33 @@ impl Control {
             let mut parts = member.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
             let (Some(directive), target) = (parts.next(), parts.next()) else { continue };
             if target.is_none_or(|target| target == SURROGATE.as_bytes()) {
-                control.get_or_insert_with(Self::default).note(directive);
+                control.get_or_insert_with(Self::default).add_directive(directive);
             }
         }
-        // What it doesn't limit is said where others read it.
+        // Without a lifetime or `no-store`, fall back to the standard headers.
         control.filter(|it| it.no_store || it.max_age.is_some())
     }
 
-    /// How long it is fresh here, if that is said.
+    /// Returns the explicit freshness lifetime for this cache, if any.
     pub fn lifetime(&self) -> Option<Duration> {
         self.shared_max_age.or(self.max_age)
     }
 
-    /// Whether it may not be used stale here, whatever happens (RFC 9111, section 4.2.4).
+    /// Whether this cache must never serve the response stale (RFC 9111, section 4.2.4).
     pub fn forbids_stale(&self) -> bool {
         let is_shared = self.proxy_revalidate || self.shared_max_age.is_some();
         self.must_revalidate || self.no_cache || is_shared
     }
 
-    fn note(&mut self, member: &[u8]) {
+    fn add_directive(&mut self, member: &[u8]) {
         let at = member.iter().position(|byte| *byte == b'=');
         let (name, value) = match at {
             Some(at) => (&member[..at], Some(unquoted(&member[at + 1..]))),
             None => (member, None),
         };
         let least = |known: &mut Option<Duration>| {
-            let said = seconds(value.unwrap_or_default());
-            *known = Some(known.map_or(said, |known| known.min(said)));
+            let parsed = seconds(value.unwrap_or_default());
+            *known = Some(known.map_or(parsed, |known| known.min(parsed)));
         };
         match &name.to_ascii_lowercase()[..] {
             b"max-age" => least(&mut self.max_age),
@@ -115,7 +114,7 @@ impl Control {
             b"must-understand" => self.must_understand = true,
             b"only-if-cached" => self.only_if_cached = true,
             name @ (b"no-cache" | b"private") => match value {
-                // Of some fields alone.
+                // The directive applies only to the listed headers.
                 Some(listed) => {
                     let names = split(listed).map(HeaderName::from_bytes);
                     self.hidden.extend(names.filter_map(Result::ok));
@@ -128,9 +127,9 @@ impl Control {
     }
 }
 
-/// Whether a member is one of a dictionary (RFC 8941, section 3.2) with a value that a directive
-/// can have.
-fn is_sound(member: &[u8]) -> bool {
+/// Whether `member` is a valid dictionary member (RFC 8941, section 3.2) with a value that a
+/// directive can have.
+fn is_well_formed(member: &[u8]) -> bool {
     let is_key = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'.' | b'*');
     match member.iter().position(|byte| *byte == b'=') {
         None => member.iter().all(is_key),
@@ -148,7 +147,7 @@ fn unquoted(value: &[u8]) -> &[u8] {
     inner.unwrap_or(value)
 }
 
-/// A number of seconds.
+/// Parses a number of seconds.
 pub(super) fn seconds(digits: &[u8]) -> Duration {
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return Duration::ZERO;
@@ -197,9 +196,9 @@ mod tests {
         let own = ("cdn-cache-control", "max-age=5");
         let surrogates = ("surrogate-control", "max-age=7;aether, no-store;other");
         assert_eq!(targeted(&[own, surrogates]).unwrap().max_age, secs(5));
-        let said = targeted(&[surrogates]).unwrap();
-        assert_eq!((said.max_age, said.no_store), (secs(7), false));
-        assert_eq!(targeted(&[("cdn-cache-control", "max-age=x"), surrogates]), Some(said));
+        let parsed = targeted(&[surrogates]).unwrap();
+        assert_eq!((parsed.max_age, parsed.no_store), (secs(7), false));
+        assert_eq!(targeted(&[("cdn-cache-control", "max-age=x"), surrogates]), Some(parsed));
         for nothing in ["max-age=5;other", "content=\"ESI/1.0\"", ""] {
             assert_eq!(targeted(&[("surrogate-control", nothing)]), None, "{nothing}");
         }

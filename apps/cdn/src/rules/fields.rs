@@ -1,16 +1,16 @@
-//! Fields of messages: lists, dates, and those that are for one connection only.
+//! Header fields: lists, dates and hop-by-hop headers.
 
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName, header};
 
-/// The members of a list, over all lines of the field: what stands between commas that aren't in
-/// quotes, without the space around it. Empty ones are left out (RFC 9110, section 5.6.1).
+/// Returns the members of a list header, across all its lines. Splits at unquoted commas, trims
+/// whitespace and skips empty members (RFC 9110, section 5.6.1).
 pub fn members<'a>(fields: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a [u8]> {
     fields.get_all(name).into_iter().flat_map(|line| split(line.as_bytes()))
 }
 
-/// The members of one line.
+/// Returns the list members of one header line.
 pub fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let parts = line.split(move |byte| {
@@ -25,8 +25,8 @@ pub fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     parts.map(<[u8]>::trim_ascii).filter(|part| !part.is_empty())
 }
 
-/// A date in one of HTTP's three forms; `None` if the field isn't there, is there twice, or is
-/// something else.
+/// Parses a date in any of HTTP's three formats. Returns `None` if the header is absent, repeated
+/// or invalid.
 pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     let mut lines = fields.get_all(name).into_iter();
     let (line, others) = (lines.next()?, lines.next());
@@ -34,8 +34,8 @@ pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(text.trim()).ok()
 }
 
-/// Removes what is for one connection only, and so neither passed on nor stored (RFC 9110, section
-/// 7.6.1): what `Connection` lists, and what is known to be.
+/// Removes hop-by-hop headers, which are neither forwarded nor stored (RFC 9110, section 7.6.1):
+/// those listed in `Connection`, and the well-known ones.
 pub fn remove_hops(fields: &mut HeaderMap) {
     let listed = members(fields, &header::CONNECTION).map(HeaderName::from_bytes);
     let listed: Vec<HeaderName> = listed.filter_map(Result::ok).collect();

@@ -1,4 +1,4 @@
-//! How long a response is good.
+//! The age and freshness of responses.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,44 +10,43 @@ use super::{
 };
 
 const OLDEST: SystemTime = SystemTime::UNIX_EPOCH;
-/// The longest time that is guessed.
-const MAX_GUESS: Duration = Duration::from_secs(24 * 3600);
+/// Maximum heuristic freshness lifetime.
+const MAX_HEURISTIC: Duration = Duration::from_secs(24 * 3600);
 
-/// When a response was asked for, and when it came.
+/// The request time and response time of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// When it was asked for.
+    /// When the request was sent.
     pub asked: SystemTime,
-    /// When its head came.
+    /// When the response head was received.
     pub came: SystemTime,
 }
 
-/// What goes for responses that say nothing of it.
+/// Lifetimes for responses that don't specify their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Defaults {
-    /// How long a stale response may stand in for an origin that fails.
+    /// How long a stale response may be served if the origin fails.
     pub grace: Duration,
-    /// How long it is good that there is nothing at an address, or that it can't be asked so: a
-    /// status such as 404.
+    /// How long a client error such as 404 or 405 stays fresh.
     pub errors: Duration,
 }
 
-/// Whether a stored response may be used at some moment.
+/// The freshness of a stored response at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// As it is.
+    /// May be served as is.
     Fresh,
-    /// As it is, while it is asked for anew.
+    /// May be served while it is revalidated in the background.
     Renewable,
-    /// Once the origin says that it is still good.
+    /// Must be revalidated before it is served.
     Stale,
 }
 
-/// How long a response may be used, and how.
+/// The freshness policy of a response: how long it may be served, fresh or stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub struct Policy {
-    /// When its age was 0.
+    /// The time at which the response's age was 0.
     born: SystemTime,
     lifetime: Duration,
     is_always_asked: bool,
@@ -56,8 +55,8 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Of a response by what is said of it, or, where nothing is said, by a tenth of the time since
-    /// it was changed (RFC 9111, section 4.2), or else by `defaults`.
+    /// Computes a response's policy from its explicit directives, or else from a tenth of the time
+    /// since it was last modified (RFC 9111, section 4.2), or else from `defaults`.
     pub fn new(
         status: StatusCode,
         fields: &HeaderMap,
@@ -68,7 +67,7 @@ impl Policy {
         let (age, forbids) = (age(fields, times), control.forbids_stale());
         let unless = |time: Duration| if forbids { Duration::ZERO } else { time };
         Self {
-            // Nothing is older than HTTP; what is said to be is of an unknown age.
+            // No response predates HTTP; one that claims to is of unknown age.
             born: times.came.checked_sub(age).map_or(OLDEST, |born| born.max(OLDEST)),
             lifetime: match age < MAX_AGE {
                 true => lifetime(status, fields, control, (times, defaults)),
@@ -80,23 +79,23 @@ impl Policy {
         }
     }
 
-    /// How old it is (RFC 9111, section 4.2.3).
+    /// Returns the response's current age (RFC 9111, section 4.2.3).
     pub fn age(&self, now: SystemTime) -> Duration {
         now.duration_since(self.born).unwrap_or_default()
     }
 
-    /// Seconds for which it is fresh yet; for how long it hasn't been, if negative.
+    /// Returns the seconds of freshness left, or if negative, the seconds since expiry.
     pub fn left(&self, now: SystemTime) -> i64 {
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         seconds(self.lifetime).saturating_sub(seconds(self.age(now)))
     }
 
-    /// Whether it is ever used without asking.
+    /// Whether the response can ever be served without revalidation.
     pub fn is_of_use(&self) -> bool {
         !self.is_always_asked && !self.lifetime.is_zero()
     }
 
-    /// Whether it may be used now.
+    /// Returns the response's freshness at `now`.
     pub fn state(&self, now: SystemTime) -> State {
         let age = self.age(now);
         if self.is_always_asked {
@@ -110,12 +109,12 @@ impl Policy {
         }
     }
 
-    /// Whether it may stand in for an origin that fails.
+    /// Whether the response may be served if the origin fails.
     pub fn stands_in(&self, now: SystemTime) -> bool {
         !self.is_always_asked && self.age(now) < self.lifetime + self.if_error
     }
 
-    /// It is stale from now on, but may be used like any other that is.
+    /// Marks the response as stale from `now`. The usual rules for stale responses apply.
     pub fn expire(&mut self, now: SystemTime) {
         self.lifetime = self.lifetime.min(self.age(now));
     }
@@ -124,14 +123,14 @@ impl Policy {
 fn age(fields: &HeaderMap, times: Times) -> Duration {
     let apparent =
         date(fields, &header::DATE).and_then(|date| times.came.duration_since(date).ok());
-    let told = match members(fields, &header::AGE).next() {
+    let reported = match members(fields, &header::AGE).next() {
         None => Duration::ZERO,
         Some(digits) if digits.iter().all(u8::is_ascii_digit) => seconds(digits),
-        // It has been somewhere, and nobody knows for how long.
+        // The response has spent an unknown time in another cache.
         Some(_) => MAX_AGE,
     };
     let delay = times.came.duration_since(times.asked).unwrap_or_default();
-    apparent.unwrap_or_default().max(told + delay)
+    apparent.unwrap_or_default().max(reported + delay)
 }
 
 fn lifetime(
@@ -140,8 +139,8 @@ fn lifetime(
     control: &Control,
     (times, defaults): (Times, Defaults),
 ) -> Duration {
-    if let Some(said) = control.lifetime() {
-        return said;
+    if let Some(explicit) = control.lifetime() {
+        return explicit;
     }
     let date = date(fields, &header::DATE).unwrap_or(times.came);
     if fields.contains_key(header::EXPIRES) {
@@ -152,14 +151,14 @@ fn lifetime(
     let changed = super::fields::date(fields, &header::LAST_MODIFIED);
     let unchanged = changed.and_then(|changed| date.duration_since(changed).ok());
     match unchanged {
-        Some(time) if control.public || is_guessed(status) => (time / 10).min(MAX_GUESS),
-        None if is_guessed(status) && status.is_client_error() => defaults.errors,
+        Some(time) if control.public || allows_heuristic(status) => (time / 10).min(MAX_HEURISTIC),
+        None if allows_heuristic(status) && status.is_client_error() => defaults.errors,
         _ => Duration::ZERO,
     }
 }
 
-/// Whether a status lets a cache guess how long a response is good (RFC 9110, section 15.1).
-pub(super) fn is_guessed(status: StatusCode) -> bool {
+/// Whether a status code is heuristically cacheable (RFC 9110, section 15.1).
+pub(super) fn allows_heuristic(status: StatusCode) -> bool {
     matches!(status.as_u16(), 200 | 203 | 204 | 206 | 300 | 301 | 308 | 404 | 405 | 410 | 414 | 501)
 }
 
@@ -200,8 +199,8 @@ mod tests {
         assert_eq!(ages(&[("date", on(90)), ("age", "30".into())]), 40);
         assert_eq!(ages(&[("age", "7, 0".into())]), 17, "the first counts");
         for unreadable in ["-1", "1.5", "a", "1;a=b"] {
-            let said = ("cache-control", "max-age=99999999999".to_owned());
-            let unknown = policy(200, &[("age", unreadable.into()), said]);
+            let explicit = ("cache-control", "max-age=99999999999".to_owned());
+            let unknown = policy(200, &[("age", unreadable.into()), explicit]);
             assert_eq!(unknown.state(at(110)), State::Stale, "{unreadable}");
             assert!(unknown.born >= SystemTime::UNIX_EPOCH, "it can be written down");
         }
@@ -213,8 +212,8 @@ mod tests {
         let (date, expires) = (("date", on(102)), ("expires", on(152)));
         let unchanged = ("last-modified", on(2));
         assert_eq!(left(200, &[date.clone(), expires.clone()]), 48);
-        let said = ("cache-control", "max-age=7".to_owned());
-        assert_eq!(left(200, &[date.clone(), expires, said]), 5);
+        let explicit = ("cache-control", "max-age=7".to_owned());
+        assert_eq!(left(200, &[date.clone(), expires, explicit]), 5);
         assert_eq!(left(200, &[date.clone(), ("expires", "0".into())]), -2);
         assert_eq!(left(404, &[date.clone(), unchanged.clone()]), 8);
         assert_eq!(left(500, &[date.clone(), unchanged.clone()]), -2);
@@ -225,15 +224,15 @@ mod tests {
 
     #[test]
     fn what_is_stale_is_used_only_where_that_is_allowed() {
-        let said = |line: &str| policy(200, &[("cache-control", line.to_owned())]);
-        let quiet = said("max-age=10");
+        let explicit = |line: &str| policy(200, &[("cache-control", line.to_owned())]);
+        let quiet = explicit("max-age=10");
         assert_eq!((quiet.state(at(109)), quiet.state(at(110))), (State::Fresh, State::Stale));
         assert!(quiet.stands_in(at(169)) && !quiet.stands_in(at(170)));
-        let long = said("max-age=10, stale-while-revalidate=5, stale-if-error=500");
+        let long = explicit("max-age=10, stale-while-revalidate=5, stale-if-error=500");
         assert_eq!((long.state(at(114)), long.state(at(115))), (State::Renewable, State::Stale));
         assert!(long.stands_in(at(600)));
         for strict in ["must-revalidate", "proxy-revalidate", "s-maxage=10", "no-cache"] {
-            let strict = said(&format!("max-age=10, stale-while-revalidate=5, {strict}"));
+            let strict = explicit(&format!("max-age=10, stale-while-revalidate=5, {strict}"));
             assert_eq!(strict.state(at(111)), State::Stale);
             assert!(!strict.stands_in(at(111)));
         }

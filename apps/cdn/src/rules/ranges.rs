@@ -1,4 +1,4 @@
-//! Parts of a response (RFC 9110, section 14).
+//! Range requests (RFC 9110, section 14).
 
 use std::ops::Range;
 
@@ -6,28 +6,28 @@ use http::{HeaderMap, header};
 
 use super::conditions::is_same;
 
-/// What of a response a request gets.
+/// The part of a response that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
-    /// All.
+pub enum RequestedRange {
+    /// The whole body.
     All,
-    /// These bytes.
+    /// A byte range.
     Part(Range<u64>),
-    /// Nothing: it asked for what lies beyond the end.
+    /// Nothing: the requested range lies beyond the end.
     Nothing,
 }
 
-/// What a request asks for of a response with these fields and so many bytes. Several parts at once
-/// aren't given, as they cost more than they are worth: all is, as for a unit that isn't known.
-pub fn wanted(request: &HeaderMap, fields: &HeaderMap, len: u64) -> Wanted {
-    let Some(range) = request.get(header::RANGE) else { return Wanted::All };
+/// Returns the range that a request selects from a response with these headers and length. Multiple
+/// ranges aren't worth their cost: they select the whole body, as does an unknown unit.
+pub fn wanted(request: &HeaderMap, fields: &HeaderMap, len: u64) -> RequestedRange {
+    let Some(range) = request.get(header::RANGE) else { return RequestedRange::All };
     if request.get(header::IF_RANGE).is_some_and(|wanted| !is_same(wanted, fields)) {
-        return Wanted::All;
+        return RequestedRange::All;
     }
-    read(range.as_bytes(), len).unwrap_or(Wanted::All)
+    parse(range.as_bytes(), len).unwrap_or(RequestedRange::All)
 }
 
-fn read(range: &[u8], len: u64) -> Option<Wanted> {
+fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {
     let text = std::str::from_utf8(range).ok()?.trim();
     let (unit, spec) = text.split_once('=')?;
     let (first, last) = spec.trim().split_once('-')?;
@@ -49,14 +49,18 @@ fn read(range: &[u8], len: u64) -> Option<Wanted> {
             (first, last.saturating_add(1).min(len))
         }
     };
-    Some(if start < end { Wanted::Part(start..end) } else { Wanted::Nothing })
+    Some(if start < end { RequestedRange::Part(start..end) } else { RequestedRange::Nothing })
 }
+
+#[deprecated = "renamed to `RequestedRange`"]
+#[doc(hidden)]
+pub type Wanted = RequestedRange;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of(range: &'static str, if_range: Option<&'static str>) -> Wanted {
+    fn of(range: &'static str, if_range: Option<&'static str>) -> RequestedRange {
         let (mut request, mut fields) = (HeaderMap::new(), HeaderMap::new());
         request.insert(header::RANGE, range.parse().unwrap());
         if let Some(tag) = if_range {
@@ -68,21 +72,21 @@ mod tests {
 
     #[test]
     fn a_part_ends_where_the_whole_does() {
-        assert_eq!(of("bytes=0-1", None), Wanted::Part(0..2));
-        assert_eq!(of("bytes=8-", None), Wanted::Part(8..10));
-        assert_eq!(of("Bytes=8-99999999999999999999", None), Wanted::Part(8..10));
-        assert_eq!(of("bytes=-3", None), Wanted::Part(7..10));
-        assert_eq!(of("bytes=-30", None), Wanted::Part(0..10));
-        assert_eq!(of("bytes=10-", None), Wanted::Nothing);
-        assert_eq!(of("bytes=-0", None), Wanted::Nothing);
+        assert_eq!(of("bytes=0-1", None), RequestedRange::Part(0..2));
+        assert_eq!(of("bytes=8-", None), RequestedRange::Part(8..10));
+        assert_eq!(of("Bytes=8-99999999999999999999", None), RequestedRange::Part(8..10));
+        assert_eq!(of("bytes=-3", None), RequestedRange::Part(7..10));
+        assert_eq!(of("bytes=-30", None), RequestedRange::Part(0..10));
+        assert_eq!(of("bytes=10-", None), RequestedRange::Nothing);
+        assert_eq!(of("bytes=-0", None), RequestedRange::Nothing);
         for odd in ["bytes=0-1,3-4", "lines=1-2", "bytes=5-2", "bytes=", "bytes=+1-2", "bytes=a-"] {
-            assert_eq!(of(odd, None), Wanted::All, "{odd}");
+            assert_eq!(of(odd, None), RequestedRange::All, "{odd}");
         }
     }
 
     #[test]
     fn a_part_of_another_version_is_not_given() {
-        assert_eq!(of("bytes=0-1", Some("\"a\"")), Wanted::Part(0..2));
-        assert_eq!(of("bytes=0-1", Some("\"b\"")), Wanted::All);
+        assert_eq!(of("bytes=0-1", Some("\"a\"")), RequestedRange::Part(0..2));
+        assert_eq!(of("bytes=0-1", Some("\"b\"")), RequestedRange::All);
     }
 }

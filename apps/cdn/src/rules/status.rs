@@ -1,55 +1,55 @@
-//! What a cache says of what it did, in `Cache-Status` (RFC 9211).
+//! The `Cache-Status` header, which reports how a request was handled (RFC 9211).
 
 use std::fmt;
 
 use http::StatusCode;
 
-/// Why a request went on to the origin.
+/// The reason why a request was forwarded to the origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forwarded {
-    /// Nothing is stored under the address.
+    /// No response is stored for the URL.
     Missing,
-    /// What is stored is for other requests.
+    /// No stored variant matches the request.
     Varies,
-    /// What is stored had to be asked for.
+    /// The stored response needed revalidation.
     Stale,
-    /// The method isn't one that is answered from a cache.
+    /// The method can't be served from a cache.
     Method,
-    /// It isn't worth while to look: what came last time couldn't be stored.
+    /// The cache was bypassed, because the last response for the URL was uncacheable.
     Bypass,
 }
 
-/// What was done with a request.
+/// The cache's handling of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
-    /// It was answered by what was stored, for which so many seconds are left.
+pub enum CacheStatus {
+    /// The request was served from a stored response.
     Hit {
-        /// Seconds; negative if it is stale.
+        /// Seconds of freshness left; negative if the response is stale.
         left: i64,
-        /// The origin failed.
+        /// Whether the response was served because the origin failed.
         is_stand_in: bool,
     },
-    /// It went on to the origin.
+    /// The request was forwarded to the origin.
     Forwarded {
-        /// Why.
+        /// The reason for forwarding.
         why: Forwarded,
-        /// What the origin answered, if it did.
+        /// The origin's status code, if it responded.
         status: Option<StatusCode>,
-        /// Whether it is stored now.
+        /// Whether the response was stored.
         is_stored: bool,
     },
-    /// It has waited for the answer to another.
+    /// The request waited for the response to another request.
     Collapsed,
 }
 
-impl Told {
-    /// Whether nobody was asked for it.
+impl CacheStatus {
+    /// Whether the request was a cache hit.
     pub const fn is_hit(&self) -> bool {
         matches!(self, Self::Hit { .. })
     }
 }
 
-impl fmt::Display for Told {
+impl fmt::Display for CacheStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("aether")?;
         match self {
@@ -76,16 +76,20 @@ impl fmt::Display for Told {
     }
 }
 
+#[deprecated = "renamed to `CacheStatus`"]
+#[doc(hidden)]
+pub type Told = CacheStatus;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn it_says_what_the_specification_knows() {
-        let hit = Told::Hit { left: -3, is_stand_in: true };
+        let hit = CacheStatus::Hit { left: -3, is_stand_in: true };
         assert_eq!(hit.to_string(), "aether; hit; ttl=-3; detail=origin-failed");
         let status = Some(StatusCode::OK);
-        let miss = Told::Forwarded { why: Forwarded::Varies, status, is_stored: true };
+        let miss = CacheStatus::Forwarded { why: Forwarded::Varies, status, is_stored: true };
         assert_eq!(miss.to_string(), "aether; fwd=vary-miss; fwd-status=200; stored");
     }
 }

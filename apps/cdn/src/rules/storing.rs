@@ -1,31 +1,31 @@
-//! Which responses may be stored.
+//! The rules for which responses may be stored.
 
 use http::{HeaderMap, HeaderName, Method, StatusCode, header};
 
 use super::{
     control::Control,
-    freshness::{Policy, is_guessed},
+    freshness::{Policy, allows_heuristic},
 };
 
-/// Whose requests a stored response may answer: each includes those before it.
+/// The class of requests that a stored response may serve. Each includes the previous ones.
 ///
-/// A response that was asked for by one of them is stored only if it may answer all of them. So
-/// what an origin gives to one user, and says nothing of, goes to nobody else; nor does who is
-/// known to the origin get what it gives to strangers.
+/// A response is stored only if it may serve the requester's whole class. So a response to one user
+/// that isn't marked as shareable reaches no one else, and an identified user doesn't get a
+/// response meant for anonymous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
 pub enum Audience {
-    /// Those that don't tell who asks. It may be guessed how long a response is good for them.
+    /// Anonymous requests, for which heuristic freshness is allowed.
     Strangers,
-    /// Those with a `Cookie` or a key of a program, too: the response says how long it is good, or
-    /// that it is public.
+    /// Also requests with a `Cookie` or an API key. The response must have an explicit lifetime or
+    /// be public.
     Visitors,
-    /// Those with `Authorization`, too (RFC 9111, section 3.5).
+    /// Also requests with `Authorization` (RFC 9111, section 3.5).
     All,
 }
 
-/// Where clients say who they are, beside `Authorization`: programs have no cookies.
-const NAMED: [HeaderName; 5] = [
+/// Headers other than `Authorization` that identify a client. API clients have no cookies.
+const CREDENTIALS: [HeaderName; 5] = [
     header::COOKIE,
     HeaderName::from_static("x-api-key"),
     HeaderName::from_static("x-auth-token"),
@@ -34,22 +34,22 @@ const NAMED: [HeaderName; 5] = [
 ];
 
 impl Audience {
-    /// To whom the sender of a request belongs.
+    /// Returns the class that a request belongs to.
     pub fn asking(request: &HeaderMap) -> Self {
         if request.contains_key(header::AUTHORIZATION) {
             Self::All
-        } else if NAMED.iter().any(|name| request.contains_key(name)) {
+        } else if CREDENTIALS.iter().any(|name| request.contains_key(name)) {
             Self::Visitors
         } else {
             Self::Strangers
         }
     }
 
-    /// Who may have a response with these fields.
+    /// Returns the widest class that a response with these headers may serve.
     pub fn of(fields: &HeaderMap, control: &Control, policy: &Policy) -> Self {
-        let is_said = control.public || is_told(fields, control);
-        // `public, max-age=0` is what frameworks say of any file.
-        if !is_said || !policy.is_of_use() {
+        let is_explicit = control.public || has_lifetime(fields, control);
+        // Frameworks send `public, max-age=0` for any file.
+        if !is_explicit || !policy.is_of_use() {
             Self::Strangers
         } else if control.public || control.must_revalidate || control.shared_max_age.is_some() {
             Self::All
@@ -59,72 +59,76 @@ impl Audience {
     }
 }
 
-/// Whether strangers who ask at a time may have one response, though none who asks later may: it
-/// says nothing of how long it is good (RFC 9111, section 4.2.2).
+/// Whether concurrent anonymous requests may share a response even if later ones can't reuse it:
+/// the response has no explicit lifetime (RFC 9111, section 4.2.2).
 pub fn is_of_the_moment(status: StatusCode, fields: &HeaderMap, control: &Control) -> bool {
-    is_guessed(status) && !control.no_cache && !is_told(fields, control)
+    allows_heuristic(status) && !control.no_cache && !has_lifetime(fields, control)
 }
 
-/// Whether it is said how long a response is good.
-fn is_told(fields: &HeaderMap, control: &Control) -> bool {
+/// Whether a response has an explicit freshness lifetime.
+fn has_lifetime(fields: &HeaderMap, control: &Control) -> bool {
     control.lifetime().is_some() || fields.contains_key(header::EXPIRES)
 }
 
-/// Why a response isn't stored.
+/// The reason why a response can't be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit {
-    /// It says nothing of what a `GET` would have got.
+pub enum Uncacheable {
+    /// The response doesn't represent the result of a `GET`.
     Method,
-    /// It is a part, or no answer yet.
+    /// The status isn't storable, as with a partial or interim response.
     Status,
-    /// It says so, or the request did.
+    /// The request or the response has `no-store`.
     Forbidden,
-    /// It is for one user.
+    /// The response is for a single user.
     Private,
-    /// It can't be told for which requests it is.
+    /// The requests that the response matches can't be determined.
     Varies,
-    /// It could never be used.
+    /// The response could never be reused.
     Useless,
 }
 
-/// Whether a response to a request may be stored (RFC 9111, section 3).
+/// Checks whether the response to a request may be stored (RFC 9111, section 3).
 ///
 /// # Errors
-/// Why not.
+/// Returns the reason why it may not.
 pub fn check(
-    (method, asked): (&Method, &HeaderMap),
+    (method, request): (&Method, &HeaderMap),
     (status, fields): (StatusCode, &HeaderMap),
     control: &Control,
     policy: &Policy,
-) -> Result<(), Unfit> {
-    // What a POST answers is stored if it says that a GET would have got the same, and for how long
-    // (RFC 9110, section 9.3.3). The caller looks at where it says that it is from.
-    if method != Method::GET && !(method == Method::POST && is_told(fields, control)) {
-        return Err(Unfit::Method);
+) -> Result<(), Uncacheable> {
+    // A POST response is storable if it has an explicit lifetime and declares that a GET would
+    // return the same (RFC 9110, section 9.3.3). The caller checks `Content-Location`.
+    if method != Method::GET && !(method == Method::POST && has_lifetime(fields, control)) {
+        return Err(Uncacheable::Method);
     }
     let is_understood = status.canonical_reason().is_some();
     if status.is_informational()
         || matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED)
         || control.must_understand && !is_understood
     {
-        return Err(Unfit::Status);
+        return Err(Uncacheable::Status);
     }
-    // Who understands the status goes by its rules instead (RFC 9111, section 5.2.2.3).
+    // `must-understand` overrides `no-store` for a known status (RFC 9111, section 5.2.2.3).
     let is_forbidden = control.no_store && !control.must_understand;
-    if is_forbidden || Control::of(asked).no_store {
-        return Err(Unfit::Forbidden);
+    if is_forbidden || Control::of(request).no_store {
+        return Err(Uncacheable::Forbidden);
     }
-    // A cookie makes whoever gets it the user that it was made for, whatever else is said.
+    // A cookie lets any recipient act as its user, so no directive makes it shareable.
     let sets_cookie =
         fields.contains_key(header::SET_COOKIE) && !control.hidden.contains(&header::SET_COOKIE);
     let audience = Audience::of(fields, control, policy);
-    if control.private || sets_cookie || audience < Audience::asking(asked) {
-        return Err(Unfit::Private);
+    if control.private || sets_cookie || audience < Audience::asking(request) {
+        return Err(Uncacheable::Private);
     }
     let is_validated =
         [header::ETAG, header::LAST_MODIFIED].iter().any(|it| fields.contains_key(it));
-    if policy.is_of_use() || is_validated { Ok(()) } else { Err(Unfit::Useless) }
+    if policy.is_of_use() || is_validated { Ok(()) } else { Err(Uncacheable::Useless) }
 }
+
+#[deprecated = "renamed to `Uncacheable`"]
+#[doc(hidden)]
+pub type Unfit = Uncacheable;
 
 #[cfg(test)]
 mod tests {
@@ -143,39 +147,42 @@ mod tests {
         fields
     }
 
-    fn of(method: Method, asked: &str, status: u16, said: &str) -> Result<(), Unfit> {
-        let (asked, said) = (fields(asked), fields(said));
+    fn of(method: Method, request: &str, status: u16, said: &str) -> Result<(), Uncacheable> {
+        let (request, said) = (fields(request), fields(said));
         let status = StatusCode::from_u16(status).unwrap();
         let (control, now) = (Control::of(&said), SystemTime::UNIX_EPOCH);
         let times = Times { asked: now, came: now };
         let policy = Policy::new(status, &said, &control, times, Defaults::default());
-        check((&method, &asked), (status, &said), &control, &policy)
+        check((&method, &request), (status, &said), &control, &policy)
     }
 
     #[test]
     fn what_may_be_stored_is_said_by_all_three() {
         let fresh = "cache-control: max-age=5";
-        let get = |asked, status, said| of(Method::GET, asked, status, said);
+        let get = |request, status, said| of(Method::GET, request, status, said);
         assert_eq!(get("", 200, fresh), Ok(()));
         assert_eq!(get("", 599, fresh), Ok(()));
-        assert_eq!(get("", 599, "cache-control: max-age=5, must-understand"), Err(Unfit::Status));
+        assert_eq!(
+            get("", 599, "cache-control: max-age=5, must-understand"),
+            Err(Uncacheable::Status)
+        );
         assert_eq!(get("", 200, "cache-control: no-store, must-understand, max-age=5"), Ok(()));
-        assert_eq!(get("", 206, fresh), Err(Unfit::Status));
-        assert_eq!(get("", 200, "cache-control: max-age=5, no-store"), Err(Unfit::Forbidden));
-        assert_eq!(get("cache-control: no-store", 200, fresh), Err(Unfit::Forbidden));
-        assert_eq!(get("", 200, "cache-control: max-age=5, private"), Err(Unfit::Private));
-        assert_eq!(get("", 200, "cache-control: no-cache"), Err(Unfit::Useless));
+        assert_eq!(get("", 206, fresh), Err(Uncacheable::Status));
+        assert_eq!(get("", 200, "cache-control: max-age=5, no-store"), Err(Uncacheable::Forbidden));
+        assert_eq!(get("cache-control: no-store", 200, fresh), Err(Uncacheable::Forbidden));
+        assert_eq!(get("", 200, "cache-control: max-age=5, private"), Err(Uncacheable::Private));
+        assert_eq!(get("", 200, "cache-control: no-cache"), Err(Uncacheable::Useless));
         assert_eq!(get("", 200, "cache-control: no-cache\netag: \"a\""), Ok(()));
-        assert_eq!(of(Method::HEAD, "", 200, fresh), Err(Unfit::Method));
+        assert_eq!(of(Method::HEAD, "", 200, fresh), Err(Uncacheable::Method));
         assert_eq!(of(Method::POST, "", 200, fresh), Ok(()));
-        assert_eq!(of(Method::POST, "", 200, "etag: \"a\""), Err(Unfit::Method));
+        assert_eq!(of(Method::POST, "", 200, "etag: \"a\""), Err(Uncacheable::Method));
     }
 
     #[test]
     fn what_was_asked_with_credentials_is_stored_only_if_all_may_see_it() {
         let get = |said| of(Method::GET, "authorization: x", 200, said);
-        assert_eq!(get("cache-control: max-age=5"), Err(Unfit::Private));
-        assert_eq!(get("cache-control: max-age=5, proxy-revalidate"), Err(Unfit::Private));
+        assert_eq!(get("cache-control: max-age=5"), Err(Uncacheable::Private));
+        assert_eq!(get("cache-control: max-age=5, proxy-revalidate"), Err(Uncacheable::Private));
         for said in ["public, max-age=5", "must-revalidate, max-age=5", "s-maxage=5"] {
             assert_eq!(
                 of(Method::GET, "authorization: x", 200, &format!("cache-control: {said}")),
@@ -191,22 +198,22 @@ mod tests {
         let with = |cookie, said: &str| of(Method::GET, cookie, 200, &format!("{changed}\n{said}"));
         let get = |said: &str| with("cookie: a=b", said);
         assert_eq!(with("", "etag: \"a\""), Ok(()), "strangers are all alike");
-        assert_eq!(get("etag: \"a\""), Err(Unfit::Private));
-        assert_eq!(with("x-api-key: a", "etag: \"a\""), Err(Unfit::Private));
+        assert_eq!(get("etag: \"a\""), Err(Uncacheable::Private));
+        assert_eq!(with("x-api-key: a", "etag: \"a\""), Err(Uncacheable::Private));
         for said in ["max-age=0", "no-cache", "no-cache, max-age=5", "public, max-age=0"] {
-            assert_eq!(get(&format!("cache-control: {said}")), Err(Unfit::Private), "{said}");
+            assert_eq!(get(&format!("cache-control: {said}")), Err(Uncacheable::Private), "{said}");
         }
         for said in ["max-age=5", "s-maxage=5", "public"] {
             assert_eq!(get(&format!("cache-control: {said}")), Ok(()), "{said}");
         }
         assert_eq!(get("expires: Sat, 03 Jan 1970 00:00:00 GMT"), Ok(()));
-        assert_eq!(get("expires: 0"), Err(Unfit::Private));
+        assert_eq!(get("expires: 0"), Err(Uncacheable::Private));
     }
 
     #[test]
     fn a_cookie_is_for_one_user() {
         let get = |said: &str| of(Method::GET, "", 200, &format!("set-cookie: a=b\n{said}"));
-        assert_eq!(get("cache-control: public, s-maxage=5"), Err(Unfit::Private));
+        assert_eq!(get("cache-control: public, s-maxage=5"), Err(Uncacheable::Private));
         assert_eq!(get("cache-control: max-age=5, no-cache=\"set-cookie\""), Ok(()));
     }
 }

@@ -1,4 +1,4 @@
-//! What strangers try on a cache.
+//! Attacks on a cache by untrusted clients.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::web::Web;
 
-/// A cache before an origin that tells what it was asked, and says that it may be stored.
+/// A cache in front of an origin that echoes each request in a cacheable response.
 struct World {
     at: SocketAddr,
     web: Web,
@@ -37,10 +37,10 @@ impl World {
         Self { at, web, _edge: edge }
     }
 
-    /// Sends bytes as they are, and reads until the other side is done.
-    async fn say(&self, bytes: &[u8]) -> String {
+    /// Sends raw bytes, and reads until the server closes the connection.
+    async fn send_raw(&self, bytes: &[u8]) -> String {
         let mut stream = TcpStream::connect(self.at).await.unwrap();
-        // It may be cut off before all has left.
+        // The server may disconnect before everything is sent.
         let _ = stream.write_all(bytes).await;
         let mut answer = Vec::new();
         let read = stream.read_to_end(&mut answer);
@@ -50,20 +50,20 @@ impl World {
 
     async fn get(&self, path: &str, said: &str) -> String {
         let head = format!("GET {path} HTTP/1.1\r\nhost: edge\r\nconnection: close\r\n{said}\r\n");
-        self.say(head.as_bytes()).await
+        self.send_raw(head.as_bytes()).await
     }
 }
 
 fn echo(request: &Request<Incoming>) -> Response<Body> {
-    let mut told = format!("{} {}\n", request.method(), request.uri());
+    let mut echoed = format!("{} {}\n", request.method(), request.uri());
     for (name, value) in request.headers() {
-        told.push_str(&format!("{name}: {}\n", String::from_utf8_lossy(value.as_bytes())));
+        echoed.push_str(&format!("{name}: {}\n", String::from_utf8_lossy(value.as_bytes())));
     }
     if request.uri().path() == "/large" {
-        // It has no place in the buffers of two sockets.
-        told = told.repeat((30 << 20) / told.len());
+        // Too large for the buffers of both sockets.
+        echoed = echoed.repeat((30 << 20) / echoed.len());
     }
-    Response::builder().header("cache-control", "max-age=600").body(told.into()).unwrap()
+    Response::builder().header("cache-control", "max-age=600").body(echoed.into()).unwrap()
 }
 
 #[tokio::test]
@@ -74,15 +74,15 @@ async fn what_is_no_part_of_the_address_does_not_reach_the_origin() {
         assert!(answer.starts_with("HTTP/1.1 200") && !answer.contains("evil"), "{answer}");
     }
     let other = "GET / HTTP/1.1\r\nhost: evil\r\nconnection: close\r\n\r\n";
-    assert!(!world.say(other.as_bytes()).await.contains("evil"));
+    assert!(!world.send_raw(other.as_bytes()).await.contains("evil"));
     let full = "GET http://evil/ HTTP/1.1\r\nhost: evil\r\nconnection: close\r\n\r\n";
-    assert!(!world.say(full.as_bytes()).await.contains("evil"));
+    assert!(!world.send_raw(full.as_bytes()).await.contains("evil"));
 }
 
 #[tokio::test]
 async fn one_request_is_not_two() {
     let world = World::new().await;
-    // Each has another request in what may or may not be its body.
+    // Each attempt smuggles a second request in an ambiguously framed body.
     let hidden = "GET /hidden HTTP/1.1\r\nhost: edge\r\n\r\n";
     let len = hidden.len();
     let tries = [
@@ -93,7 +93,7 @@ async fn one_request_is_not_two() {
     ];
     for said in tries {
         let head = format!("POST / HTTP/1.1\r\nhost: edge\r\n{said}\r\n{hidden}");
-        let answer = world.say(head.as_bytes()).await;
+        let answer = world.send_raw(head.as_bytes()).await;
         assert!(answer.starts_with("HTTP/1.1 400"), "{said}: {answer}");
         assert_eq!(answer.matches("HTTP/1.1").count(), 1, "{said}: {answer}");
     }
@@ -104,7 +104,7 @@ async fn a_body_does_not_change_what_others_get() {
     let world = World::new().await;
     let fat = "content-length: 4\r\n\r\nevil";
     let head = format!("GET /a HTTP/1.1\r\nhost: edge\r\nconnection: close\r\n{fat}");
-    assert!(world.say(head.as_bytes()).await.contains("fwd=method"));
+    assert!(world.send_raw(head.as_bytes()).await.contains("fwd=method"));
     assert!(world.get("/a", "").await.contains("fwd=uri-miss"));
 }
 
@@ -115,8 +115,8 @@ async fn heads_are_bounded_in_size_and_time() {
     assert!(world.get("/", &many).await.starts_with("HTTP/1.1 431"));
     let long = format!("a: {}\r\n", "b".repeat(100_000));
     assert!(world.get("/", &long).await.starts_with("HTTP/1.1 431"));
-    // It is cut off while it hasn't said what it wants.
-    let answer = world.say(b"GET / HTTP/1.1\r\nhost: edge\r\n").await;
+    // The client is disconnected before it completes its request.
+    let answer = world.send_raw(b"GET / HTTP/1.1\r\nhost: edge\r\n").await;
     assert!(!answer.contains("200"), "{answer}");
 }
 
@@ -143,7 +143,7 @@ async fn who_takes_nothing_of_what_it_wanted_is_cut_off() {
     let world = World::new().await;
     let mut stream = TcpStream::connect(world.at).await.unwrap();
     stream.write_all(b"GET /large HTTP/1.1\r\nhost: edge\r\n\r\n").await.unwrap();
-    // Nothing more can be said once the other side has gone.
+    // Writes fail once the server has disconnected.
     while stream.write_all(b"\r\n").await.is_ok() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use aether_cdn::{
-    Attending, Body, Edge, EdgeCache, Options, Origin as _, Purge, Scope, Source, Storable,
+    Body, Edge, EdgeCache, EdgeGuard, Options, Origin as _, Purge, Scope, Source, Storable,
 };
 use aether_crdt::Spaces;
 use aether_mesh::{Call, Node, Preset, Service};
@@ -24,15 +24,15 @@ use hyper::body::Incoming;
 
 use crate::web::Web;
 
-pub(crate) struct One {
+pub(crate) struct TestEdge {
     pub(crate) node: Node,
     pub(crate) edge: Edge,
     _spaces: Spaces,
-    _attending: Attending,
+    _guard: EdgeGuard,
 }
 
-impl One {
-    /// An edge of the site that a ticket names, or of a new one, and a ticket for others.
+impl TestEdge {
+    /// Starts an edge of the ticket's site, or of a new site. Also returns a ticket for others.
     async fn new(mesh: &str, ticket: Option<&str>) -> (Self, String) {
         Self::on(Node::builder(Preset::Local).mesh(mesh).spawn().await.unwrap(), ticket).await
     }
@@ -46,28 +46,28 @@ impl One {
         let cache = EdgeCache::default();
         let (edge, serving) = Edge::open(&node, &space, cache).await.unwrap();
         let ticket = space.ticket().await.unwrap().to_string();
-        (Self { node, edge, _spaces: spaces, _attending: serving }, ticket)
+        (Self { node, edge, _spaces: spaces, _guard: serving }, ticket)
     }
 
     pub(crate) async fn get(&self, path: &str) -> (u16, String, String) {
         let request = Request::get(path).header("host", self.edge.host());
         let request = request.body(Body::empty()).unwrap();
         let response = self.edge.cache().answer(request, &self.edge).await;
-        let told = response.headers().get_all("cache-status").iter();
-        let told: Vec<&str> = told.map(|told| told.to_str().unwrap()).collect();
-        let (status, told) = (response.status().as_u16(), told.join(", "));
+        let outcome = response.headers().get_all("cache-status").iter();
+        let outcome: Vec<&str> = outcome.map(|outcome| outcome.to_str().unwrap()).collect();
+        let (status, outcome) = (response.status().as_u16(), outcome.join(", "));
         let text = response.into_body().collect().await.unwrap().to_bytes();
-        (status, String::from_utf8(text.to_vec()).unwrap(), told)
+        (status, String::from_utf8(text.to_vec()).unwrap(), outcome)
     }
 }
 
-/// Three edges that know each other and where the site is from.
-async fn three(mesh: &str, source: Source) -> Vec<One> {
-    let (first, ticket) = One::new(mesh, None).await;
+/// Starts three edges that know each other and the site's source.
+async fn three(mesh: &str, source: Source) -> Vec<TestEdge> {
+    let (first, ticket) = TestEdge::new(mesh, None).await;
     first.edge.set_source(source.clone()).await.unwrap();
     let mut all = vec![first];
     for _ in 0..2 {
-        all.push(One::new(mesh, Some(&ticket)).await.0);
+        all.push(TestEdge::new(mesh, Some(&ticket)).await.0);
     }
     for one in &all {
         let knows =
@@ -76,14 +76,14 @@ async fn three(mesh: &str, source: Source) -> Vec<One> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    // Edges that know of different purges don't believe each other.
+    // Edges don't use each other's responses until they know of the same purges.
     let receipt = all[0].edge.purge(Purge { scope: Scope::All, is_soft: false }).await.unwrap();
     assert_eq!((receipt.edges, receipt.done), (3, 3));
     all
 }
 
-/// An edge with a disk, which it finds again when it is opened the next time.
-async fn open(mesh: &str, data: &Path) -> One {
+/// Opens an edge whose disk cache persists until the next open.
+async fn open(mesh: &str, data: &Path) -> TestEdge {
     let node = Node::builder(Preset::Local).mesh(mesh).data(data).spawn().await.unwrap();
     let spaces = Spaces::open(&node).await.unwrap();
     let space = match spaces.find("site").await {
@@ -91,11 +91,11 @@ async fn open(mesh: &str, data: &Path) -> One {
         Err(_) => spaces.create("site").await.unwrap(),
     };
     let cache = EdgeCache::on(&node, Options::default()).unwrap();
-    let (edge, _attending) = Edge::open(&node, &space, cache).await.unwrap();
-    One { node, edge, _spaces: spaces, _attending }
+    let (edge, _guard) = Edge::open(&node, &space, cache).await.unwrap();
+    TestEdge { node, edge, _spaces: spaces, _guard }
 }
 
-async fn close(one: One) {
+async fn close(one: TestEdge) {
     let ending = one.node.store().ending();
     one.node.shutdown().await;
     drop(one);
@@ -130,7 +130,7 @@ async fn what_an_earlier_release_stored_for_one_user_goes_to_nobody() {
                 None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         };
-        // It didn't say for whom a response is, and stored cookies, too.
+        // The earlier release recorded no audience, and also stored cookies.
         let mut records: Vec<BTreeMap<String, Value>> = ciborium::from_reader(&row[..]).unwrap();
         let record = &mut records[0];
         record.remove("audience").unwrap();
@@ -166,7 +166,7 @@ async fn what_was_stored_is_there_after_a_restart() {
     one.edge.purge(purge).await.unwrap();
     one.get("/a/b").await;
     let asked = web.asked();
-    // Bodies are kept once they have come.
+    // Bodies are persisted once they are complete.
     let rows = one.node.store().keyspace("cdn").unwrap();
     while rows.prefix(&[]).count() < 3 {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -176,9 +176,9 @@ async fn what_was_stored_is_there_after_a_restart() {
 
     let again = open("cdn restart", data.path()).await;
     for (path, count) in [("/b", 1), ("/a/b", 1), ("/large", 100_000)] {
-        let (status, text, told) = again.get(path).await;
+        let (status, text, outcome) = again.get(path).await;
         assert_eq!((status, text), (200, format!("{path} ").repeat(count)));
-        assert!(told.contains("; hit"), "{path}: {told}");
+        assert!(outcome.contains("; hit"), "{path}: {outcome}");
     }
     assert_eq!(web.asked(), asked);
     assert!(!again.get("/a").await.2.contains("; hit"), "it was purged");
@@ -254,7 +254,7 @@ async fn who_is_not_in_the_space_is_not_believed() {
     let (client, before) = (stranger.client(&name), web.asked());
     loop {
         let call = client.call::<Vec<String>>("warm", &["/warm"]).peer(&edges[0].node.id());
-        // It may not know yet where to ask.
+        // The caller may not have discovered the service yet.
         let refused = format!("{:?}", call.await.unwrap_err());
         if refused.contains("only edges") {
             break;
@@ -273,10 +273,10 @@ async fn a_published_folder_needs_no_server() {
     std::fs::create_dir(folder.path().join("b")).unwrap();
     std::fs::write(folder.path().join("index.html"), "<h1>hello</h1>").unwrap();
     std::fs::write(folder.path().join("b/c.txt"), "c".repeat(3_000_000)).unwrap();
-    let (first, ticket) = One::new("cdn files", None).await;
+    let (first, ticket) = TestEdge::new("cdn files", None).await;
     let added = first.node.blobs().add_path(folder.path(), |_| {}).await.unwrap();
     first.edge.set_source(Source::Files(added.id().to_string())).await.unwrap();
-    let (second, _) = One::new("cdn files", Some(&ticket)).await;
+    let (second, _) = TestEdge::new("cdn files", Some(&ticket)).await;
     while second.edge.source().is_none() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -286,7 +286,7 @@ async fn a_published_folder_needs_no_server() {
         assert_eq!(one.get("/b/c.txt").await.1.len(), 3_000_000);
         assert_eq!(one.get("/b").await.0, 404);
     }
-    // What was stored of the old folder isn't used for the new one.
+    // Responses cached from the old folder aren't served for the new one.
     std::fs::write(folder.path().join("index.html"), "new").unwrap();
     let added = first.node.blobs().add_path(folder.path(), |_| {}).await.unwrap();
     let receipt = first.edge.set_source(Source::Files(added.id().to_string())).await.unwrap();
@@ -355,7 +355,7 @@ async fn a_rule_says_what_the_origin_does_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn addresses_may_be_typed_as_they_are_read() {
     let web = Web::new(|request| Response::new(request.uri().to_string().into())).await;
-    let (one, _) = One::new("cdn spellings", None).await;
+    let (one, _) = TestEdge::new("cdn spellings", None).await;
     one.edge.set_source(Source::server(&web.address())).await.unwrap();
     one.edge.set_rule("/café", Some("max-age=600")).await.unwrap();
     assert_eq!(one.edge.warm(&["/café/ü".to_owned()]).await.missing.len(), 0);
@@ -392,7 +392,7 @@ async fn what_is_no_part_of_an_address_makes_no_difference_to_another_edge() {
         let mut request = request.body(Body::empty()).unwrap();
         request.extensions_mut().insert(Storable);
         let response = edges[0].edge.fetch(request).await.unwrap();
-        // Who owns the address has put it into its cache.
+        // The URL's owner has cached the response.
         if response.headers().contains_key("cache-status") {
             let text = response.into_body().collect().await.unwrap().to_bytes();
             assert_eq!(text, "evil: false");
@@ -415,11 +415,11 @@ async fn what_another_release_says_does_no_harm() {
     let space = spaces.create("site").await.unwrap();
     let notes = space.map::<String, String>("site");
     notes.put(&"source".to_owned(), &"from the moon".to_owned()).await.unwrap();
-    let (edge, _attending) = Edge::open(&node, &space, EdgeCache::default()).await.unwrap();
+    let (edge, _guard) = Edge::open(&node, &space, EdgeCache::default()).await.unwrap();
     assert_eq!(edge.source(), None);
     notes.put(&"new".to_owned(), &"news".to_owned()).await.unwrap();
     edge.set_source(Source::server(&web.address())).await.unwrap();
-    let one = One { node, edge, _spaces: spaces, _attending };
+    let one = TestEdge { node, edge, _spaces: spaces, _guard };
     assert_eq!(one.get("/a").await.1, "/a ");
     one.node.shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! The cache before origins that misbehave, and the server before clients that do.
+//! Tests of the cache against misbehaving origins, and of the server against misbehaving clients.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -6,10 +6,12 @@ mod addresses;
 mod attacks;
 #[cfg(feature = "mesh")]
 mod edges;
-#[cfg(feature = "mesh")]
-mod liars;
 mod origins;
+#[cfg(feature = "mesh")]
+mod released;
 mod serving;
+#[cfg(feature = "mesh")]
+mod tampering;
 mod uploads;
 mod visitors;
 mod web;
@@ -29,24 +31,24 @@ use tokio::sync::Semaphore;
 
 type Answer = dyn Fn(&Request<Body>) -> Result<Response<Body>, Failure> + Send + Sync;
 
-/// An origin that answers as a test says, and when it lets it, and counts.
+/// A scripted origin that counts its requests and can hold back its responses.
 #[derive(Clone)]
-struct Shop {
+struct MockOrigin {
     answer: Arc<Answer>,
     asked: Arc<AtomicUsize>,
-    /// One for each answer that it may give.
-    may: Arc<Semaphore>,
+    /// One permit per response that may be sent.
+    permits: Arc<Semaphore>,
 }
 
-impl Shop {
+impl MockOrigin {
     fn new(
         answer: impl Fn(&Request<Body>) -> Result<Response<Body>, Failure> + Send + Sync + 'static,
     ) -> Self {
-        let may = Arc::new(Semaphore::new(Semaphore::MAX_PERMITS));
-        Self { answer: Arc::new(answer), asked: Arc::default(), may }
+        let permits = Arc::new(Semaphore::new(Semaphore::MAX_PERMITS));
+        Self { answer: Arc::new(answer), asked: Arc::default(), permits }
     }
 
-    /// One that always says the same.
+    /// Creates an origin that always returns the same response.
     fn of(said: &'static str, text: &'static str) -> Self {
         Self::new(move |_| Ok(response(200, said, text)))
     }
@@ -55,34 +57,34 @@ impl Shop {
         self.asked.load(Ordering::Relaxed)
     }
 
-    /// From now on it waits with its answers.
-    fn close(&self) {
-        self.may.forget_permits(Semaphore::MAX_PERMITS);
+    /// Holds back all further responses.
+    fn pause(&self) {
+        self.permits.forget_permits(Semaphore::MAX_PERMITS);
     }
 
-    /// Answers all who have asked, and who will, once it was asked so often.
-    async fn open_after(&self, asked: usize) {
+    /// Waits for `asked` requests, then releases all pending and future responses.
+    async fn resume_after(&self, asked: usize) {
         let is_asked = async {
             while self.asked() < asked {
                 tokio::task::yield_now().await;
             }
         };
-        // A deadline that only a defect reaches.
+        // Only a bug can reach this timeout.
         let is_asked = tokio::time::timeout(Duration::from_secs(60), is_asked).await;
         is_asked.unwrap_or_else(|_| panic!("it was asked {} times, not {asked}", self.asked()));
-        self.may.add_permits(Semaphore::MAX_PERMITS);
+        self.permits.add_permits(Semaphore::MAX_PERMITS);
     }
 }
 
-impl Origin for Shop {
+impl Origin for MockOrigin {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         self.asked.fetch_add(1, Ordering::Relaxed);
-        self.may.acquire().await.expect("it is never closed for good").forget();
+        self.permits.acquire().await.expect("it is never closed for good").forget();
         (self.answer)(&request)
     }
 }
 
-/// A response with these fields, a line each.
+/// Builds a response with these headers, one per line.
 fn response(status: u16, said: &str, text: &str) -> Response<Body> {
     let mut response = Response::builder().status(status);
     for line in said.lines() {
@@ -92,7 +94,7 @@ fn response(status: u16, said: &str, text: &str) -> Response<Body> {
     response.body(Body::from(text.to_owned())).unwrap()
 }
 
-/// A request with these fields, a line each.
+/// Builds a request with these headers, one per line.
 fn request(method: &str, path: &str, said: &str) -> Request<Body> {
     let mut request = Request::builder().method(method).uri(path).header("host", "a.example");
     for line in said.lines() {
@@ -102,18 +104,22 @@ fn request(method: &str, path: &str, said: &str) -> Request<Body> {
     request.body(Body::empty()).unwrap()
 }
 
-/// What a client got: status, body, and what the cache said of itself.
-async fn ask(cache: &EdgeCache, shop: &Shop, request: Request<Body>) -> (u16, String, String) {
-    let response = cache.answer(request, shop).await;
+/// Sends a request, and returns the status, body and `Cache-Status`.
+async fn ask(
+    cache: &EdgeCache,
+    origin: &MockOrigin,
+    request: Request<Body>,
+) -> (u16, String, String) {
+    let response = cache.answer(request, origin).await;
     let status = response.status().as_u16();
-    let told = response.headers()["cache-status"].to_str().unwrap().to_owned();
+    let outcome = response.headers()["cache-status"].to_str().unwrap().to_owned();
     let body = match response.into_body().collect().await {
         Ok(body) => String::from_utf8(body.to_bytes().to_vec()).unwrap(),
         Err(error) => format!("broken: {error}"),
     };
-    (status, body, told)
+    (status, body, outcome)
 }
 
-async fn get(cache: &EdgeCache, shop: &Shop, path: &str) -> (u16, String, String) {
-    ask(cache, shop, request("GET", path, "")).await
+async fn get(cache: &EdgeCache, origin: &MockOrigin, path: &str) -> (u16, String, String) {
+    ask(cache, origin, request("GET", path, "")).await
 }

@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::web::Web;
 
-/// Says a status for each request.
+/// Starts a server that returns `status` for every request.
 async fn web(status: u16) -> Web {
     Web::new(move |request| {
         let text = format!("{status} {}", request.uri());
@@ -30,8 +30,8 @@ async fn web(status: u16) -> Web {
     .await
 }
 
-fn servers(urls: &[String], patience: Duration, health: Option<&str>) -> Upstreams {
-    Upstreams::new(urls, patience, health).unwrap()
+fn servers(urls: &[String], timeout: Duration, health: Option<&str>) -> Upstreams {
+    Upstreams::new(urls, timeout, health).unwrap()
 }
 
 async fn ask(servers: &Upstreams, method: &str) -> Result<(u16, String), Failure> {
@@ -42,7 +42,7 @@ async fn ask(servers: &Upstreams, method: &str) -> Result<(u16, String), Failure
     Ok((status, String::from_utf8(text.to_vec()).unwrap()))
 }
 
-/// Where nobody listens.
+/// Returns a URL on which nothing listens.
 async fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     format!("http://{}", listener.local_addr().unwrap())
@@ -59,8 +59,8 @@ async fn nobody_notices_a_server_that_is_down() {
         assert!(all.into_iter().all(|answer| answer.unwrap() == (200, "200 /a".into())));
     }
     assert!(one.asked() > 20 && two.asked() > 20, "{} and {}", one.asked(), two.asked());
-    let standings = both.standings().into_iter();
-    let known = standings.map(|one| (one.is_asked, one.latency.is_some()));
+    let statuses = both.standings().into_iter();
+    let known = statuses.map(|one| (one.is_asked, one.latency.is_some()));
     assert_eq!(known.collect::<Vec<_>>(), [(true, true), (false, false), (true, true)]);
 }
 
@@ -71,7 +71,7 @@ async fn a_server_that_says_503_may_be_alone_with_that() {
     for _ in 0..20 {
         assert_eq!(ask(&both, "GET").await.unwrap().0, 200);
     }
-    // What may do something isn't done twice.
+    // A request with possible side effects isn't retried.
     let mut said = Vec::new();
     while !(said.contains(&200) && said.contains(&503)) {
         let before = broken.asked() + well.asked();
@@ -94,7 +94,7 @@ async fn what_may_have_been_done_is_not_done_again() {
             let (mut stream, _) = rude.accept().await.unwrap();
             let counted = counted.clone();
             connections.spawn(async move {
-                // It hears what is wanted, and leaves.
+                // Receive the request, then disconnect.
                 if stream.read_u8().await.is_ok() {
                     counted.fetch_add(1, Ordering::Relaxed);
                 }
@@ -115,15 +115,15 @@ async fn what_may_have_been_done_is_not_done_again() {
     assert_eq!(ask(&both, "GET").await.unwrap().0, 200);
 }
 
-/// Answers requests, but ends connections that are used again after a second, as that comes.
-async fn forgetful(mut stream: TcpStream) {
+/// Serves requests, but closes a connection just as it is reused after an idle second.
+async fn serve_until_idle(mut stream: TcpStream) {
     let mut head: Vec<u8> = Vec::new();
     loop {
         let next = tokio::time::timeout(Duration::from_secs(1), stream.read_u8());
         match next.await {
             Ok(Ok(byte)) => head.push(byte),
             Ok(Err(_)) => return,
-            // It hears the next request, and leaves.
+            // Receive the next request, then disconnect.
             Err(_) => return drop(stream.read_u8().await),
         }
         if head.ends_with(b"\r\n\r\n") {
@@ -135,13 +135,13 @@ async fn forgetful(mut stream: TcpStream) {
 
 #[tokio::test]
 async fn nothing_is_lost_on_a_connection_that_ends() {
-    let door = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", door.local_addr().unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
     let mut tasks = JoinSet::new();
     tasks.spawn(async move {
         let mut connections = JoinSet::new();
         loop {
-            connections.spawn(forgetful(door.accept().await.unwrap().0));
+            connections.spawn(serve_until_idle(listener.accept().await.unwrap().0));
         }
     });
     let alone = servers(&[url], LONG, None);
@@ -207,18 +207,18 @@ async fn who_is_not_well_gets_nothing() {
 }
 
 #[tokio::test]
-async fn bad_addresses_are_told() {
-    let told = |urls: &[&str], health| {
+async fn bad_addresses_are_reported() {
+    let error_of = |urls: &[&str], health| {
         let urls: Vec<String> = urls.iter().map(|url| (*url).to_owned()).collect();
         Upstreams::new(&urls, LONG, health).unwrap_err().to_string()
     };
-    assert!(told(&[], None).contains("at least one"));
-    assert!(told(&["http://a", "a b"], None).starts_with("a b is no address"));
-    assert!(told(&["http://a"], Some("health")).contains("like /health"));
+    assert!(error_of(&[], None).contains("at least one"));
+    assert!(error_of(&["http://a", "a b"], None).starts_with("a b is no address"));
+    assert!(error_of(&["http://a"], Some("health")).contains("like /health"));
 }
 
-/// A server of two sites, which may take so many requests a second from a client.
-async fn town(rate: Option<u32>) -> (std::net::SocketAddr, Vec<Web>, JoinSet<()>) {
+/// Starts a server for two sites, with an optional per-client limit on requests per second.
+async fn two_sites(rate: Option<u32>) -> (std::net::SocketAddr, Vec<Web>, JoinSet<()>) {
     let webs = vec![web(200).await, web(404).await];
     let upstreams = webs.iter().map(|web| Upstream::new(&web.address(), LONG).unwrap());
     let [first, second] = upstreams.collect::<Vec<_>>().try_into().unwrap();
@@ -245,7 +245,7 @@ async fn head(at: std::net::SocketAddr, host: &str) -> String {
 
 #[tokio::test]
 async fn the_host_says_which_site_is_meant() {
-    let (at, _webs, _tasks) = town(None).await;
+    let (at, _webs, _tasks) = two_sites(None).await;
     for (host, status) in [("other.example", 404), ("OTHER.EXAMPLE:8080", 404), ("any", 200)] {
         let answer = head(at, host).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {answer}");
@@ -254,7 +254,7 @@ async fn the_host_says_which_site_is_meant() {
 
 #[tokio::test]
 async fn who_asks_too_often_has_to_wait() {
-    let (at, _webs, _tasks) = town(Some(1)).await;
+    let (at, _webs, _tasks) = two_sites(Some(1)).await;
     assert!(head(at, "any").await.starts_with("HTTP/1.1 200"));
     let refused = loop {
         let answer = head(at, "any").await;

@@ -1,4 +1,4 @@
-//! What clients get, and how often the origin is asked for it.
+//! The responses that clients receive, and the number of origin requests they cause.
 
 use std::sync::{Arc, Mutex, atomic::Ordering};
 
@@ -8,7 +8,7 @@ use futures::{StreamExt as _, future::join_all};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 
-use crate::{Shop, ask, get, request, response};
+use crate::{MockOrigin, ask, get, request, response};
 
 const FRESH: &str = "cache-control: max-age=600";
 
@@ -18,33 +18,33 @@ fn purge(scope: Scope, is_soft: bool) -> Purge {
 
 #[tokio::test]
 async fn a_thousand_clients_are_one_to_the_origin() {
-    let (cache, shop) = (EdgeCache::default(), Shop::of(FRESH, "hello"));
-    shop.close();
-    let all = join_all((0..1000).map(|_| get(&cache, &shop, "/a")));
-    let (all, ()) = tokio::join!(all, shop.open_after(1));
+    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(FRESH, "hello"));
+    origin.pause();
+    let all = join_all((0..1000).map(|_| get(&cache, &origin, "/a")));
+    let (all, ()) = tokio::join!(all, origin.resume_after(1));
     assert!(all.iter().all(|(status, text, _)| (*status, &text[..]) == (200, "hello")));
-    assert_eq!(shop.asked(), 1);
-    let collapsed = all.iter().filter(|(_, _, told)| told.contains("collapsed")).count();
+    assert_eq!(origin.asked(), 1);
+    let collapsed = all.iter().filter(|(_, _, outcome)| outcome.contains("collapsed")).count();
     assert_eq!(collapsed, 999);
-    assert!(get(&cache, &shop, "/a").await.2.starts_with("aether; hit; ttl="));
-    get(&cache, &shop, "/b").await;
-    assert_eq!(shop.asked(), 2, "another address is another matter");
+    assert!(get(&cache, &origin, "/a").await.2.starts_with("aether; hit; ttl="));
+    get(&cache, &origin, "/b").await;
+    assert_eq!(origin.asked(), 2, "another address is another matter");
 }
 
 #[tokio::test]
 async fn who_comes_while_a_body_does_gets_it_from_the_beginning() {
     let (send, receive) = futures::channel::mpsc::channel::<Bytes>(8);
     let body = Mutex::new(Some(receive));
-    let shop = Shop::new(move |_| {
+    let origin = MockOrigin::new(move |_| {
         let pieces = body.lock().unwrap().take().expect("it is asked once");
         let frames = pieces.map(|piece| Ok::<_, aether_cdn::Failure>(Frame::data(piece)));
         Ok(response(200, FRESH, "").map(|_| Body::new(StreamBody::new(frames))))
     });
     let (cache, mut send) = (EdgeCache::default(), send);
     send.try_send("one ".into()).unwrap();
-    let mut first = cache.answer(request("GET", "/", ""), &shop).await.into_body();
+    let mut first = cache.answer(request("GET", "/", ""), &origin).await.into_body();
     assert_eq!(first.frame().await.unwrap().unwrap().into_data().unwrap(), "one ");
-    let second = cache.answer(request("GET", "/", ""), &shop).await.into_body();
+    let second = cache.answer(request("GET", "/", ""), &origin).await.into_body();
     send.try_send("two".into()).unwrap();
     drop(send);
     assert_eq!(first.collect().await.unwrap().to_bytes(), "two");
@@ -53,30 +53,30 @@ async fn who_comes_while_a_body_does_gets_it_from_the_beginning() {
 
 #[tokio::test]
 async fn nobody_waits_for_what_is_for_one_user() {
-    let (cache, shop) = (EdgeCache::default(), Shop::of("cache-control: private", "yours"));
-    get(&cache, &shop, "/a").await;
-    shop.close();
-    // If they waited for each other, it would never be asked so often.
-    let all = join_all((0..100).map(|_| get(&cache, &shop, "/a")));
-    let (all, ()) = tokio::join!(all, shop.open_after(101));
-    assert!(all.iter().all(|(_, _, told)| told == "aether; fwd=bypass; fwd-status=200"));
-    assert_eq!(shop.asked(), 101);
+    let (cache, origin) = (EdgeCache::default(), MockOrigin::of("cache-control: private", "yours"));
+    get(&cache, &origin, "/a").await;
+    origin.pause();
+    // If the requests were collapsed, the origin would never reach this count.
+    let all = join_all((0..100).map(|_| get(&cache, &origin, "/a")));
+    let (all, ()) = tokio::join!(all, origin.resume_after(101));
+    assert!(all.iter().all(|(_, _, outcome)| outcome == "aether; fwd=bypass; fwd-status=200"));
+    assert_eq!(origin.asked(), 101);
 }
 
 #[tokio::test]
 async fn an_origin_that_fails_is_asked_once_for_all_who_wait() {
-    let (cache, shop) = (EdgeCache::default(), Shop::new(|_| Err("it is down".into())));
-    shop.close();
-    let all = join_all((0..100).map(|_| get(&cache, &shop, "/a")));
-    let (all, ()) = tokio::join!(all, shop.open_after(1));
+    let (cache, origin) = (EdgeCache::default(), MockOrigin::new(|_| Err("it is down".into())));
+    origin.pause();
+    let all = join_all((0..100).map(|_| get(&cache, &origin, "/a")));
+    let (all, ()) = tokio::join!(all, origin.resume_after(1));
     assert!(all.iter().all(|(status, ..)| *status == 502));
-    assert_eq!(shop.asked(), 1);
+    assert_eq!(origin.asked(), 1);
 }
 
 #[tokio::test]
 async fn what_is_stale_stands_in_for_an_origin_that_fails_if_it_may() {
     let asked = std::sync::atomic::AtomicUsize::new(0);
-    let shop = Shop::new(move |request| {
+    let origin = MockOrigin::new(move |request| {
         let said = match request.uri().path() {
             "/a" => "cache-control: max-age=0\netag: \"1\"",
             _ => "cache-control: max-age=0, must-revalidate\netag: \"1\"",
@@ -88,39 +88,40 @@ async fn what_is_stale_stands_in_for_an_origin_that_fails_if_it_may() {
         Ok(response(503, "", "down"))
     });
     let cache = EdgeCache::default();
-    get(&cache, &shop, "/a").await;
-    get(&cache, &shop, "/b").await;
-    for (status, text, told) in join_all((0..50).map(|_| get(&cache, &shop, "/a"))).await {
+    get(&cache, &origin, "/a").await;
+    get(&cache, &origin, "/b").await;
+    for (status, text, outcome) in join_all((0..50).map(|_| get(&cache, &origin, "/a"))).await {
         assert_eq!((status, &text[..]), (200, "old"));
-        assert!(told.ends_with("detail=origin-failed"), "{told}");
+        assert!(outcome.ends_with("detail=origin-failed"), "{outcome}");
     }
-    assert_eq!(get(&cache, &shop, "/b").await.0, 503);
+    assert_eq!(get(&cache, &origin, "/b").await.0, 503);
 }
 
 #[tokio::test]
 async fn a_stale_response_is_used_while_it_is_renewed() {
-    let shop = Shop::of("cache-control: max-age=0, stale-while-revalidate=60\netag: \"1\"", "a");
+    let origin =
+        MockOrigin::of("cache-control: max-age=0, stale-while-revalidate=60\netag: \"1\"", "a");
     let cache = EdgeCache::default();
-    get(&cache, &shop, "/").await;
-    shop.close();
+    get(&cache, &origin, "/").await;
+    origin.pause();
     for _ in 0..5 {
-        assert!(get(&cache, &shop, "/").await.2.contains("; hit; ttl="));
+        assert!(get(&cache, &origin, "/").await.2.contains("; hit; ttl="));
     }
-    shop.open_after(2).await;
-    assert_eq!(shop.asked(), 2, "it is renewed once at a time");
+    origin.resume_after(2).await;
+    assert_eq!(origin.asked(), 2, "it is renewed once at a time");
 }
 
 #[tokio::test]
 async fn all_of_it_is_renewed_though_a_client_wants_the_head_alone() {
     let methods = Arc::new(Mutex::new(Vec::new()));
     let seen = methods.clone();
-    let shop = Shop::new(move |request| {
+    let origin = MockOrigin::new(move |request| {
         seen.lock().unwrap().push(request.method().to_string());
         Ok(response(200, "cache-control: max-age=0, stale-while-revalidate=60\netag: \"1\"", "a"))
     });
     let cache = EdgeCache::default();
-    get(&cache, &shop, "/").await;
-    assert!(ask(&cache, &shop, request("HEAD", "/", "")).await.2.contains("; hit"));
+    get(&cache, &origin, "/").await;
+    assert!(ask(&cache, &origin, request("HEAD", "/", "")).await.2.contains("; hit"));
     while methods.lock().unwrap().len() < 2 {
         tokio::task::yield_now().await;
     }
@@ -130,22 +131,22 @@ async fn all_of_it_is_renewed_though_a_client_wants_the_head_alone() {
 #[tokio::test]
 async fn parts_come_from_the_whole() {
     let said = "cache-control: max-age=600\netag: \"1\"\ncontent-length: 10";
-    let (cache, shop) = (EdgeCache::default(), Shop::of(said, "0123456789"));
-    let of = async |range: &str| ask(&cache, &shop, request("GET", "/", range)).await;
+    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "0123456789"));
+    let of = async |range: &str| ask(&cache, &origin, request("GET", "/", range)).await;
     let (status, text, _) = of("range: bytes=2-4").await;
     assert_eq!((status, &text[..]), (206, "234"), "though nothing was stored yet");
     assert_eq!(of("range: bytes=-3").await.1, "789");
     assert_eq!(of("range: bytes=10-").await.0, 416);
     assert_eq!(of("range: bytes=2-4\nif-range: \"2\"").await.1, "0123456789");
     assert_eq!(of("if-none-match: \"1\"").await.0, 304);
-    assert_eq!(shop.asked(), 1);
+    assert_eq!(origin.asked(), 1);
 }
 
 #[tokio::test]
 async fn what_was_purged_is_not_used_again() {
     let said = "cache-control: max-age=600\nsurrogate-key: news front";
-    let (cache, shop) = (EdgeCache::default(), Shop::of(said, "a"));
-    let is_hit = async |path: &str| get(&cache, &shop, path).await.2.contains("; hit");
+    let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+    let is_hit = async |path: &str| get(&cache, &origin, path).await.2.contains("; hit");
     for path in ["/a/1", "/a/2", "/b"] {
         assert!(!is_hit(path).await && is_hit(path).await);
     }
@@ -163,40 +164,41 @@ async fn what_was_purged_is_not_used_again() {
 
 #[tokio::test]
 async fn what_is_purged_on_its_way_is_not_stored() {
-    let (cache, shop) = (EdgeCache::default(), Shop::of("cache-control: max-age=600", "old"));
-    shop.close();
+    let (cache, origin) =
+        (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "old"));
+    origin.pause();
     let purged = async {
-        while shop.asked() == 0 {
+        while origin.asked() == 0 {
             tokio::task::yield_now().await;
         }
         let count = cache.purge(&purge(Scope::Prefix("a.example".into()), false));
-        shop.open_after(1).await;
+        origin.resume_after(1).await;
         count
     };
-    let ((_, text, told), count) = tokio::join!(get(&cache, &shop, "/a"), purged);
+    let ((_, text, outcome), count) = tokio::join!(get(&cache, &origin, "/a"), purged);
     assert_eq!((&text[..], count), ("old", 0));
-    assert!(!told.contains("stored"), "{told}");
-    assert!(!get(&cache, &shop, "/a").await.2.contains("hit"));
+    assert!(!outcome.contains("stored"), "{outcome}");
+    assert!(!get(&cache, &origin, "/a").await.2.contains("hit"));
 }
 
 #[tokio::test]
 async fn a_body_that_breaks_off_is_not_kept() {
-    let shop = Shop::new(|_| {
+    let origin = MockOrigin::new(|_| {
         let pieces = [Ok(Frame::data(Bytes::from("half"))), Err("reset")];
         let body = StreamBody::new(futures::stream::iter(pieces));
         Ok(response(200, FRESH, "").map(|_| Body::new(body)))
     });
     let cache = EdgeCache::default();
-    assert_eq!(get(&cache, &shop, "/").await.1, "broken: reset");
-    assert_eq!(get(&cache, &shop, "/").await.1, "broken: reset");
-    assert_eq!((shop.asked(), cache.stats().addresses), (2, 0));
+    assert_eq!(get(&cache, &origin, "/").await.1, "broken: reset");
+    assert_eq!(get(&cache, &origin, "/").await.1, "broken: reset");
+    assert_eq!((origin.asked(), cache.stats().addresses), (2, 0));
 }
 
 #[tokio::test]
 async fn what_is_too_large_passes_through() {
     let options = Options { memory: 8 << 20, ..Options::default() };
     let piece = Bytes::from(vec![7; 256 << 10]);
-    let shop = Shop::new(move |_| {
+    let origin = MockOrigin::new(move |_| {
         let pieces = vec![piece.clone(); 16].into_iter();
         let pieces = pieces.map(|piece| Ok::<_, aether_cdn::Failure>(Frame::data(piece)));
         let body = StreamBody::new(futures::stream::iter(pieces));
@@ -204,16 +206,16 @@ async fn what_is_too_large_passes_through() {
     });
     let cache = EdgeCache::new(options);
     for _ in 0..2 {
-        assert_eq!(get(&cache, &shop, "/").await.1.len(), 4 << 20);
+        assert_eq!(get(&cache, &origin, "/").await.1.len(), 4 << 20);
         assert_eq!(cache.stats().addresses, 0);
     }
-    assert_eq!(shop.asked(), 2);
+    assert_eq!(origin.asked(), 2);
 }
 
 #[tokio::test]
 async fn who_comes_late_for_what_is_too_large_gets_all_of_it() {
     let options = Options { memory: 8 << 20, ..Options::default() };
-    let shop = Shop::new(|request| {
+    let origin = MockOrigin::new(|request| {
         if request.headers().contains_key("if-none-match") {
             return Ok(response(304, "", ""));
         }
@@ -223,18 +225,18 @@ async fn who_comes_late_for_what_is_too_large_gets_all_of_it() {
         Ok(response(200, "cache-control: max-age=600\netag: \"1\"", "").map(|_| body))
     });
     let cache = EdgeCache::new(options);
-    let mut first = cache.answer(request("GET", "/", ""), &shop).await.into_body();
-    // More than is stored has come, and more is to come.
+    let mut first = cache.answer(request("GET", "/", ""), &origin).await.into_body();
+    // The body is already too large to store, and isn't complete yet.
     for _ in 0..6 {
         first.frame().await.unwrap().unwrap();
     }
-    let (status, text, _) = get(&cache, &shop, "/").await;
+    let (status, text, _) = get(&cache, &origin, "/").await;
     assert_eq!((status, text.len()), (200, 4 << 20));
 }
 
 #[tokio::test]
 async fn a_change_is_seen_at_once() {
-    let shop = Shop::new(|request| {
+    let origin = MockOrigin::new(|request| {
         let is_read = request.method() == "GET";
         let said = if is_read { FRESH } else { "location: /made\ncontent-location: b" };
         Ok(response(if is_read { 200 } else { 201 }, said, "a"))
@@ -242,12 +244,12 @@ async fn a_change_is_seen_at_once() {
     let cache = EdgeCache::default();
     let paths = ["/x/a", "/x/b", "/made", "/x/c"];
     for path in paths {
-        get(&cache, &shop, path).await;
+        get(&cache, &origin, path).await;
     }
-    ask(&cache, &shop, request("POST", "/x/a", "")).await;
+    ask(&cache, &origin, request("POST", "/x/a", "")).await;
     let mut hits = Vec::new();
     for path in paths {
-        hits.push(get(&cache, &shop, path).await.2.contains("hit"));
+        hits.push(get(&cache, &origin, path).await.2.contains("hit"));
     }
     assert_eq!(hits, [false, false, false, true]);
 }

@@ -1,4 +1,4 @@
-//! Uploads that a server refuses, or is slow to take.
+//! Uploads that a server rejects, or reads slowly.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -14,11 +14,11 @@ use tokio::{
     task::JoinSet,
 };
 
-/// More than all buffers on the way hold.
+/// A size larger than all buffers on the path combined.
 const LARGE: usize = 16 << 20;
 const REFUSED: &[u8] = b"HTTP/1.1 401 Unauthorized\r\ncontent-length: 3\r\n\r\nno\n";
 
-/// A server that looks at heads alone, and at how they ask, and a cache before it.
+/// A cache in front of a server that decides from the request head alone.
 struct World {
     at: SocketAddr,
     _tasks: JoinSet<()>,
@@ -29,18 +29,19 @@ impl World {
         Self::with(Duration::from_secs(60)).await
     }
 
-    /// One whose server has to answer within so long.
-    async fn with(patience: Duration) -> Self {
-        let (door, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
-        let url = format!("http://{}", door.local_addr().unwrap());
+    /// Creates a world with this origin timeout.
+    async fn with(timeout: Duration) -> Self {
+        let (backend, mut tasks) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+        let url = format!("http://{}", backend.local_addr().unwrap());
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
-                let (stream, _) = door.accept().await.unwrap();
+                let (stream, _) = backend.accept().await.unwrap();
                 connections.spawn(answer(stream));
             }
         });
-        let upstream = Upstream::new(&url, patience).unwrap();
+        let upstream = Upstream::new(&url, timeout).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         tasks.spawn(async move {
@@ -51,7 +52,7 @@ impl World {
     }
 }
 
-/// Refuses all but what is sent to `/taken`, and hangs up.
+/// Rejects every upload except those to `/taken`, then disconnects.
 async fn answer(mut stream: TcpStream) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

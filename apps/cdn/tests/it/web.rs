@@ -15,7 +15,7 @@ use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpListener, task::JoinSet};
 
-/// A web server, until it is dropped.
+/// A web server that runs until dropped.
 pub(crate) struct Web {
     pub(crate) at: SocketAddr,
     asked: Arc<AtomicUsize>,
@@ -23,7 +23,7 @@ pub(crate) struct Web {
 }
 
 impl Web {
-    /// Answers after a while, so that whoever asks meanwhile has to wait.
+    /// Starts a server that delays its responses, so that concurrent requests have to wait.
     pub(crate) async fn new(
         answer: impl Fn(&Request<Incoming>) -> Response<Body> + Clone + Send + Sync + 'static,
     ) -> Self {
@@ -46,7 +46,7 @@ impl Web {
                         }
                     });
                     let server = hyper::server::conn::http1::Builder::new();
-                    // Its client may leave.
+                    // The client may disconnect.
                     let _ = server.serve_connection(TokioIo::new(stream), service).await;
                 });
             }

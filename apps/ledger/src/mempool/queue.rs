@@ -1,4 +1,4 @@
-//! Which transactions wait, and which goes next.
+//! The mempool's priority queue.
 
 use std::{
     cmp::Reverse,
@@ -6,23 +6,23 @@ use std::{
     time::Duration,
 };
 
-use super::{Bounds, Turned};
+use super::{Bounds, MempoolError};
 use crate::{
     address::Address,
     transaction::{Transaction, TransactionId},
 };
 
-/// How much more a transaction has to pay than the one whose place it takes, in percent.
-const MORE: u128 = 10;
+/// The fee increase that a replacement transaction must exceed, in percent.
+const PRICE_BUMP: u128 = 10;
 
-/// A transaction that waits.
+/// A queued transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) id: TransactionId,
     pub(super) transaction: Transaction,
     pub(super) sender: Address,
     pub(super) len: usize,
-    /// When it came, and how many came before.
+    /// The arrival time and arrival sequence number.
     since: Duration,
     order: u64,
 }
@@ -33,31 +33,31 @@ impl Entry {
         Self { id, transaction, sender, len, since: Duration::ZERO, order: 0 }
     }
 
-    /// What it pays for each byte, in parts of a coin.
+    /// Returns the fee per byte, as a fixed-point number.
     fn price(&self) -> u128 {
         (u128::from(self.transaction.fee) << 32) / u128::try_from(self.len).unwrap_or(u128::MAX)
     }
 }
 
-/// A place in an index: the price, who came first, and whose it is.
+/// A sort key: price, arrival order and sender.
 type Rank = (u128, Reverse<u64>, Address);
 
-/// The transactions of an account, by their nonces.
+/// One account's transactions, by nonce.
 #[derive(Debug, Default)]
-struct Line {
-    /// The nonce of the next to go.
+struct AccountQueue {
+    /// The next nonce to submit.
     next: u64,
     waiting: BTreeMap<u64, Entry>,
-    /// Bytes of those that wait.
+    /// The total size of the queued transactions.
     bytes: usize,
-    /// How many the group was asked to agree on.
-    going: usize,
-    /// Whether one of those came back to go again. Those after it will, too, so nothing goes until
-    /// all are back.
-    is_broken: bool,
+    /// The number of transactions submitted to the group and not yet resolved.
+    in_flight: usize,
+    /// Whether an in-flight transaction came back for a retry. Its successors will too, so nothing
+    /// is submitted until all are back.
+    is_draining: bool,
 }
 
-impl Line {
+impl AccountQueue {
     fn insert(&mut self, entry: Entry) -> Option<Entry> {
         self.bytes += entry.len;
         let replaced = self.waiting.insert(entry.transaction.nonce, entry);
@@ -71,7 +71,7 @@ impl Line {
         Some(entry)
     }
 
-    /// Removes all that are like this.
+    /// Removes and returns all entries that match the predicate.
     fn remove_all(&mut self, is_leaving: impl Fn(&Entry) -> bool) -> Vec<Entry> {
         let leaving = self.waiting.iter().filter(|(_, entry)| is_leaving(entry));
         let leaving: Vec<u64> = leaving.map(|(nonce, _)| *nonce).collect();
@@ -86,32 +86,32 @@ impl Line {
         (entry.price(), Reverse(entry.order), entry.sender)
     }
 
-    /// One that was on its way isn't any more.
-    fn land(&mut self) {
-        self.going -= 1;
-        self.is_broken &= self.going > 0;
+    /// Records that a transaction is no longer in flight.
+    fn complete_one(&mut self) {
+        self.in_flight -= 1;
+        self.is_draining &= self.in_flight > 0;
     }
 
-    /// Its first, if that may go: none is missing before it.
+    /// Returns the rank of the first transaction, if it is ready: no nonce is missing before it.
     fn head(&self) -> Option<Rank> {
-        self.waiting.get(&self.next).filter(|_| !self.is_broken).map(Self::rank)
+        self.waiting.get(&self.next).filter(|_| !self.is_draining).map(Self::rank)
     }
 
-    /// Its last, the only one for which no other waits.
+    /// Returns the rank of the last transaction, the only one that no other depends on.
     fn tail(&self) -> Option<Rank> {
         self.waiting.last_key_value().map(|(_, entry)| Self::rank(entry))
     }
 }
 
-/// The transactions that wait at a member. Those of an account go in the order of their nonces;
-/// among accounts the one goes first whose next pays most for each byte.
+/// A member's queued transactions. Each account's are submitted in nonce order; among accounts, the
+/// next transaction with the highest fee per byte goes first.
 ///
-/// What is known of an account's nonce may be old: others ask the group, too. Then its line is
-/// [stuck](Self::stuck) until it is [told](Self::settle) the newest.
+/// An account's cached nonce may be stale, since other members submit too. The account is then
+/// [stuck](Self::stuck) until its nonce is [updated](Self::update_nonce).
 #[derive(Debug)]
 pub(super) struct Queue {
     bounds: Bounds,
-    lines: BTreeMap<Address, Line>,
+    accounts: BTreeMap<Address, AccountQueue>,
     heads: BTreeSet<Rank>,
     tails: BTreeSet<Rank>,
     len: usize,
@@ -122,150 +122,150 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(bounds: Bounds) -> Self {
         let (heads, tails) = (BTreeSet::new(), BTreeSet::new());
-        Self { bounds, lines: BTreeMap::new(), heads, tails, len: 0, bytes: 0, count: 0 }
+        Self { bounds, accounts: BTreeMap::new(), heads, tails, len: 0, bytes: 0, count: 0 }
     }
 
-    /// Changes the line of an account, and all that follows from that.
-    fn change<T>(&mut self, sender: &Address, change: impl FnOnce(&mut Line) -> T) -> T {
-        let mut line = self.lines.remove(sender).unwrap_or_default();
-        (self.len, self.bytes) = (self.len - line.waiting.len(), self.bytes - line.bytes);
-        line.head().map(|rank| self.heads.remove(&rank));
-        line.tail().map(|rank| self.tails.remove(&rank));
-        let changed = change(&mut line);
-        (self.len, self.bytes) = (self.len + line.waiting.len(), self.bytes + line.bytes);
-        self.heads.extend(line.head());
-        self.tails.extend(line.tail());
-        if !line.waiting.is_empty() || line.going > 0 {
-            self.lines.insert(*sender, line);
+    /// Modifies an account's queue, keeping the indexes and totals consistent.
+    fn change<T>(&mut self, sender: &Address, change: impl FnOnce(&mut AccountQueue) -> T) -> T {
+        let mut account = self.accounts.remove(sender).unwrap_or_default();
+        (self.len, self.bytes) = (self.len - account.waiting.len(), self.bytes - account.bytes);
+        account.head().map(|rank| self.heads.remove(&rank));
+        account.tail().map(|rank| self.tails.remove(&rank));
+        let changed = change(&mut account);
+        (self.len, self.bytes) = (self.len + account.waiting.len(), self.bytes + account.bytes);
+        self.heads.extend(account.head());
+        self.tails.extend(account.tail());
+        if !account.waiting.is_empty() || account.in_flight > 0 {
+            self.accounts.insert(*sender, account);
         }
         changed
     }
 
-    /// Has a transaction wait, whose account's next nonce is this, from `now` on. Gives those that
-    /// leave for it.
+    /// Queues a transaction at `now`, given its account's next nonce. Returns the transactions that
+    /// it evicts or replaces.
     ///
     /// # Errors
-    /// Others pay more, or enough of its account wait.
+    /// Other transactions pay more, or the account has too many queued.
     pub(super) fn add(
         &mut self,
         mut entry: Entry,
         next: u64,
         now: Duration,
-    ) -> Result<Vec<Entry>, Turned> {
+    ) -> Result<Vec<Entry>, MempoolError> {
         (entry.since, entry.order) = (now, self.count);
         self.count += 1;
         let (sender, nonce) = (entry.sender, entry.transaction.nonce);
-        let line = self.lines.get(&sender);
-        if line.is_some_and(|line| nonce < line.next) {
-            return Err(Turned::Going { nonce });
+        let account = self.accounts.get(&sender);
+        if account.is_some_and(|account| nonce < account.next) {
+            return Err(MempoolError::Going { nonce });
         }
-        match line.and_then(|line| line.waiting.get(&nonce)) {
-            Some(rival) if entry.price() <= rival.price() + rival.price() * MORE / 100 => {
-                return Err(Turned::Taken { nonce, fee: rival.transaction.fee });
+        match account.and_then(|account| account.waiting.get(&nonce)) {
+            Some(rival) if entry.price() <= rival.price() + rival.price() * PRICE_BUMP / 100 => {
+                return Err(MempoolError::Taken { nonce, fee: rival.transaction.fee });
             }
-            None if line.is_some_and(|line| line.waiting.len() >= self.bounds.each) => {
-                return Err(Turned::Many { most: self.bounds.each });
+            None if account.is_some_and(|account| account.waiting.len() >= self.bounds.each) => {
+                return Err(MempoolError::Many { most: self.bounds.each });
             }
             _ => {}
         }
-        let mut left = self.make_room(&entry)?;
-        left.extend(self.change(&sender, |line| {
-            if line.waiting.is_empty() && line.going == 0 {
-                line.next = next;
+        let mut evicted = self.evict_for(&entry)?;
+        evicted.extend(self.change(&sender, |account| {
+            if account.waiting.is_empty() && account.in_flight == 0 {
+                account.next = next;
             }
-            line.insert(entry)
+            account.insert(entry)
         }));
-        Ok(left)
+        Ok(evicted)
     }
 
-    /// Throws out those that pay least, if it takes that and all of them pay less.
-    fn make_room(&mut self, entry: &Entry) -> Result<Vec<Entry>, Turned> {
+    /// Evicts the cheapest transactions if space is needed and all of them pay less than `entry`.
+    fn evict_for(&mut self, entry: &Entry) -> Result<Vec<Entry>, MempoolError> {
         let (mut len, mut bytes) = (self.len + 1, self.bytes + entry.len);
         let mut leaving = Vec::new();
         let is_full = |len, bytes| len > self.bounds.count || bytes > self.bounds.bytes;
         for (price, _, address) in &self.tails {
-            // Those of the same account have to come before it.
+            // Never evict from the same account: those transactions must come first.
             if !is_full(len, bytes) || *price >= entry.price() || *address == entry.sender {
                 break;
             }
-            let last = self.lines[address].waiting.last_key_value();
+            let last = self.accounts[address].waiting.last_key_value();
             let (nonce, last) = last.expect("a line with a last one isn't empty");
             (len, bytes) = (len - 1, bytes - last.len);
             leaving.push((*address, *nonce));
         }
         if is_full(len, bytes) {
-            return Err(Turned::Full);
+            return Err(MempoolError::Full);
         }
-        let leave = |(address, nonce)| self.change(&address, |line| line.remove(nonce));
+        let leave = |(address, nonce)| self.change(&address, |account| account.remove(nonce));
         Ok(leaving.into_iter().filter_map(leave).collect())
     }
 
-    /// The one whose turn it is, if it has at most so many bytes. It is on its way then, until it
-    /// is [done](Self::done) or comes [back](Self::back).
+    /// Takes the next transaction, if it has at most `most` bytes. It is then in flight until it is
+    /// [finalized](Self::on_finalized) or [fails](Self::on_failed).
     pub(super) fn take(&mut self, most: usize) -> Option<Entry> {
         let (_, _, sender) = *self.heads.last()?;
-        let line = &self.lines[&sender];
-        let (nonce, len) = (line.next, line.waiting[&line.next].len);
+        let account = &self.accounts[&sender];
+        let (nonce, len) = (account.next, account.waiting[&account.next].len);
         let taken = (len <= most).then(|| {
-            self.change(&sender, |line| {
-                (line.next, line.going) = (nonce + 1, line.going + 1);
-                line.remove(nonce)
+            self.change(&sender, |account| {
+                (account.next, account.in_flight) = (nonce + 1, account.in_flight + 1);
+                account.remove(nonce)
             })
         });
         taken.flatten()
     }
 
-    /// One that was taken is final.
-    pub(super) fn done(&mut self, sender: &Address) {
-        self.change(sender, Line::land);
+    /// Records that an in-flight transaction is final.
+    pub(super) fn on_finalized(&mut self, sender: &Address) {
+        self.change(sender, AccountQueue::complete_one);
     }
 
-    /// One that was taken isn't final, and its nonce is free again; or it has to go once more. Then
-    /// it is given back if another has taken its place meanwhile.
-    pub(super) fn back(&mut self, entry: Entry, goes_again: bool) -> Option<Entry> {
+    /// Frees the nonce of a failed in-flight transaction, and requeues it if `retry` is set.
+    /// Returns a transaction to be retried if another has replaced it in the meantime.
+    pub(super) fn on_failed(&mut self, entry: Entry, retry: bool) -> Option<Entry> {
         let (sender, nonce) = (entry.sender, entry.transaction.nonce);
-        self.change(&sender, |line| {
-            line.next = line.next.min(nonce);
-            line.is_broken |= goes_again;
-            line.land();
-            match line.waiting.contains_key(&nonce) {
-                true => Some(entry).filter(|_| goes_again),
-                false if goes_again => line.insert(entry),
+        self.change(&sender, |account| {
+            account.next = account.next.min(nonce);
+            account.is_draining |= retry;
+            account.complete_one();
+            match account.waiting.contains_key(&nonce) {
+                true => Some(entry).filter(|_| retry),
+                false if retry => account.insert(entry),
                 false => None,
             }
         })
     }
 
-    /// Accounts of which something waits, and not the next.
+    /// Returns the accounts that have queued transactions, but none with their next nonce.
     pub(super) fn stuck(&self) -> Vec<Address> {
-        let stuck = self.lines.iter().filter(|(_, line)| line.is_stuck());
+        let stuck = self.accounts.iter().filter(|(_, account)| account.is_stuck());
         stuck.map(|(address, _)| *address).collect()
     }
 
-    /// Whether an account is among them.
+    /// Whether an account's transactions are queued behind a nonce gap.
     pub(super) fn is_stuck(&self, sender: &Address) -> bool {
-        self.lines.get(sender).is_some_and(Line::is_stuck)
+        self.accounts.get(sender).is_some_and(AccountQueue::is_stuck)
     }
 
-    /// An account's next nonce is this at least. Gives those that come too late.
-    pub(super) fn settle(&mut self, sender: &Address, next: u64) -> Vec<Entry> {
-        self.change(sender, |line| {
-            line.next = line.next.max(next);
-            line.remove_all(|entry| entry.transaction.nonce < next)
+    /// Raises an account's next nonce to `next`. Returns the transactions that became stale.
+    pub(super) fn update_nonce(&mut self, sender: &Address, next: u64) -> Vec<Entry> {
+        self.change(sender, |account| {
+            account.next = account.next.max(next);
+            account.remove_all(|entry| entry.transaction.nonce < next)
         })
     }
 
-    /// Gives those that can't be final any more at this time of the chain, or came before `oldest`.
+    /// Removes and returns transactions that expired by chain `time` or arrived before `oldest`.
     pub(super) fn expire(&mut self, time: u64, oldest: Duration) -> Vec<Entry> {
         let is_over = |entry: &Entry| {
             let expires = entry.transaction.expires;
             (expires != 0 && expires < time) || entry.since < oldest
         };
-        let lines = self.lines.iter();
-        let over = lines.filter(|(_, line)| line.waiting.values().any(is_over));
+        let lines = self.accounts.iter();
+        let over = lines.filter(|(_, account)| account.waiting.values().any(is_over));
         let over: Vec<Address> = over.map(|(address, _)| *address).collect();
         over.iter()
-            .flat_map(|address| self.change(address, |line| line.remove_all(is_over)))
+            .flat_map(|address| self.change(address, |account| account.remove_all(is_over)))
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Money that is held until it is said whose it is.
+//! Escrow: funds that are locked until they are released or refunded.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,39 +6,41 @@ use super::{
     Refusal, Symbol,
     money::{check_payee, transfer},
 };
-use crate::{address::Address, amount, host::Host, ledger::is_far, transaction::TransactionId};
+use crate::{
+    address::Address, amount, host::Host, ledger::is_far_future, transaction::TransactionId,
+};
 
-/// Money between two who don't trust each other.
+/// Funds held between two parties who don't trust each other.
 ///
-/// The payer may give it to the payee at any time, and the payee may give it back; the arbiter may
-/// do either. Once its time is over, the payer may take it back.
+/// At any time, the payer may release the funds to the payee, the payee may refund them, and the
+/// arbiter may do either. After the deadline, the payer may reclaim them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Escrow {
-    /// Whose it was: the sender of the call that holds it.
+    /// The source of the funds, which must be the sender of the call.
     pub payer: Address,
-    /// Whose it may become.
+    /// The intended recipient.
     pub payee: Address,
-    /// Who decides if they don't agree.
+    /// The account that resolves disputes.
     pub arbiter: Option<Address>,
-    /// In which token; in coins if none is said.
+    /// The token, or `None` for coins.
     pub token: Option<Symbol>,
-    /// How much.
+    /// The amount.
     #[serde(deserialize_with = "amount::one")]
     pub amount: u64,
-    /// From when on the payer may take it back, in milliseconds since 1970.
+    /// The time from which the payer may reclaim the funds, in milliseconds since 1970.
     #[serde(deserialize_with = "amount::one")]
     pub until: u64,
 }
 
 impl Escrow {
-    /// The row of an escrow, in CBOR, which can be [proved](crate::own).
+    /// Returns an escrow's row key, for use in a [proof](crate::own). The value is CBOR.
     pub fn row(escrow: &TransactionId) -> Vec<u8> {
         [b"e", escrow.0.as_ref()].concat()
     }
 }
 
-/// Where money is while it is held.
-fn pot() -> Address {
+/// Returns the account that holds escrowed funds.
+fn escrow_account() -> Address {
     Address::of_application("escrow")
 }
 
@@ -51,10 +53,10 @@ pub(super) fn hold(host: &mut Host<'_>, escrow: &Escrow) -> Result<(), Refusal> 
     if host.refuses_by(2) && until <= now {
         return Err(Refusal::Over { until, now });
     }
-    if host.refuses_by(2) && is_far(until, now) {
+    if host.refuses_by(2) && is_far_future(until, now) {
         return Err(Refusal::Far { until });
     }
-    let way = (&escrow.payer, &pot());
+    let way = (&escrow.payer, &escrow_account());
     transfer(host, escrow.token.as_ref(), way, escrow.amount)?;
     let row = Escrow::row(host.id());
     host.write(&row, escrow);
@@ -78,7 +80,7 @@ pub(super) fn settle(
     }
     let to = if is_paid { &escrow.payee } else { &escrow.payer };
     check_payee(host, to)?;
-    transfer(host, escrow.token.as_ref(), (&pot(), to), escrow.amount)?;
+    transfer(host, escrow.token.as_ref(), (&escrow_account(), to), escrow.amount)?;
     host.remove(&row);
     Ok(())
 }

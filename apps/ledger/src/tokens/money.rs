@@ -5,16 +5,16 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 use aether_consensus::View;
 use serde::{Deserialize, Serialize};
 
-use super::{News, Refusal};
+use super::{Refusal, TransferEvent};
 use crate::{
     address::Address,
     host::{Host, own},
 };
 
-/// Most accounts that one call pays.
+/// The maximum number of payees per call.
 pub const MAX_PAYEES: usize = 256;
 
-/// The name of a token: 3 to 12 of `A` to `Z` and `0` to `9`, beginning with a letter.
+/// A token symbol: 3 to 12 characters from `A` to `Z` and `0` to `9`, starting with a letter.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Symbol(String);
@@ -50,7 +50,7 @@ impl fmt::Display for Symbol {
     }
 }
 
-/// Text that is no token's name.
+/// The error returned when text is not a valid token symbol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name:?} can't name a token: use 3 to 12 of A-Z 0-9, beginning with a letter")]
 pub struct NoSymbol {
@@ -58,17 +58,17 @@ pub struct NoSymbol {
     pub name: String,
 }
 
-/// A token, as everybody knows it.
+/// The public record of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Who governs it.
+    /// The account that controls the token.
     pub issuer: Address,
-    /// How much there is.
+    /// The total supply.
     pub supply: u64,
 }
 
 impl Token {
-    /// The row of a token, in CBOR, which can be [proved](crate::own).
+    /// Returns a token's row key, for use in a [proof](crate::own). The value is CBOR.
     pub fn row(token: &Symbol) -> Vec<u8> {
         [b"t", token.0.as_bytes()].concat()
     }
@@ -79,12 +79,12 @@ impl Token {
     }
 }
 
-/// The row of what an account has of a token: 8 bytes, big endian; none if that is nothing.
+/// Returns the row key of a token balance. The value is 8 bytes, big endian; zero has no row.
 pub fn holding(token: &Symbol, account: &Address) -> Vec<u8> {
     [b"h", &account.as_bytes()[..], token.0.as_bytes()].concat()
 }
 
-/// What an account has of each token.
+/// Returns an account's balance of each token.
 pub fn holdings(view: &View<'_>, account: &Address) -> BTreeMap<Symbol, u64> {
     let prefix = own(&[b"h", &account.as_bytes()[..]].concat());
     let held = view.scan(&prefix).into_iter().filter_map(|(key, value)| {
@@ -94,7 +94,7 @@ pub fn holdings(view: &View<'_>, account: &Address) -> BTreeMap<Symbol, u64> {
     held.collect()
 }
 
-fn frozen(token: &Symbol, account: &Address) -> Vec<u8> {
+fn frozen_key(token: &Symbol, account: &Address) -> Vec<u8> {
     [b"f", token.0.as_bytes(), &[0], account.as_bytes()].concat()
 }
 
@@ -111,7 +111,7 @@ pub(super) fn pay(
     to.iter().try_for_each(|(payee, amount)| transfer(host, token, (&sender, payee), *amount))
 }
 
-/// Whether somebody may be able to spend what an account gets.
+/// Refuses a payee whose funds nobody could spend.
 pub(super) fn check_payee(host: &Host<'_>, account: &Address) -> Result<(), Refusal> {
     match host.refuses_by(2) && account.is_lost() {
         true => Err(Refusal::Lost { account: *account }),
@@ -119,7 +119,7 @@ pub(super) fn check_payee(host: &Host<'_>, account: &Address) -> Result<(), Refu
     }
 }
 
-/// Moves money between two accounts, and tells both.
+/// Transfers funds between two accounts, and emits an event for each.
 pub(super) fn transfer(
     host: &mut Host<'_>,
     token: Option<&Symbol>,
@@ -132,14 +132,14 @@ pub(super) fn transfer(
     match token {
         None => host.pay(from, to, amount)?,
         Some(token) => {
-            take(host, token, from, amount)?;
-            give(host, token, to, amount)?;
+            debit(host, token, from, amount)?;
+            credit(host, token, to, amount)?;
         }
     }
-    let news = News { from: *from, to: *to, token: token.cloned(), amount };
-    host.tell(from.as_bytes(), &news);
+    let event = TransferEvent { from: *from, to: *to, token: token.cloned(), amount };
+    host.tell(from.as_bytes(), &event);
     if from != to {
-        host.tell(to.as_bytes(), &news);
+        host.tell(to.as_bytes(), &event);
     }
     Ok(())
 }
@@ -154,14 +154,14 @@ pub(super) fn issue(host: &mut Host<'_>, token: Symbol, amount: u64) -> Result<(
 }
 
 pub(super) fn mint(host: &mut Host<'_>, token: Symbol, amount: u64) -> Result<(), Refusal> {
-    let mut known = governed(host, &token)?;
+    let mut known = check_issuer(host, &token)?;
     if amount == 0 {
         return Err(Refusal::Nothing);
     }
     let supply = known.supply.checked_add(amount);
     known.supply = supply.ok_or_else(|| Refusal::Supply { token: token.clone() })?;
     host.write(&Token::row(&token), &known);
-    give(host, &token, &known.issuer, amount)
+    credit(host, &token, &known.issuer, amount)
 }
 
 pub(super) fn burn(host: &mut Host<'_>, token: &Symbol, amount: u64) -> Result<(), Refusal> {
@@ -170,7 +170,7 @@ pub(super) fn burn(host: &mut Host<'_>, token: &Symbol, amount: u64) -> Result<(
     if amount == 0 {
         return Err(Refusal::Nothing);
     }
-    take(host, token, &sender, amount)?;
+    debit(host, token, &sender, amount)?;
     known.supply -= amount;
     host.write(&Token::row(token), &known);
     Ok(())
@@ -182,16 +182,16 @@ pub(super) fn freeze(
     account: &Address,
     is_frozen: bool,
 ) -> Result<(), Refusal> {
-    governed(host, token)?;
+    check_issuer(host, token)?;
     match is_frozen {
-        true => host.put(&frozen(token, account), Vec::new()),
-        false => host.remove(&frozen(token, account)),
+        true => host.put(&frozen_key(token, account), Vec::new()),
+        false => host.remove(&frozen_key(token, account)),
     }
     Ok(())
 }
 
-/// A token of the sender's.
-fn governed(host: &Host<'_>, token: &Symbol) -> Result<Token, Refusal> {
+/// Returns a token, checking that the sender is its issuer.
+fn check_issuer(host: &Host<'_>, token: &Symbol) -> Result<Token, Refusal> {
     let found = Token::of(host, token)?;
     if found.issuer != *host.sender() {
         return Err(Refusal::Issuer { token: token.clone(), issuer: found.issuer });
@@ -199,34 +199,39 @@ fn governed(host: &Host<'_>, token: &Symbol) -> Result<Token, Refusal> {
     Ok(found)
 }
 
-/// What an account has, if it isn't frozen.
-fn held(host: &Host<'_>, token: &Symbol, account: &Address) -> Result<u64, Refusal> {
-    if host.get(&frozen(token, account)).is_some() {
+/// Returns an account's token balance, or an error if it is frozen.
+fn balance(host: &Host<'_>, token: &Symbol, account: &Address) -> Result<u64, Refusal> {
+    if host.get(&frozen_key(token, account)).is_some() {
         return Err(Refusal::Frozen { token: token.clone(), account: *account });
     }
     let row = host.get(&holding(token, account));
     Ok(row.and_then(|row| row.try_into().ok()).map_or(0, u64::from_be_bytes))
 }
 
-fn hold(host: &mut Host<'_>, token: &Symbol, account: &Address, amount: u64) {
+fn set_balance(host: &mut Host<'_>, token: &Symbol, account: &Address, amount: u64) {
     match amount {
         0 => host.remove(&holding(token, account)),
         _ => host.put(&holding(token, account), amount.to_be_bytes().to_vec()),
     }
 }
 
-fn take(host: &mut Host<'_>, token: &Symbol, account: &Address, needs: u64) -> Result<(), Refusal> {
+fn debit(
+    host: &mut Host<'_>,
+    token: &Symbol,
+    account: &Address,
+    needs: u64,
+) -> Result<(), Refusal> {
     Token::of(host, token)?;
-    let has = held(host, token, account)?;
+    let has = balance(host, token, account)?;
     let left = has.checked_sub(needs);
     let left = left.ok_or_else(|| Refusal::Tokens { token: token.clone(), has, needs })?;
-    hold(host, token, account, left);
+    set_balance(host, token, account, left);
     Ok(())
 }
 
-fn give(host: &mut Host<'_>, token: &Symbol, to: &Address, amount: u64) -> Result<(), Refusal> {
-    let has = held(host, token, to)?;
-    // There isn't more than its supply, which can be counted.
-    hold(host, token, to, has + amount);
+fn credit(host: &mut Host<'_>, token: &Symbol, to: &Address, amount: u64) -> Result<(), Refusal> {
+    let has = balance(host, token, to)?;
+    // Cannot overflow: a balance never exceeds the supply.
+    set_balance(host, token, to, has + amount);
     Ok(())
 }

@@ -5,26 +5,30 @@ use serde::{Deserialize, Serialize};
 use super::Refusal;
 use crate::{address::Address, host::Host};
 
-/// Longest name, in bytes.
+/// The maximum name length, in bytes.
 pub const MAX_NAME: usize = 64;
 
-/// What a name stands for.
+/// The target and the owner of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named {
-    /// The account to which it leads.
+pub struct NameRecord {
+    /// The account that the name resolves to.
     pub account: Address,
-    /// Who may change it.
+    /// The account that may change the record.
     pub owner: Address,
 }
 
-impl Named {
-    /// The row of a name, in CBOR, which can be [proved](crate::own), as can that there is none.
+impl NameRecord {
+    /// Returns a name's row key, for a [proof](crate::own) of its CBOR value or its absence.
     pub fn row(name: &str) -> Vec<u8> {
         [b"n", name.as_bytes()].concat()
     }
 }
 
-pub(super) fn name(host: &mut Host<'_>, name: String, named: Option<Named>) -> Result<(), Refusal> {
+pub(super) fn name(
+    host: &mut Host<'_>,
+    name: String,
+    named: Option<NameRecord>,
+) -> Result<(), Refusal> {
     let is_letter = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit();
     let is_name = (3..=MAX_NAME).contains(&name.len())
         && name.starts_with(is_letter)
@@ -32,9 +36,9 @@ pub(super) fn name(host: &mut Host<'_>, name: String, named: Option<Named>) -> R
     if !is_name {
         return Err(Refusal::Name { name });
     }
-    let row = Named::row(&name);
-    let before: Option<Named> = host.read(&row);
-    if let Some(Named { owner, .. }) = before.filter(|before| before.owner != *host.sender()) {
+    let row = NameRecord::row(&name);
+    let before: Option<NameRecord> = host.read(&row);
+    if let Some(NameRecord { owner, .. }) = before.filter(|before| before.owner != *host.sender()) {
         return Err(Refusal::Owner { name, owner });
     }
     match named {

@@ -1,4 +1,4 @@
-//! Why a call is refused.
+//! Errors of the tokens application.
 
 use super::Symbol;
 use crate::{
@@ -6,110 +6,110 @@ use crate::{
     upgrades::UpgradeError,
 };
 
-/// Why a call is refused.
+/// The reason a call was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It pays nobody, or too many.
+    /// The payment has no payees, or too many.
     #[error("a payment has 1 to 256 payees")]
     Payees,
-    /// It is about no money at all.
+    /// The amount is zero.
     #[error("an amount has to be more than nothing")]
     Nothing,
-    /// It pays an account that nobody can have a key to.
+    /// The payee is an account for which no key can exist.
     #[error("nobody has a key to {account}: what is paid there is lost")]
     Lost {
-        /// Which.
+        /// The payee.
         account: Address,
     },
-    /// The escrow would be over before it begins.
+    /// The escrow's deadline has already passed.
     #[error("{until} is over, as it is {now} by now: `until` is in milliseconds since 1970")]
     Over {
-        /// Until when it would be.
+        /// The requested deadline.
         until: u64,
         /// The time of the block.
         now: u64,
     },
-    /// The payer could never take the money back.
+    /// The escrow's deadline is so far away that the payer could never reclaim the funds.
     #[error("{until} is in more than 100 years: `until` is in milliseconds since 1970")]
     Far {
-        /// Until when it would be.
+        /// The requested deadline.
         until: u64,
     },
-    /// Not so many coins are there.
+    /// The coin balance is insufficient.
     #[error(transparent)]
     Coins(#[from] Overdraft),
-    /// Not so much of a token is there.
+    /// The token balance is insufficient.
     #[error("the account has {has} {token}, and {needs} are needed")]
     Tokens {
-        /// Which.
+        /// The token.
         token: Symbol,
-        /// What the account has.
+        /// The account's balance.
         has: u64,
-        /// What is needed.
+        /// The amount required.
         needs: u64,
     },
     /// There is no such token.
     #[error("there is no token {token}")]
     Unknown {
-        /// The name.
+        /// The symbol.
         token: Symbol,
     },
-    /// There is one already.
+    /// A token with this symbol already exists.
     #[error("there is a token {token} already")]
     Taken {
-        /// The name.
+        /// The symbol.
         token: Symbol,
     },
-    /// Only its issuer may ask for that.
+    /// Only the token's issuer may make this call.
     #[error("{token} is governed by {issuer}")]
     Issuer {
-        /// Which.
+        /// The token.
         token: Symbol,
-        /// By whom.
+        /// The issuer.
         issuer: Address,
     },
-    /// The issuer has frozen what an account has.
+    /// The issuer has frozen the account's balance.
     #[error("the issuer of {token} has frozen what {account} has of it")]
     Frozen {
-        /// Which.
+        /// The token.
         token: Symbol,
-        /// Whose.
+        /// The frozen account.
         account: Address,
     },
-    /// More can't be counted.
+    /// The supply would overflow.
     #[error("there can't be more than 18,446,744,073,709,551,615 {token}")]
     Supply {
-        /// Which.
+        /// The token.
         token: Symbol,
     },
     /// There is no such escrow, or it was settled.
     #[error("there is no escrow {escrow}, or it is settled")]
     Settled {
-        /// Which.
+        /// The escrow's id.
         escrow: TransactionId,
     },
-    /// Somebody else may settle it so.
+    /// The sender is not allowed to perform this escrow operation.
     #[error("it isn't the sender's to settle it so")]
     Party,
-    /// The name is out of bounds.
+    /// The name is invalid.
     #[error("{name:?} can't be a name: use 3 to 64 of a-z 0-9 . -, not beginning with . or -")]
     Name {
         /// The text.
         name: String,
     },
-    /// The name is somebody else's.
+    /// The name belongs to another account.
     #[error("{name} is governed by {owner}")]
     Owner {
         /// The name.
         name: String,
-        /// By whom.
+        /// The owner.
         owner: Address,
     },
-    /// Coins aren't put at stake, or had back.
+    /// A staking operation failed.
     #[error(transparent)]
     Stake(#[from] StakeError),
-    /// There will be no other rules.
+    /// The upgrade was refused.
     #[error(transparent)]
     Upgrade(#[from] UpgradeError),
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use aether_consensus::{Genesis, Group, Options, SubmitError, Validator, Validators, conformance};
 use aether_core::SecretKey;
 use aether_ledger::{
-    Account, Address, Beginning, Ledger, Prices, Signers, Transaction,
-    tokens::{Call, News, Symbol, Tokens},
+    Account, Address, GenesisConfig, Ledger, Prices, Signers, Transaction,
+    tokens::{Call, Symbol, Tokens, TransferEvent},
 };
 use aether_light::LightClient;
 use aether_mesh::{Node, Preset};
@@ -24,7 +24,7 @@ fn address(seed: u8) -> Address {
 fn beginning() -> Vec<u8> {
     let prices = Prices { base: 1, ..Prices::default() };
     let accounts = (1..=8).map(|seed| (address(seed), 1000)).collect();
-    Beginning { prices, accounts, ..Beginning::default() }.encode()
+    GenesisConfig { prices, accounts, ..GenesisConfig::default() }.encode()
 }
 
 /// A payment of one coin.
@@ -46,8 +46,8 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
 }
 
-/// Something that an account asks for.
-fn ask(kind: u8, to: u8) -> Call {
+/// Returns a call of the given kind.
+fn make_call(kind: u8, to: u8) -> Call {
     let token: Symbol = "TEA".to_owned().try_into().unwrap();
     match kind {
         0 => Call::Issue { token, amount: 50 },
@@ -60,8 +60,8 @@ fn ask(kind: u8, to: u8) -> Call {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(6))]
 
-    /// Whoever goes through, is made anew after each block, or begins with a snapshot comes to the
-    /// same root, whatever stands in the blocks: much of it is refused.
+    /// Uninterrupted, reopened and snapshot-started instances reach the same root for any blocks,
+    /// even though many of the transactions are refused.
     #[test]
     fn a_ledger_depends_on_its_rows_alone(
         blocks in vec(vec((1..=8_u8, 1..=8_u8, 0..4_u64, 0..6_u8), 0..16), 1..6),
@@ -73,7 +73,7 @@ proptest! {
             validators: Validators::new([Validator { key: key(9).public(), stake: 1 }]).unwrap(),
             application: beginning(),
         };
-        let signed = |(from, to, nonce, kind)| sign(&genesis, from, nonce, &ask(kind, to));
+        let signed = |(from, to, nonce, kind)| sign(&genesis, from, nonce, &make_call(kind, to));
         let blocks = blocks.into_iter().map(|block| block.into_iter().map(signed).collect());
         conformance::check(|| Ledger::new(Tokens, &genesis).unwrap(), blocks).unwrap();
     }
@@ -113,7 +113,7 @@ async fn four_validators_keep_accounts_that_are_proved_without_a_node() {
     }
     let again = groups[1].submit(&pay(&genesis, 1, 2, 0)).await;
     assert!(matches!(again, Err(SubmitError::Refused { .. })), "{again:?}");
-    // An account's history, newest first, some at a time.
+    // Page through an account's history, newest first.
     let history = groups[3].query(|ledger, view| {
         let tag = *address(3).as_bytes();
         let newest = ledger.newest(view, &tag, None, 4);
@@ -122,11 +122,11 @@ async fn four_validators_keep_accounts_that_are_proved_without_a_node() {
     });
     let history = history.await.unwrap();
     assert!(history.windows(2).all(|pair| pair[0].place > pair[1].place));
-    let news: Vec<News> = history.iter().map(|event| event.read().unwrap()).collect();
+    let news: Vec<TransferEvent> = history.iter().map(|event| event.read().unwrap()).collect();
     let (paid, got): (Vec<_>, Vec<_>) = news.iter().partition(|news| news.from == address(3));
     assert_eq!((paid.len(), got.len()), (5, 5));
     assert!(got.iter().all(|news| (news.to, news.amount) == (address(3), 1)));
-    // Whoever has the genesis sees what an account has, and that another has nothing.
+    // A light client can verify one account's balance, and that another account is empty.
     let client = LightClient::new(&genesis, Duration::MAX).unwrap();
     for (seed, expected) in
         [(3, Account { nonce: 5, coins: 995 }), (100, Account { nonce: 0, coins: 0 })]

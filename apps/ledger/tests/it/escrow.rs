@@ -1,4 +1,4 @@
-//! Money that is held is always somebody's, and goes where the parties or their arbiter say.
+//! Escrowed funds are always accounted for, and go where the parties or their arbiter decide.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const PAYER: u64 = 0;
 const PAYEE: u64 = 1;
 const ARBITER: u64 = 2;
 
-/// A chain on which the first account has had 40 coins held for the second, for an hour.
+/// Returns a chain on which the first account has escrowed 40 coins for the second, for an hour.
 fn held(token: Option<&Symbol>) -> (Sandbox<Tokens>, TransactionId) {
     let mut chain = Sandbox::new(Tokens, [100; 4]);
     if let Some(token) = token {
@@ -110,7 +110,7 @@ fn what_nobody_could_ever_spend_is_refused() {
         assert_eq!(refusal(&mut chain, &pay), lost);
         assert_eq!(refusal(&mut chain, &hold(account, later)), lost);
     }
-    // In seconds, in microseconds, and right.
+    // A deadline in seconds, one in microseconds, and a correct one.
     let over = refusal(&mut chain, &hold(payee, later / 1000));
     assert!(matches!(over, Some(Refusal::Over { .. })), "{over:?}");
     let until = later * 1000;

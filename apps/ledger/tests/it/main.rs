@@ -1,4 +1,4 @@
-//! The crate as others use it.
+//! Integration tests of the public API.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -8,6 +8,7 @@ mod mempool;
 mod names;
 mod once;
 mod refusals;
+mod released;
 mod staking;
 mod supply;
 mod upgrades;

@@ -1,22 +1,22 @@
-//! Transactions that wait for their turn, at a real node.
+//! The mempool, on a real node.
 
 use std::time::Duration;
 
 use aether_consensus::{Genesis, Group, GroupId, Options, Validator, Validators};
 use aether_core::SecretKey;
 use aether_ledger::{
-    Address, Beginning, Bounds, CallError, Ledger, Mempool, Refused, Signers, Transaction,
+    Address, Bounds, CallError, GenesisConfig, Ledger, Mempool, Refused, Signers, Transaction,
     tokens::{Call, Refusal, Tokens},
 };
 use aether_mesh::{Node, Preset};
 use futures::future::join_all;
 
-/// Whom all is paid.
+/// Returns the recipient of all payments.
 fn payee() -> Address {
     Signers::one(SecretKey::from_bytes([1; 32]).public()).address()
 }
 
-/// A ledger of this node alone, which has 20 coins.
+/// Opens a single-node ledger in which the node has 20 coins.
 async fn open(node: &Node) -> Mempool<Tokens> {
     let key = node.secret_key().public();
     let accounts = vec![(Signers::one(key).address(), 20)];
@@ -25,7 +25,7 @@ async fn open(node: &Node) -> Mempool<Tokens> {
         name: "mempool".to_owned(),
         time: 0,
         validators: Validators::new([Validator { key, stake: 1 }]).unwrap(),
-        application: Beginning { accounts, ..Beginning::default() }.encode(),
+        application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
     };
     let ledger = Ledger::new(Tokens, &genesis).unwrap();
     let group = Group::open(node, &genesis, ledger, Options::default()).await.unwrap();
@@ -46,7 +46,7 @@ async fn what_another_made_final_is_found_where_it_waits_in_vain() {
     let one = open(&node).await;
     let chain = one.group().id();
     let other = Mempool::open(one.group().clone(), Bounds::default()).await.unwrap();
-    // The one before it never comes here.
+    // The preceding nonce is never submitted to this member.
     let waits = one.submit(sign(&node, &chain, 1, 5)).await.unwrap();
     let mut done = Vec::new();
     for nonce in 0..2 {
@@ -62,7 +62,7 @@ async fn however_they_come_they_go_in_order_and_once() {
     let mempool = open(&node).await;
     let (to, chain) = (payee(), mempool.group().id());
     let pay = |nonce, coins| sign(&node, &chain, nonce, coins);
-    // The first comes last, and the sixth wants more than there is.
+    // The first transaction arrives last, and the sixth overdraws the account.
     let mut waiting = Vec::new();
     for nonce in (0..10).rev() {
         let coins = if nonce == 5 { 100 } else { 1 };
@@ -77,7 +77,7 @@ async fn however_they_come_they_go_in_order_and_once() {
     assert!(receipts.iter().all(Result::is_ok), "{receipts:?}");
     let refused = waiting.pop().unwrap().wait().await.unwrap_err();
     let why = |error: &CallError<Refusal>| match error {
-        // It was refused by this member, or by all.
+        // The transaction was refused either by this member or in execution.
         CallError::Group(error) => error.to_string(),
         CallError::Refused(Refused::Application(refusal)) => refusal.to_string(),
         other => panic!("{other:?}"),
@@ -87,13 +87,13 @@ async fn however_they_come_they_go_in_order_and_once() {
         waiting.iter().all(|pending| pending.outcome().is_none()),
         "one before them is missing"
     );
-    // Another takes its place, and those after it have their turn.
+    // A replacement fills the nonce gap and unblocks the later transactions.
     let instead = mempool.submit(pay(5, 2)).await.unwrap();
     waiting.push(instead);
     let done = join_all(waiting.into_iter().map(|pending| pending.wait()));
     let done = tokio::time::timeout(Duration::from_secs(60), done).await.expect("all are final");
     assert!(done.iter().all(Result::is_ok), "{done:?}");
-    // Once more does no harm.
+    // Resubmission is harmless.
     let first = receipts.last().unwrap().clone().unwrap();
     assert_eq!(mempool.submit(pay(0, 1)).await.unwrap().wait().await.unwrap(), first);
     let found = mempool.find(&first.id).await.unwrap().expect("it is known");

@@ -1,8 +1,8 @@
-//! A name leads to an account, and is its owner's.
+//! Names resolve to accounts, and only their owners can change them.
 
 use aether_ledger::{
     Refused, Sandbox,
-    tokens::{Call, Named, Refusal, Tokens},
+    tokens::{Call, NameRecord, Refusal, Tokens},
 };
 
 #[test]
@@ -15,16 +15,16 @@ fn a_name_is_its_owners_until_that_gives_it_away() {
         Err(Refused::Application(refusal)) => Err(refusal),
         Err(other) => panic!("{other}"),
     };
-    let own = Named { account: one, owner: one };
+    let own = NameRecord { account: one, owner: one };
     let taken = |owner| Err(Refusal::Owner { name: "tea-house.example".to_owned(), owner });
     assert_eq!(call(0, Some(own)), Ok(()));
-    assert_eq!(call(1, Some(Named { account: other, owner: other })), taken(one));
+    assert_eq!(call(1, Some(NameRecord { account: other, owner: other })), taken(one));
     assert_eq!(call(1, None), taken(one));
-    assert_eq!(call(0, Some(Named { account: one, owner: other })), Ok(()));
+    assert_eq!(call(0, Some(NameRecord { account: one, owner: other })), Ok(()));
     assert_eq!(call(0, None), taken(other));
     assert_eq!(call(1, None), Ok(()));
     assert_eq!(call(0, Some(own)), Ok(()));
-    assert_eq!(chain.read(&Named::row("tea-house.example")), Some(own));
+    assert_eq!(chain.read(&NameRecord::row("tea-house.example")), Some(own));
 }
 
 #[test]

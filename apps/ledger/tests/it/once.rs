@@ -1,12 +1,12 @@
-//! What is asked for at once, and once more.
+//! Concurrent and repeated requests.
 
 use std::time::Duration;
 
 use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::SecretKey;
 use aether_ledger::{
-    Account, Address, Beginning, Bounds, CallError, Ledger, Mempool, Prices, Refused, RequestId,
-    Signers, Transaction, Turned, Wallet,
+    Account, Address, Bounds, CallError, GenesisConfig, Ledger, Mempool, MempoolError, Prices,
+    Refused, RequestId, Signers, Transaction, Wallet,
     tokens::{Call, Tokens},
 };
 use aether_mesh::{Node, Preset};
@@ -33,10 +33,10 @@ async fn open() -> (Node, Group<Ledger<Tokens>>) {
         name: "once".to_owned(),
         time: 0,
         validators: Validators::new([me]).unwrap(),
-        application: Beginning {
+        application: GenesisConfig {
             prices: Prices { base: 1, ..Prices::default() },
             accounts: vec![(address(1), 1_000_000)],
-            ..Beginning::default()
+            ..GenesisConfig::default()
         }
         .encode(),
     };
@@ -71,7 +71,7 @@ async fn payments_that_look_alike_and_come_at_once_are_all_made() {
 async fn what_has_an_id_is_done_once_and_the_id_is_good_for_nothing_else() {
     let (_node, group) = open().await;
     let invoice = id("INVOICE-17");
-    // Calls that aren't recalled lie between.
+    // Interleave calls that cannot be reconstructed.
     let name = |name: &str| Call::Name { name: name.to_owned(), named: None };
     let mut mine = wallet(&group);
     mine.call(&name("one")).await.unwrap();
@@ -80,7 +80,7 @@ async fn what_has_an_id_is_done_once_and_the_id_is_good_for_nothing_else() {
         mine.call(&pay(2, 5)).await.unwrap();
         mine.call(&name(&format!("name-{number}"))).await.unwrap();
     }
-    // Another program, at the same time as itself.
+    // Two other wallets repeat the request concurrently.
     let (mut one, mut other) = (wallet(&group), wallet(&group));
     let call = pay(2, 5);
     let again = tokio::join!(one.call_once(&invoice, &call), other.call_once(&invoice, &call));
@@ -90,15 +90,15 @@ async fn what_has_an_id_is_done_once_and_the_id_is_good_for_nothing_else() {
     let both = Call::Pay { token: None, to: vec![(address(2), 5), (address(3), 1)] };
     for call in [pay(2, 6), pay(3, 5), both.clone()] {
         let error = mine.call_once(&invoice, &call).await.unwrap_err();
-        let CallError::Turned(Turned::Other { id }) = error else { panic!("{error:?}") };
+        let CallError::Turned(MempoolError::Other { id }) = error else { panic!("{error:?}") };
         assert_eq!(id, paid.id);
     }
-    // One that pays several is recalled whole, and an id has to be the same in all its letters.
+    // A multi-payee payment is reconstructed in full, and ids must match exactly.
     let first = mine.call_once(&id("invoice-17"), &both).await.unwrap();
     assert_eq!(mine.call_once(&id("invoice-17"), &both).await.unwrap(), first);
     let error = mine.call_once(&id("invoice-17"), &pay(2, 5)).await.unwrap_err();
-    assert!(matches!(error, CallError::Turned(Turned::Other { id }) if id == first.id));
-    // What isn't a payment is done once, too.
+    assert!(matches!(error, CallError::Turned(MempoolError::Other { id }) if id == first.id));
+    // Calls other than payments are idempotent too.
     let named = mine.call_once(&id("names"), &name("tea")).await.unwrap();
     assert_eq!(mine.call_once(&id("names"), &name("tea")).await.unwrap(), named);
     assert_eq!(account(&group, 1).await.nonce, 10);
@@ -118,21 +118,21 @@ async fn a_request_is_taken_only_if_it_can_be_said_that_it_is_new() {
         transaction
     };
     let refused = async |nonce, fee| mempool.submit_once(request(nonce, fee)).await.unwrap_err();
-    // What comes before it may be the same, and with another fee it wouldn't be found.
+    // An earlier nonce may be the same request, and a different fee would defeat the lookup.
     let early = refused(1, 1).await;
     assert!(matches!(early, CallError::Refused(Refused::Early { nonce: 1, next: 0 })), "{early:?}");
-    assert!(matches!(refused(0, 2).await, CallError::Turned(Turned::Dear)));
+    assert!(matches!(refused(0, 2).await, CallError::Turned(MempoolError::Dear)));
     let paid = mempool.submit_once(request(0, 1)).await.unwrap().wait().await.unwrap();
     for nonce in 0..2 {
         let again = mempool.submit_once(request(nonce, 1)).await.unwrap();
         assert_eq!(again.wait().await.unwrap(), paid);
     }
-    // Without `once` it is as any other.
+    // Without `once`, a request is an ordinary transaction.
     mempool.submit(request(1, 1)).await.unwrap().wait().await.unwrap();
     assert_eq!(account(&group, 2).await.coins, 10);
 }
 
-/// `AETHER_PAYMENTS=100000` makes so many, and `--nocapture` shows how long an id takes.
+/// `AETHER_PAYMENTS=100000` sets the number of payments; `--nocapture` shows the lookup time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::disallowed_methods, reason = "it shows how long something takes")]
 async fn an_id_is_found_among_many_payments() {
@@ -163,13 +163,12 @@ async fn an_id_is_found_among_many_payments() {
         assert_eq!(account(&group, 2).await.coins - before, coins, "{invoice}");
     }
     let other = mine.call_once(&id("INVOICE-8"), &pay(2, 2)).await.unwrap_err();
-    assert!(matches!(other, CallError::Turned(Turned::Other { .. })), "{other:?}");
+    assert!(matches!(other, CallError::Turned(MempoolError::Other { .. })), "{other:?}");
 }
 
 #[test]
 fn a_request_is_called_the_same_in_all_releases() {
-    // An id is found by what its transaction was called, so neither calls nor ids may be written
-    // otherwise one day.
+    // Requests are found by transaction id, so the encoding of calls and ids must never change.
     let chain = aether_light::GroupId::from_hash(aether_core::Hash::from_bytes([7; 32]));
     let signers = Signers::one(SecretKey::from_bytes([1; 32]).public());
     let mut transaction = Transaction::new(&chain, signers, 3, &pay(2, 5)).unwrap();

@@ -1,4 +1,4 @@
-//! Every way to be refused: each has an error of its own, and changes nothing.
+//! Every kind of refusal has its own error and changes nothing.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn symbol(name: &str) -> Symbol {
     name.to_owned().try_into().unwrap()
 }
 
-/// A chain on which the first account has issued TEA, and frozen what the third has of it.
+/// Returns a chain on which the first account has issued TEA and frozen the third's balance.
 fn chain() -> Sandbox<Tokens> {
     let coins = [1000, 1000, 1000, 5];
     let mut chain = Sandbox::with(Tokens, coins, |beginning| beginning.prices = PRICES);
@@ -36,7 +36,7 @@ fn pay_tea(to: Address, amount: u64) -> Call {
     Call::Pay { token: Some(symbol("TEA")), to: vec![(to, amount)] }
 }
 
-/// Signs a transaction anew, after `change`.
+/// Re-signs a transaction after applying `change`.
 fn changed(
     chain: &Sandbox<Tokens>,
     call: &Call,
@@ -71,7 +71,7 @@ fn what_is_not_the_accounts_will() {
     let mut elsewhere = Transaction::new(&other, good.signers.clone(), 0, &call).unwrap();
     elsewhere.sign(&other, &chain.key(1)).unwrap();
     refused(&mut chain, &elsewhere, unsigned(Unsigned::Chain));
-    // Two have to sign, and one can't do it alone.
+    // With a threshold of two, one signature is not enough.
     let pair = Signers::new(2, [0, 1].map(|number| chain.key(number).public())).unwrap();
     let mut half = Transaction::new(chain.ledger().chain(), pair, 0, &call).unwrap();
     assert_eq!(half.sign(chain.ledger().chain(), &chain.key(1)), Ok(false));
@@ -142,10 +142,10 @@ fn what_the_application_refuses() {
     refused(&mut free, &transaction, Refused::Application(Refusal::Payees));
 }
 
-/// Adds up, without looking.
-struct Careless;
+/// An application that adds without checking for overflow.
+struct UncheckedAdder;
 
-impl Application for Careless {
+impl Application for UncheckedAdder {
     type Call = u8;
     type Error = std::convert::Infallible;
 
@@ -158,7 +158,7 @@ impl Application for Careless {
 
 #[test]
 fn a_call_at_which_the_application_panics_is_refused_and_harms_nobody() {
-    let mut chain = Sandbox::new(Careless, [0]);
+    let mut chain = Sandbox::new(UncheckedAdder, [0]);
     let key: SecretKey = chain.key(0);
     chain.call(&key, &7).unwrap();
     assert_eq!(chain.call(&key, &200), Err(Refused::Failed));

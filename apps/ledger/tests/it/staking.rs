@@ -1,4 +1,4 @@
-//! Who votes: those for whom coins are at stake.
+//! Validator selection by stake.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn stake(validator: &PublicKey, coins: u64) -> Call {
     Call::Stake { validator: (*validator).into(), coins }
 }
 
-/// Who votes, and with what weight.
+/// Returns the voting weight of each key.
 fn weights(chain: &Sandbox<Tokens>, keys: &[PublicKey]) -> Vec<u64> {
     let set = chain.validators().unwrap();
     assert!(set.iter().all(|validator| keys.contains(&validator.key)));
@@ -75,7 +75,7 @@ fn a_liar_loses_coins_and_its_vote_and_the_last_validator_stays() {
     assert_eq!(weights(&chain, &[first, node]), [90, 0]);
     let leave = Call::Unstake { validator: first.into() };
     assert_eq!(call(&mut chain, u64::MAX, &leave), Err(StakeError::Last));
-    // What is left of it comes back.
+    // The rest of the stake can be redeemed.
     chain.pass(Duration::from_millis(RULES.term));
     call(&mut chain, 0, &Call::Redeem { validator: node.into() }).unwrap();
     assert_eq!(chain.account(&chain.address(0)).coins, 950);

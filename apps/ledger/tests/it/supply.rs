@@ -1,4 +1,4 @@
-//! Whatever is asked for, coins and tokens are neither made nor lost but where it is said.
+//! No sequence of calls creates or destroys coins or tokens, except explicitly.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ fn symbol(number: u64) -> Symbol {
     ["TEA", "GIN"][usize::try_from(number % 2).unwrap()].to_owned().try_into().unwrap()
 }
 
-/// Calls that often are possible, and often aren't.
+/// Generates a mix of valid and invalid calls.
 fn call() -> impl Strategy<Value = (u64, u64, u64, u64, u64)> {
     (0..6_u64, 0..ACCOUNTS, 0..ACCOUNTS, 0..2_u64, prop_oneof![0..90_u64, Just(u64::MAX)])
 }

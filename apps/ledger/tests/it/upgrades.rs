@@ -1,9 +1,9 @@
-//! Other rules, from a block on.
+//! Upgrades of the rules at a given height.
 
 use aether_consensus::{Genesis, Group, Options, Validator, Validators};
 use aether_core::{PublicKey, SecretKey, Signature};
 use aether_ledger::{
-    Application, Beginning, Host, Ledger, Refused, Sandbox, SignError, Signer, Signers,
+    Application, GenesisConfig, Host, Ledger, Refused, Sandbox, SignError, Signer, Signers,
     Transaction, Upgrade, UpgradeError, Wallet,
     tokens::{Call, Refusal, Tokens},
 };
@@ -29,14 +29,14 @@ fn who_governs_decides_on_later_rules_and_nobody_else() {
     let governor = chain.address(0);
     let mut chain = Sandbox::with(Tokens, [10], |it| it.governor = Some(governor));
     assert_eq!(ask(&mut chain, 1, 2, 9), Err(UpgradeError::Governor { governor }));
-    // Each call that is executed has a block of its own.
+    // Each executed call gets its own block.
     assert_eq!(ask(&mut chain, 0, 2, 1), Err(UpgradeError::Late { height: 1 }));
     assert_eq!(ask(&mut chain, 0, 1, 9), Err(UpgradeError::Old { rules: 1 }));
     assert_eq!(ask(&mut chain, 0, 2, 9), Ok(()));
     assert_eq!(ask(&mut chain, 0, 3, 9), Ok(()), "it may be decided otherwise until then");
 }
 
-/// A program that knows some rules, and writes down by which it went.
+/// An application that supports rules up to `RULES`, and records the version it ran under.
 struct Program<const RULES: u32>;
 
 impl<const RULES: u32> Application for Program<RULES> {
@@ -53,10 +53,10 @@ impl<const RULES: u32> Application for Program<RULES> {
     }
 }
 
-/// A key that is elsewhere, behind somebody who doesn't sign all.
-struct Careful(SecretKey);
+/// An external signer that refuses some transactions.
+struct SelectiveSigner(SecretKey);
 
-impl Signer for Careful {
+impl Signer for SelectiveSigner {
     fn public(&self) -> PublicKey {
         self.0.public()
     }
@@ -79,7 +79,7 @@ async fn a_signer_may_refuse_and_has_to_sign_what_it_is_asked_for() {
     let (chain, key) =
         (*Sandbox::new(Tokens, [10]).ledger().chain(), SecretKey::from_bytes([1; 32]));
     let signers = Signers::one(key.public());
-    let mut signer = Careful(key);
+    let mut signer = SelectiveSigner(key);
     let mut sign = async |nonce| {
         let call = Call::Pay { token: None, to: Vec::new() };
         let mut transaction = Transaction::new(&chain, signers.clone(), nonce, &call).unwrap();
@@ -102,7 +102,7 @@ async fn a_program_that_does_not_know_the_rules_stops_and_one_that_does_goes_on(
         name: "rules".to_owned(),
         time: 0,
         validators: Validators::new([me]).unwrap(),
-        application: Beginning { governor, ..Beginning::default() }.encode(),
+        application: GenesisConfig { governor, ..GenesisConfig::default() }.encode(),
     };
     let old = Ledger::new(Program::<1>, &genesis).unwrap();
     let old = Group::open(&node, &genesis, old, Options::default()).await.unwrap();

@@ -1,12 +1,12 @@
-//! Years of a club's ledger, in the simulator of groups: machines die for good and are replaced by
-//! election, disks are restored from old backups, keys are lost, and money goes round all the time.
+//! Simulates years of a club's ledger: machines fail permanently and are replaced by election,
+//! disks are restored from old backups, keys are lost, and payments continue throughout.
 //!
-//! `cargo test --release -p aether-ledger --test years`; `AETHER_SEEDS` and `AETHER_SEED` say how
-//! often, or which run to replay.
+//! Run with `cargo test --release -p aether-ledger --test years`. `AETHER_SEEDS` sets the number of
+//! runs, and `AETHER_SEED` replays one.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
-mod books;
+mod audit;
 #[path = "../../../../consensus/tests/sim/checks.rs"]
 #[expect(dead_code, reason = "not all are waited for here")]
 mod checks;
@@ -25,23 +25,23 @@ use aether_core::Time;
 use aether_sim::{Fault, Limits, NodeId, Runner, Scenario, Schedule, World};
 
 use self::{
-    books::Books,
+    audit::Audit,
     checks::watch,
-    group::Guests,
+    group::Cluster,
     member::{Member, commands, elect, replace},
 };
 
-/// How long all may take to have the same, once nothing fails any more.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// Machines that die, one after the other. Of four validators one may be away at a time.
+/// The time allowed for convergence once faults have stopped.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The number of machines that fail, one at a time: four validators tolerate one failure.
 const DEATHS: usize = 5;
 const VALIDATORS: usize = 4;
-/// What is asked for between two misfortunes.
-const BUSINESS: usize = 60;
+/// The number of commands between two faults.
+const WORKLOAD: usize = 60;
 
 /// The club's machines.
 struct Club {
-    guests: Guests,
+    cluster: Cluster,
     next: u64,
     validators: BTreeSet<usize>,
     dead: BTreeSet<usize>,
@@ -57,8 +57,8 @@ impl Club {
         self.next
     }
 
-    /// Members ask for this and that, by machines that run.
-    fn work(&mut self, world: &mut World<Guests>, most: usize) {
+    /// Submits assorted commands through running machines.
+    fn work(&mut self, world: &mut World<Cluster>, most: usize) {
         for _ in 0..most {
             let node = NodeId(*world.draw().pick(&self.alive()).expect("some are alive"));
             let number = self.number();
@@ -68,10 +68,10 @@ impl Club {
         }
     }
 
-    /// All machines that are left have all that was asked for.
-    fn settle(&self, world: &mut World<Guests>) {
+    /// Waits until all remaining machines have all submitted commands.
+    fn settle(&self, world: &mut World<Cluster>) {
         let alive = self.alive();
-        world.eventually("all that are left have all", PATIENCE, |world| {
+        world.eventually("all that are left have all", TIMEOUT, |world| {
             let all: Vec<&Member> = members(world, &alive).collect();
             all.len() == alive.len()
                 && all.iter().all(|member| {
@@ -82,14 +82,14 @@ impl Club {
         });
     }
 
-    /// A validator is lost for good, and the others elect one that follows in its place.
-    fn lose_a_machine(&mut self, world: &mut World<Guests>) {
+    /// Kills a validator permanently, and has the others elect a follower to replace it.
+    fn lose_a_machine(&mut self, world: &mut World<Cluster>) {
         let validators: Vec<usize> = self.validators.iter().copied().collect();
         let lost = *world.draw().pick(&validators).expect("there are four");
         world.fault(Fault::Crash(NodeId(lost)));
         self.dead.insert(lost);
         self.validators.remove(&lost);
-        self.work(world, BUSINESS / 4);
+        self.work(world, WORKLOAD / 4);
         let spare = self.alive().into_iter().find(|node| !self.validators.contains(node));
         let new = spare.expect("there is one for each that dies");
         for voter in self.validators.clone().into_iter().chain([new]) {
@@ -100,26 +100,26 @@ impl Club {
         self.validators.insert(new);
     }
 
-    /// The disk of a validator is restored from a backup that is old by now.
-    fn bring_back_a_backup(&mut self, world: &mut World<Guests>) {
+    /// Restores a validator's disk from a stale backup.
+    fn restore_backup(&mut self, world: &mut World<Cluster>) {
         let validators: Vec<usize> = self.validators.iter().copied().collect();
         let node = NodeId(*world.draw().pick(&validators).expect("there are four"));
-        // Before others know a life of a machine it has no vote to lose.
-        let is_known = |world: &World<Guests>| {
+        // A machine has no votes to lose until its peers have recorded an incarnation.
+        let is_known = |world: &World<Cluster>| {
             world.node(node).and_then(|it| it.honest()).is_some_and(|it| it.simplex.life().1)
         };
-        world.eventually("a life that others know", PATIENCE, is_known);
+        world.eventually("an incarnation that others know", TIMEOUT, is_known);
         world.fault(Fault::Copy(node));
-        self.work(world, BUSINESS);
+        self.work(world, WORKLOAD);
         world.fault(Fault::Crash(node));
         world.fault(Fault::Restore { node, but: Vec::new() });
-        self.work(world, BUSINESS / 4);
+        self.work(world, WORKLOAD / 4);
         world.fault(Fault::Start { node, wiped: false });
-        self.work(world, BUSINESS / 4);
+        self.work(world, WORKLOAD / 4);
     }
 }
 
-fn members<'a>(world: &'a World<Guests>, nodes: &'a [usize]) -> impl Iterator<Item = &'a Member> {
+fn members<'a>(world: &'a World<Cluster>, nodes: &'a [usize]) -> impl Iterator<Item = &'a Member> {
     nodes.iter().filter_map(|node| world.node(NodeId(*node))?.honest())
 }
 
@@ -137,27 +137,27 @@ fn a_ledger_is_kept_for_years_while_machines_die_and_are_replaced() {
             ..Limits::default()
         };
         let scenario = Scenario::draw(&mut run.draw, &limits);
-        let guests = Guests::new(VALIDATORS, DEATHS);
-        let mut world = World::new(run, scenario, guests.clone());
-        watch(&mut world, &guests);
+        let cluster = Cluster::new(VALIDATORS, DEATHS);
+        let mut world = World::new(run, scenario, cluster.clone());
+        watch(&mut world, &cluster);
         let (validators, dead) = ((0..VALIDATORS).collect(), BTreeSet::new());
-        let mut club = Club { guests, next: 0, validators, dead };
+        let mut club = Club { cluster, next: 0, validators, dead };
         world.run_until(world.heals());
         for _ in 0..DEATHS {
-            club.work(&mut world, BUSINESS);
+            club.work(&mut world, WORKLOAD);
             club.lose_a_machine(&mut world);
             club.settle(&mut world);
-            club.bring_back_a_backup(&mut world);
+            club.restore_backup(&mut world);
             club.settle(&mut world);
         }
-        // All that has come about stands in one chain, which `watch` has compared.
+        // All nodes have the same chain, as `watch` has checked.
         let alive = club.alive();
         let chain = &members(&world, &alive).next().expect("some are alive").chain;
-        let mut books = Books::new();
+        let mut audit = Audit::new();
         let all = chain.iter().flat_map(|stored| commands(&stored.block));
-        all.filter(|command| *command < elect(0, [])).for_each(|command| books.enter(command));
-        books.check();
-        assert!(club.guests.said() > 0 && club.dead.len() == DEATHS);
+        all.filter(|command| *command < elect(0, [])).for_each(|command| audit.apply(command));
+        audit.check();
+        assert!(club.cluster.sent() > 0 && club.dead.len() == DEATHS);
         world.finish()
     });
 }

@@ -1,4 +1,4 @@
-//! Routes about who is in a closed mesh.
+//! Routes for membership of a closed mesh.
 
 use aether_mesh::{
     AccessError,
@@ -27,8 +27,8 @@ pub(super) fn peer(access: access::PeerAccess) -> PeerAccess {
     PeerAccess { role: access.role.to_string(), expires: access.expires.as_secs() }
 }
 
-/// Whom the node knows of its closed mesh: the members that it has met, and what is revoked. Of an
-/// open mesh nothing.
+/// Lists the members of the closed mesh that this node has seen, and the revocations. Empty for an
+/// open mesh.
 #[utoipa::path(get, path = "/v1/access", responses((status = 200, body = Roll)))]
 pub(super) async fn roll(State(api): State<Api>) -> Json<Roll> {
     let member = |member: Member| RollMember {
@@ -47,8 +47,8 @@ pub(super) async fn roll(State(api): State<Api>) -> Json<Roll> {
     Json(Roll { members: met.filter(|one| one.peer != own).collect(), revoked: revoked.collect() })
 }
 
-/// Puts a revocation into force: one of the mesh, which an admin signed, here and wherever it
-/// reaches from here; one of a token of this interface, which `aether api revoke` signed, here.
+/// Applies a revocation. A mesh revocation, signed by an admin, takes effect here and spreads to
+/// peers. An API token revocation, signed by `aether api revoke`, applies to this node only.
 #[utoipa::path(post, path = "/v1/access/revocations",
     operation_id = "revokeAccess", request_body = Token, responses(
     (status = 202, description = "It is in force here, and spreads if it is of the mesh."),
@@ -61,24 +61,25 @@ pub(super) async fn revoke(
     State(api): State<Api>,
     Json(Token { token }): Json<Token>,
 ) -> Result<StatusCode, Problem> {
-    let revocation = Revocation::parse(&token).map_err(unusable)?;
-    let interface = api.interface();
-    match revocation.verify(interface.genesis()) {
+    let revocation = Revocation::parse(&token).map_err(unprocessable)?;
+    let tokens = api.tokens();
+    match revocation.verify(tokens.genesis()) {
         Err(RevocationError::OtherMesh) => {
             api.node().revoke(revocation).await.map_err(problem)?;
         }
-        Err(error) => return Err(unusable(error)),
+        Err(error) => return Err(unprocessable(error)),
         Ok(()) => {
-            let kept = move || interface.revoke(revocation, wall_now());
-            let kept = tokio::task::spawn_blocking(kept).await;
-            kept.map_err(|_| unkept("the work broke off"))?
-                .map_err(|error| unkept(output::told(&error)))?;
+            let stored = move || tokens.revoke(revocation, wall_now());
+            let stored = tokio::task::spawn_blocking(stored).await;
+            stored
+                .map_err(|_| internal_error("the work broke off"))?
+                .map_err(|error| internal_error(output::error_chain(&error)))?;
         }
     }
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Renews this node by a membership that an admin signed for it.
+/// Renews this node's access with a membership that an admin signed for it.
 #[utoipa::path(post, path = "/v1/access/membership",
     operation_id = "renewAccess", request_body = Token, responses(
     (status = 202, description = "It is shown from now on, and kept."),
@@ -90,16 +91,16 @@ pub(super) async fn accept(
     State(api): State<Api>,
     Json(Token { token }): Json<Token>,
 ) -> Result<StatusCode, Problem> {
-    let membership = Membership::parse(&token).map_err(unusable)?;
+    let membership = Membership::parse(&token).map_err(unprocessable)?;
     api.node().hold(membership.capability).await.map_err(problem)?;
     Ok(StatusCode::ACCEPTED)
 }
 
-fn unkept(detail: impl ToString) -> Problem {
+fn internal_error(detail: impl ToString) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
 }
 
-fn unusable(error: impl ToString) -> Problem {
+fn unprocessable(error: impl ToString) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
 }
 
@@ -108,6 +109,6 @@ fn problem(error: AccessError) -> Problem {
         AccessError::Closed(closed) => closed.into(),
         AccessError::Open => Problem::new(StatusCode::CONFLICT, error),
         AccessError::NotDurable => Problem::new(StatusCode::SERVICE_UNAVAILABLE, error),
-        error => unusable(error),
+        error => unprocessable(error),
     }
 }

@@ -1,7 +1,7 @@
-//! Who may ask for what: a token's role against the role that a route needs.
+//! Authorization: compares a token's role with the role that a route requires.
 //!
-//! Routes come into the router as [`Routes`] only, and those say which role they need. So no route
-//! is without one because somebody forgot.
+//! Routes enter the router only as [`Routes`], which declare their required role, so a role can't
+//! be omitted by accident.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,70 +26,70 @@ use utoipa::openapi::{
 use utoipa_axum::router::OpenApiRouter;
 
 use super::{Api, Problem};
-use crate::interface::Interface;
+use crate::api_tokens::ApiTokens;
 
 /// The name of the scheme in the OpenAPI document.
 const SCHEME: &str = "token";
 
 const REVOKED: &str = "the token was revoked";
 
-/// How often the token of a stream of events is judged again.
-const RECHECK: Duration = Duration::from_secs(5);
+/// Interval at which an event stream's token is checked again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Judges tokens.
+/// The verifier of bearer tokens.
 #[derive(Clone)]
 pub(crate) struct Auth(Arc<Inner>);
 
 struct Inner {
     node: Node,
-    interface: Arc<Interface>,
-    asks: bool,
+    tokens: Arc<ApiTokens>,
+    needs_token: bool,
 }
 
-/// Why a request isn't let through.
+/// The reason a request was denied.
 #[derive(Debug, PartialEq, Eq)]
 enum Denied {
     /// There is no token.
     Missing,
-    /// It is no good.
+    /// The token is invalid.
     Invalid(String),
-    /// It is of a narrower role.
-    Narrow { has: Role, needs: Role },
+    /// The token's role is insufficient.
+    Forbidden { has: Role, needs: Role },
 }
 
 impl Auth {
-    /// Asks for tokens, or lets everybody do everything.
-    pub(crate) fn new(node: Node, interface: Arc<Interface>, asks: bool) -> Self {
-        Self(Arc::new(Inner { node, interface, asks }))
+    /// Creates a verifier. Unless `needs_token` is set, it allows every request.
+    pub(crate) fn new(node: Node, tokens: Arc<ApiTokens>, needs_token: bool) -> Self {
+        Self(Arc::new(Inner { node, tokens, needs_token }))
     }
 
     fn check(&self, headers: &HeaderMap, needs: Role) -> Result<(), Denied> {
-        if !self.0.asks {
+        if !self.0.needs_token {
             return Ok(());
         }
-        let has = self.role(token_of(headers)?).map_err(Denied::Invalid)?;
-        if has < needs { Err(Denied::Narrow { has, needs }) } else { Ok(()) }
+        let has = self.role(bearer_token(headers)?).map_err(Denied::Invalid)?;
+        if has < needs { Err(Denied::Forbidden { has, needs }) } else { Ok(()) }
     }
 
     fn is_revoked(&self, headers: &HeaderMap) -> bool {
-        token_of(headers).is_ok_and(|token| self.role(token).is_err_and(|why| why == REVOKED))
+        bearer_token(headers).is_ok_and(|token| self.role(token).is_err_and(|why| why == REVOKED))
     }
 
-    /// The role of whoever holds a token: of this interface, or of the node's closed mesh.
+    /// Returns the role granted by an API token or by an invite to the node's closed mesh.
     fn role(&self, token: &str) -> Result<Role, String> {
         let token = Invite::parse(token).map_err(|error| error.to_string())?;
-        if token.genesis() == self.0.interface.genesis() {
-            return self.0.interface.role(&token, wall_now()).map_err(worthless);
+        if token.genesis() == self.0.tokens.genesis() {
+            return self.0.tokens.role(&token, wall_now()).map_err(refusal_message);
         }
         match self.0.node.access_by(&token) {
             Ok(access) => Ok(access.role),
-            Err(AccessError::Refused(refusal)) => Err(worthless(refusal)),
-            Err(_) => Err(worthless(Refusal::OtherMesh)),
+            Err(AccessError::Refused(refusal)) => Err(refusal_message(refusal)),
+            Err(_) => Err(refusal_message(Refusal::OtherMesh)),
         }
     }
 }
 
-fn worthless(refusal: Refusal) -> String {
+fn refusal_message(refusal: Refusal) -> String {
     match refusal {
         Refusal::OtherMesh => {
             "the token is another node's, or an invite to another mesh than this node's".to_owned()
@@ -103,8 +103,8 @@ fn worthless(refusal: Refusal) -> String {
     }
 }
 
-/// The token of the header `Authorization` (RFC 6750, section 2.1).
-fn token_of(headers: &HeaderMap) -> Result<&str, Denied> {
+/// Extracts the token from the `Authorization` header (RFC 6750, section 2.1).
+fn bearer_token(headers: &HeaderMap) -> Result<&str, Denied> {
     let value = headers.get(header::AUTHORIZATION).ok_or(Denied::Missing)?;
     let value = value.to_str().unwrap_or_default();
     match value.split_once(' ') {
@@ -114,7 +114,7 @@ fn token_of(headers: &HeaderMap) -> Result<&str, Denied> {
 }
 
 impl IntoResponse for Denied {
-    /// The header is as RFC 6750, section 3, has it.
+    /// Sets `WWW-Authenticate` as specified in RFC 6750, section 3.
     fn into_response(self) -> Response {
         let next = |role: &str| {
             format!(
@@ -136,7 +136,7 @@ impl IntoResponse for Denied {
                 "Bearer realm=\"aether\", error=\"invalid_token\"".to_owned(),
                 format!("{why}; {}", next("")),
             ),
-            Self::Narrow { has, needs } => (
+            Self::Forbidden { has, needs } => (
                 StatusCode::FORBIDDEN,
                 format!("Bearer realm=\"aether\", error=\"insufficient_scope\", scope=\"{needs}\""),
                 format!(
@@ -152,28 +152,28 @@ impl IntoResponse for Denied {
     }
 }
 
-/// Routes, each with the role that it needs.
+/// A set of routes, each with its required role.
 pub(super) struct Routes(OpenApiRouter<Api>);
 
 impl Routes {
-    /// Routes for whoever reaches the interface.
+    /// Wraps routes that require no token.
     pub(super) fn open(routes: OpenApiRouter<Api>) -> Self {
         Self(routes)
     }
 
-    /// Routes for whoever holds a token of this role, or a wider one.
-    pub(super) fn needing(role: Role, auth: &Auth, mut routes: OpenApiRouter<Api>) -> Self {
-        describe(routes.get_openapi_mut(), role, auth.0.asks);
+    /// Wraps routes that require a token with at least this role.
+    pub(super) fn with_role(role: Role, auth: &Auth, mut routes: OpenApiRouter<Api>) -> Self {
+        describe(routes.get_openapi_mut(), role, auth.0.needs_token);
         let needs = (auth.clone(), role);
-        Self(routes.route_layer(middleware::from_fn_with_state(needs, let_through)))
+        Self(routes.route_layer(middleware::from_fn_with_state(needs, authorize)))
     }
 
-    /// These and others.
+    /// Merges two sets of routes.
     pub(super) fn and(self, others: Self) -> Self {
         Self(self.0.merge(others.0))
     }
 
-    /// The router, and the document that describes it.
+    /// Returns the router and its OpenAPI document.
     pub(super) fn split(self) -> (Router<Api>, OpenApi) {
         let (router, mut openapi) = self.0.split_for_parts();
         let mut scheme = Http::new(HttpAuthScheme::Bearer);
@@ -189,7 +189,7 @@ impl Routes {
     }
 }
 
-async fn let_through(
+async fn authorize(
     State((auth, role)): State<(Auth, Role)>,
     request: Request,
     next: Next,
@@ -198,30 +198,32 @@ async fn let_through(
         tracing::debug!(path = request.uri().path(), ?denied, "denied at the interface");
         return denied.into_response();
     }
-    let headers = auth.0.asks.then(|| request.headers().clone());
+    let headers = auth.0.needs_token.then(|| request.headers().clone());
     let response = next.run(request).await;
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_stream = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
     let Some(headers) = headers.filter(|_| is_stream) else { return response };
     let revoked = async move {
         while !auth.is_revoked(&headers) {
-            tokio::time::sleep(RECHECK).await;
+            tokio::time::sleep(RECHECK_INTERVAL).await;
         }
     };
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
 }
 
-/// Says in the document what each route needs.
-fn describe(openapi: &mut OpenApi, role: Role, asks: bool) {
+/// Adds each route's required role to the OpenAPI document.
+fn describe(openapi: &mut OpenApi, role: Role, needs_token: bool) {
     for operation in openapi.paths.paths.values_mut().flat_map(operations) {
         let needs = format!("Needs a token of the role `{role}` or a wider one");
-        let needs = if asks { needs + "." } else { needs + ", on a node that asks for tokens." };
+        let needs =
+            if needs_token { needs + "." } else { needs + ", on a node that asks for tokens." };
         operation.description = Some(match operation.description.take() {
             Some(text) if !text.is_empty() => format!("{text}\n\n{needs}"),
             _ => needs,
         });
-        // Where no token is asked for, clients that are generated shouldn't ask for one, either.
-        operation.security = asks.then(|| vec![SecurityRequirement::new(SCHEME, [] as [&str; 0])]);
+        // If the node requires no token, generated clients shouldn't require one either.
+        operation.security =
+            needs_token.then(|| vec![SecurityRequirement::new(SCHEME, [] as [&str; 0])]);
         for (status, description) in [
             ("401", "There is no token, or it is no good."),
             ("403", "The token is of a narrower role, or a web page asks."),
@@ -251,7 +253,7 @@ mod tests {
         if let Some(value) = value {
             headers.insert(header::AUTHORIZATION, value.parse().unwrap());
         }
-        token_of(&headers).map(str::to_owned)
+        bearer_token(&headers).map(str::to_owned)
     }
 
     #[test]
@@ -275,7 +277,7 @@ mod tests {
         let (status, header) = challenge(Denied::Invalid("torn".to_owned()));
         assert_eq!(status, 401);
         assert!(header.ends_with("error=\"invalid_token\""), "{header}");
-        let narrow = Denied::Narrow { has: Role::Reader, needs: Role::Admin };
+        let narrow = Denied::Forbidden { has: Role::Reader, needs: Role::Admin };
         let (status, header) = challenge(narrow);
         assert_eq!(status, 403);
         assert!(header.contains("error=\"insufficient_scope\", scope=\"admin\""), "{header}");

@@ -1,4 +1,4 @@
-//! Routes about blobs. Paths are of the machine that the node runs on.
+//! Blob routes. File paths refer to the node's machine.
 
 mod body;
 mod content;
@@ -8,7 +8,7 @@ use std::{path::PathBuf, time::Duration};
 
 use aether_mesh::{
     BlobId, Blobs, GetError, PeerId,
-    blobs::{BlobInfo, BlobStatus, GROUP, Reach},
+    blobs::{BlobInfo, BlobStatus, GROUP, PinScope},
 };
 use axum::{
     Json,
@@ -23,22 +23,22 @@ use tokio::sync::{mpsc, watch};
 pub(super) use self::{body::BodyReader, content::*, upload::*};
 use super::{Api, Blob, BlobAdded, BlobEvent, BlobPin, BlobsHeld, Problem};
 
-/// How long a blob is looked for while nobody is known who may have it.
-const LOOK_FOR: Duration = Duration::from_secs(10);
-/// The same while the node is connected to no other.
-const LOOK_FOR_ALONE: Duration = Duration::from_secs(3);
-/// Longest time that may be asked for.
-const MAX_LOOK_FOR: Duration = Duration::from_secs(3600);
+/// Default time to search for a blob while no possible provider is known.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Default search time while the node has no connections.
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum search time that a client may request.
+const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// The node's blobs, looked for no longer than asked.
-async fn sought(api: &Api, seconds: Option<f64>) -> Result<Blobs, Problem> {
-    let patience = match seconds {
-        // What is no time counts as none.
-        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_LOOK_FOR),
-        None if api.node().status().await?.connections.is_empty() => LOOK_FOR_ALONE,
-        None => LOOK_FOR,
+/// Returns the node's blob handle with the requested lookup timeout.
+async fn blobs_with_timeout(api: &Api, seconds: Option<f64>) -> Result<Blobs, Problem> {
+    let timeout = match seconds {
+        // An invalid duration counts as zero.
+        Some(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_TIMEOUT),
+        None if api.node().status().await?.connections.is_empty() => OFFLINE_TIMEOUT,
+        None => LOOKUP_TIMEOUT,
     };
-    Ok(api.node().blobs().look_for(patience))
+    Ok(api.node().blobs().look_for(timeout))
 }
 
 fn parse(id: &str) -> Result<BlobId, Problem> {
@@ -58,7 +58,7 @@ fn refused(error: impl std::error::Error) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
 }
 
-fn not_got(error: GetError) -> Problem {
+fn get_problem(error: GetError) -> Problem {
     let status = match error {
         GetError::NoProviders { .. } => StatusCode::NOT_FOUND,
         GetError::TooMuch { .. } => StatusCode::PAYLOAD_TOO_LARGE,
@@ -68,7 +68,7 @@ fn not_got(error: GetError) -> Problem {
     Problem::new(status, error)
 }
 
-/// What the node holds, in whole or part, and what keeps it.
+/// Lists the complete and partial blobs on this node, with their pins.
 #[utoipa::path(get, path = "/v1/blobs", responses((status = 200, body = BlobsHeld)))]
 pub(super) async fn list(State(api): State<Api>) -> Json<BlobsHeld> {
     let blobs = api.node().blobs();
@@ -102,9 +102,9 @@ pub(super) async fn list(State(api): State<Api>) -> Json<BlobsHeld> {
 #[derive(Debug, Deserialize, utoipa::ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct At {
-    /// Absolute.
+    /// An absolute path.
     path: String,
-    /// Keep it under this name.
+    /// Pin the blob under this name.
     #[serde(default)]
     pin: Option<String>,
 }
@@ -120,8 +120,8 @@ impl At {
     }
 }
 
-/// Adds a file or a folder of the node's machine, and tells how far it is: events named `progress`,
-/// and at the end `added` or `failed`.
+/// Adds a file or folder from the node's machine. Streams `progress` events, followed by `added` or
+/// `failed`.
 #[utoipa::path(post, path = "/v1/blobs/add", operation_id = "addBlobFromPath",
     request_body = At,
     responses(
@@ -133,35 +133,36 @@ pub(super) async fn add_path(
     State(api): State<Api>,
     Json(at): Json<At>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let (permit, path) = (api.stream()?, at.path()?);
+    let (permit, path) = (api.stream_permit()?, at.path()?);
     let blobs = api.node().blobs();
-    let (told, events) = mpsc::channel(16);
-    let progress = told.clone();
+    let (sender, events) = mpsc::channel(16);
+    let progress = sender.clone();
     let work = async move {
-        let hear = move |done| drop(progress.try_send(BlobEvent::Progress { done, of: None }));
-        let added = match blobs.add_path(path, hear).await {
+        let on_progress =
+            move |done| drop(progress.try_send(BlobEvent::Progress { done, of: None }));
+        let added = match blobs.add_path(path, on_progress).await {
             Ok(added) => added,
-            Err(error) => return failed(&told, refused(error).detail).await,
+            Err(error) => return send_failure(&sender, refused(error).detail).await,
         };
         let (id, size, files) = (added.id(), added.size(), added.files());
         if let Some(pin) = at.pin {
-            let reach = if added.is_collection() { Reach::Collection } else { Reach::Blob };
+            let reach = if added.is_collection() { PinScope::Collection } else { PinScope::Blob };
             if let Err(error) = blobs.pin(id, &pin, reach).await {
-                return failed(&told, refused(error).detail).await;
+                return send_failure(&sender, refused(error).detail).await;
             }
         }
         let done = BlobAdded { id: id.to_string(), size, files: files as u64 };
-        let _ = told.send(BlobEvent::Added(done)).await;
+        let _ = sender.send(BlobEvent::Added(done)).await;
     };
-    Ok(api.events(permit, told_while(work, events)))
+    Ok(api.events(permit, progress_stream(work, events)))
 }
 
-async fn failed(told: &mpsc::Sender<BlobEvent>, error: String) {
-    let _ = told.send(BlobEvent::Failed { error }).await;
+async fn send_failure(sender: &mpsc::Sender<BlobEvent>, error: String) {
+    let _ = sender.send(BlobEvent::Failed { error }).await;
 }
 
-/// Events of work that goes on while somebody reads them.
-fn told_while(
+/// Returns a stream of `events` that drives `work` while it is polled.
+fn progress_stream(
     work: impl Future<Output = ()> + Send + 'static,
     events: mpsc::Receiver<BlobEvent>,
 ) -> impl Stream<Item = (&'static str, BlobEvent)> + Send + 'static {
@@ -181,24 +182,24 @@ fn told_while(
     })
 }
 
-/// How to get.
+/// Query parameters for fetching a blob.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct How {
+pub(super) struct FetchQuery {
     from: Option<String>,
     content: bool,
     timeout_seconds: Option<f64>,
 }
 
-/// How long to look for a blob.
+/// The query parameter that limits the search for a blob.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Patience {
+pub(super) struct TimeoutQuery {
     timeout_seconds: Option<f64>,
 }
 
-/// Has a blob on this node, and tells how far it is: events named `progress`, and at the end
-/// `added` or `failed`. Closing the connection stops the download; what has come stays.
+/// Fetches a blob to this node. Streams `progress` events, followed by `added` or `failed`. Closing
+/// the connection stops the download; data already received is retained.
 #[utoipa::path(post, path = "/v1/blobs/{id}/get", operation_id = "fetchBlob",
     params(
         ("id" = String, Path, description = "The blob's id."),
@@ -216,23 +217,23 @@ pub(super) struct Patience {
 pub(super) async fn get(
     State(api): State<Api>,
     Path(id): Path<String>,
-    Query(how): Query<How>,
+    Query(query): Query<FetchQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let (permit, id) = (api.stream()?, parse(&id)?);
+    let (permit, id) = (api.stream_permit()?, parse(&id)?);
     let (progress, mut seen) = watch::channel((0, None));
-    let blobs = sought(&api, how.timeout_seconds).await?;
+    let blobs = blobs_with_timeout(&api, query.timeout_seconds).await?;
     let mut getting = blobs.get(id).progress(progress);
-    if let Some(from) = &how.from {
+    if let Some(from) = &query.from {
         let peer: PeerId = from.parse().map_err(|_| {
             let detail = format!("{from:?} is no peer id");
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         })?;
         getting = getting.from(peer);
     }
-    if how.content {
+    if query.content {
         getting = getting.with_content();
     }
-    let (told, events) = mpsc::channel(16);
+    let (sender, events) = mpsc::channel(16);
     let work = async move {
         let mut getting = getting.into_future();
         let got = loop {
@@ -240,8 +241,8 @@ pub(super) async fn get(
                 got = &mut getting => break got,
                 Ok(()) = seen.changed() => {
                     let (done, of) = *seen.borrow_and_update();
-                    // Who reads slowly hears of later progress.
-                    let _ = told.try_send(BlobEvent::Progress { done, of });
+                    // A slow client skips this update and receives a later one.
+                    let _ = sender.try_send(BlobEvent::Progress { done, of });
                 }
             }
         };
@@ -249,12 +250,12 @@ pub(super) async fn get(
             Ok(size) => BlobEvent::Added(BlobAdded { id: id.to_string(), size, files: 1 }),
             Err(error) => BlobEvent::Failed { error: error.to_string() },
         };
-        let _ = told.send(event).await;
+        let _ = sender.send(event).await;
     };
-    Ok(api.events(permit, told_while(work, events)))
+    Ok(api.events(permit, progress_stream(work, events)))
 }
 
-/// Writes a blob that is here, or the files of a collection, to a path where nothing is.
+/// Exports a local blob, or the files of a collection, to a path that doesn't exist yet.
 #[utoipa::path(post, path = "/v1/blobs/{id}/export",
     params(("id" = String, Path, description = "The blob's id.")),
     request_body = At,
@@ -272,7 +273,7 @@ pub(super) async fn export(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes a blob that nobody uses and no pin needs.
+/// Removes a blob that is neither in use nor pinned.
 #[utoipa::path(delete, path = "/v1/blobs/{id}",
     params(("id" = String, Path, description = "The blob's id.")),
     responses(
@@ -287,7 +288,7 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Keeps a blob from being evicted, under a name of 1 to 64 of `a-z`, `0-9`, `_` and `-`.
+/// Pins a blob against eviction. The name has 1 to 64 characters of `a-z`, `0-9`, `_` and `-`.
 #[utoipa::path(put, path = "/v1/blobs/{id}/pins/{name}",
     params(
         ("id" = String, Path, description = "The blob's id."),
@@ -303,12 +304,12 @@ pub(super) async fn pin(
     Path((id, name)): Path<(String, String)>,
     Json(pin): Json<BlobPin>,
 ) -> Result<StatusCode, Problem> {
-    let reach = if pin.content { Reach::Collection } else { Reach::Blob };
+    let reach = if pin.content { PinScope::Collection } else { PinScope::Blob };
     api.node().blobs().pin(parse(&id)?, &name, reach).await.map_err(refused)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Takes a pin away.
+/// Removes a pin.
 #[utoipa::path(delete, path = "/v1/blobs/{id}/pins/{name}",
     params(
         ("id" = String, Path, description = "The blob's id."),

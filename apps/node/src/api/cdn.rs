@@ -1,4 +1,4 @@
-//! Routes about the sites that the node serves.
+//! Routes for the sites that the node serves.
 
 use aether_cdn::{EdgeError, Purge};
 use axum::{
@@ -9,23 +9,23 @@ use axum::{
 
 use super::{
     Api, Problem, Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed,
-    spaces::no_space, types::SiteMeant,
+    spaces::open_problem, types::SiteMeant,
 };
-use crate::site::{Serving, Stand};
+use crate::site::{HostedSite, SiteHost};
 
-/// Most paths that are fetched by one request.
+/// Maximum number of paths in one cache-warming request.
 const MAX_PATHS: usize = 1000;
 
-/// A site that this node serves, and how well its cache does.
+/// Returns a site that this node serves, with its cache statistics.
 #[utoipa::path(get, path = "/v1/cdn", params(SiteMeant), responses(
     (status = 200, body = Site),
     (status = 404, description = "The node doesn't serve the site.", body = Problem),
 ))]
 pub(super) async fn show(
     State(api): State<Api>,
-    Query(meant): Query<SiteMeant>,
+    Query(query): Query<SiteMeant>,
 ) -> Result<Json<Site>, Problem> {
-    let (serving, Stand { edge, space, .. }) = (serving(&api)?, stand(&api, &meant)?);
+    let (serving, HostedSite { edge, space, .. }) = (site_host(&api)?, find_site(&api, &query)?);
     let stats = edge.cache().stats();
     Ok(Json(Site {
         url: serving.url.clone(),
@@ -33,16 +33,16 @@ pub(super) async fn show(
         servers: edge.servers().into_iter().map(SiteServer::from).collect(),
         rules: edge.rules().into_iter().map(SiteRule::from).collect(),
         edges: edge.edges().await,
-        hosts: serving.named.keys().cloned().collect(),
+        hosts: serving.by_host.keys().cloned().collect(),
         hits: stats.hits,
         misses: stats.misses,
         addresses: stats.addresses,
         bytes: stats.bytes,
-        ticket: space.ticket().await.map_err(no_space)?.to_string(),
+        ticket: space.ticket().await.map_err(open_problem)?.to_string(),
     }))
 }
 
-/// Says to all nodes that serve a site where it is from. They forget what they have of it.
+/// Sets a site's source on all nodes that serve it, and clears their caches of the site.
 #[utoipa::path(
     put,
     path = "/v1/cdn/source",
@@ -56,15 +56,14 @@ pub(super) async fn show(
 )]
 pub(super) async fn source(
     State(api): State<Api>,
-    Query(meant): Query<SiteMeant>,
+    Query(query): Query<SiteMeant>,
     Json(source): Json<SiteSource>,
 ) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = stand(&api, &meant)?.edge.set_source(source.into()).await;
+    let receipt = find_site(&api, &query)?.edge.set_source(source.into()).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
-/// Says something to the caches of a part of a site, whatever its servers say, or nothing any
-/// longer.
+/// Sets or removes a caching rule for part of a site. Rules override the origin servers.
 #[utoipa::path(
     put,
     path = "/v1/cdn/rules",
@@ -78,14 +77,14 @@ pub(super) async fn source(
 )]
 pub(super) async fn rule(
     State(api): State<Api>,
-    Query(meant): Query<SiteMeant>,
+    Query(query): Query<SiteMeant>,
     Json(SiteRule { prefix, control }): Json<SiteRule>,
 ) -> Result<Json<SiteReceipt>, Problem> {
-    let receipt = stand(&api, &meant)?.edge.set_rule(&prefix, control.as_deref()).await;
+    let receipt = find_site(&api, &query)?.edge.set_rule(&prefix, control.as_deref()).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
-/// Has all nodes that serve a site forget what they have stored, and tells which have.
+/// Purges cached responses on all nodes that serve a site, and reports which nodes confirmed.
 #[utoipa::path(
     post,
     path = "/v1/cdn/purge",
@@ -99,19 +98,19 @@ pub(super) async fn rule(
 )]
 pub(super) async fn purge(
     State(api): State<Api>,
-    Query(meant): Query<SiteMeant>,
+    Query(query): Query<SiteMeant>,
     Json(purge): Json<SitePurge>,
 ) -> Result<Json<SiteReceipt>, Problem> {
     let is_soft = purge.soft;
     let wrong = "say one of path, prefix, tag and all";
     let scope = purge.scope();
     let scope = scope.ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong))?;
-    let receipt = stand(&api, &meant)?.edge.purge(Purge { scope, is_soft }).await;
+    let receipt = find_site(&api, &query)?.edge.purge(Purge { scope, is_soft }).await;
     Ok(Json(receipt.map_err(problem)?.into()))
 }
 
-/// Has all nodes that serve a site fetch what is at these paths, so that no client has to wait for
-/// it: a thousand of them at most.
+/// Prefetches up to 1,000 paths on all nodes that serve a site, so that no client has to wait for
+/// them.
 #[utoipa::path(
     post,
     path = "/v1/cdn/warm",
@@ -125,10 +124,10 @@ pub(super) async fn purge(
 )]
 pub(super) async fn warm(
     State(api): State<Api>,
-    Query(meant): Query<SiteMeant>,
+    Query(query): Query<SiteMeant>,
     Json(paths): Json<Vec<String>>,
 ) -> Result<Json<SiteWarmed>, Problem> {
-    let edge = &stand(&api, &meant)?.edge;
+    let edge = &find_site(&api, &query)?.edge;
     if paths.len() > MAX_PATHS {
         let many = format!("{} paths are too many: send {MAX_PATHS} at a time", paths.len());
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, many));
@@ -136,17 +135,17 @@ pub(super) async fn warm(
     Ok(Json(edge.warm(&paths).await.into()))
 }
 
-fn missing(what: impl ToString) -> Problem {
+fn not_found(what: impl ToString) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, what)
 }
 
-fn serving(api: &Api) -> Result<&Serving, Problem> {
+fn site_host(api: &Api) -> Result<&SiteHost, Problem> {
     let none = "the node serves no site: run it with `aether cdn run`, or set cdn.listen";
-    api.site().ok_or_else(|| missing(none))
+    api.site().ok_or_else(|| not_found(none))
 }
 
-fn stand<'a>(api: &'a Api, meant: &SiteMeant) -> Result<&'a Stand, Problem> {
-    serving(api)?.stand(meant.host.as_deref()).map_err(missing)
+fn find_site<'a>(api: &'a Api, query: &SiteMeant) -> Result<&'a HostedSite, Problem> {
+    site_host(api)?.site(query.host.as_deref()).map_err(not_found)
 }
 
 fn problem(error: EdgeError) -> Problem {

@@ -1,7 +1,7 @@
-//! Requests that depend on what is there (RFC 9110, section 13).
+//! Conditional requests (RFC 9110, section 13).
 //!
-//! What is read has an entity tag: its handler's, such as a blob's id, or a hash of what is sent.
-//! All tags are compared weakly: they name a state, and not how it was packed for the way.
+//! Responses to reads have an entity tag: one set by the handler, such as a blob's id, or a hash of
+//! the body. All tags are compared weakly, as they identify a state and not its content encoding.
 
 use aether_core::BlobId;
 use axum::{
@@ -14,17 +14,17 @@ use axum::{
 
 use super::Problem;
 
-/// Bytes of an answer that are hashed: more isn't in memory at once.
+/// Maximum size in bytes of a response that is hashed, which requires buffering it.
 const MAX_HASHED: u64 = 16 << 20;
 
-/// The tag of what these bytes show.
-pub(super) fn tag_of(bytes: &[u8]) -> HeaderValue {
+/// Returns the weak entity tag of `bytes`.
+pub(super) fn etag(bytes: &[u8]) -> HeaderValue {
     let hash = BlobId::of(bytes).to_string();
     HeaderValue::from_str(&format!("W/\"{}\"", &hash[..32])).expect("it is hexadecimal digits")
 }
 
-/// Whether a header names a tag, or anything that is there; `None` if there is no such header.
-fn names(headers: &HeaderMap, name: HeaderName, tag: Option<&HeaderValue>) -> Option<bool> {
+/// Whether a header matches an existing tag, by value or by `*`; `None` if the header is absent.
+fn matches_tag(headers: &HeaderMap, name: HeaderName, tag: Option<&HeaderValue>) -> Option<bool> {
     let opaque = |tag: &HeaderValue| {
         let tag = tag.to_str().ok()?;
         Some(tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"').to_owned())
@@ -34,21 +34,21 @@ fn names(headers: &HeaderMap, name: HeaderName, tag: Option<&HeaderValue>) -> Op
     all.peek()?;
     Some(all.filter_map(|value| value.to_str().ok()).any(|value| match &tag {
         None => false,
-        // Between quotes may be commas, and every second piece is a tag.
+        // Tags may contain commas, so split at quotes: every second piece is a tag.
         Some(tag) => value.trim() == "*" || value.split('"').skip(1).step_by(2).any(|it| it == tag),
     }))
 }
 
-/// Whether a request to write says on what it depends.
+/// Whether a write request has preconditions.
 pub(super) fn has_any(headers: &HeaderMap) -> bool {
     headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH)
 }
 
-/// Whether what is there is what a request to write wants to be there.
+/// Checks a write request's preconditions against the current tag.
 pub(super) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<(), Problem> {
-    let detail = if names(headers, header::IF_MATCH, tag) == Some(false) {
+    let detail = if matches_tag(headers, header::IF_MATCH, tag) == Some(false) {
         "it isn't what If-Match names, and nothing was written: read it anew"
-    } else if names(headers, header::IF_NONE_MATCH, tag) == Some(true) {
+    } else if matches_tag(headers, header::IF_NONE_MATCH, tag) == Some(true) {
         "something is there that If-None-Match excludes, and nothing was written"
     } else {
         return Ok(());
@@ -56,13 +56,13 @@ pub(super) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<()
     Err(Problem::new(StatusCode::PRECONDITION_FAILED, detail))
 }
 
-/// Tags what is read, and answers 304 to whoever has it already. A condition on which nobody would
-/// look is refused: whoever sets one counts on it.
-pub(super) async fn judge(request: Request, next: Next) -> Response {
+/// Middleware that tags responses and returns 304 if the client is up to date. Preconditions that
+/// the handler would ignore are rejected, because the client relies on them.
+pub(super) async fn evaluate(request: Request, next: Next) -> Response {
     let (method, headers) = (request.method().clone(), request.headers().clone());
     if matches!(method, Method::PUT | Method::DELETE)
         && has_any(&headers)
-        && !are_known(request.uri().path())
+        && !is_supported(request.uri().path())
     {
         let detail = "conditions are for keys of maps and texts of documents, and nothing was \
                       done: send this without If-Match and If-None-Match; in a group, swap";
@@ -72,13 +72,13 @@ pub(super) async fn judge(request: Request, next: Next) -> Response {
     if !matches!(method, Method::GET | Method::HEAD) || !response.status().is_success() {
         return response;
     }
-    let response = if method == Method::GET { tagged(response).await } else { response };
+    let response = if method == Method::GET { add_etag(response).await } else { response };
     let tag = response.headers().get(header::ETAG);
-    if tag.is_some() && names(&headers, header::IF_MATCH, tag) == Some(false) {
+    if tag.is_some() && matches_tag(&headers, header::IF_MATCH, tag) == Some(false) {
         let detail = "it isn't what If-Match names";
         return Problem::new(StatusCode::PRECONDITION_FAILED, detail).into_response();
     }
-    if tag.is_none() || names(&headers, header::IF_NONE_MATCH, tag) != Some(true) {
+    if tag.is_none() || matches_tag(&headers, header::IF_NONE_MATCH, tag) != Some(true) {
         return response;
     }
     let (mut head, _) = response.into_parts();
@@ -91,13 +91,13 @@ pub(super) async fn judge(request: Request, next: Next) -> Response {
     Response::from_parts(head, Body::empty())
 }
 
-/// Routes whose handlers look at conditions.
-fn are_known(path: &str) -> bool {
+/// Whether the route's handler checks preconditions.
+fn is_supported(path: &str) -> bool {
     let mut parts = path.split('/').skip(2);
     parts.next() == Some("spaces") && matches!(parts.nth(1), Some("maps" | "documents"))
 }
 
-async fn tagged(response: Response) -> Response {
+async fn add_etag(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_text = kind.is_some_and(|it| it == b"application/json" || it.starts_with(b"text/"));
     let is_short = response.body().size_hint().upper().is_some_and(|size| size <= MAX_HASHED);
@@ -109,10 +109,10 @@ async fn tagged(response: Response) -> Response {
         let detail = "the answer broke off";
         return Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail).into_response();
     };
-    head.headers.entry(header::ETAG).or_insert_with(|| tag_of(&bytes));
-    // It may be kept, and is asked for anew each time.
-    let asks = || HeaderValue::from_static("no-cache");
-    head.headers.entry(header::CACHE_CONTROL).or_insert_with(asks);
+    head.headers.entry(header::ETAG).or_insert_with(|| etag(&bytes));
+    // Clients may cache the response, but must revalidate it on each use.
+    let no_cache = || HeaderValue::from_static("no-cache");
+    head.headers.entry(header::CACHE_CONTROL).or_insert_with(no_cache);
     Response::from_parts(head, bytes.into())
 }
 
@@ -137,10 +137,14 @@ mod tests {
             (&[], None),
         ] {
             let headers = said(header::IF_NONE_MATCH, values);
-            assert_eq!(names(&headers, header::IF_NONE_MATCH, Some(&tag)), expected, "{values:?}");
+            assert_eq!(
+                matches_tag(&headers, header::IF_NONE_MATCH, Some(&tag)),
+                expected,
+                "{values:?}"
+            );
         }
         let any = said(header::IF_MATCH, &["*"]);
-        assert_eq!(names(&any, header::IF_MATCH, None), Some(false), "nothing is there");
+        assert_eq!(matches_tag(&any, header::IF_MATCH, None), Some(false), "nothing is there");
     }
 
     #[test]
@@ -156,7 +160,9 @@ mod tests {
 
     #[test]
     fn conditions_are_known_where_handlers_look_at_them() {
-        assert!(are_known("/v1/spaces/s/maps/m/k") && are_known("/v1/spaces/s/documents/d/text"));
-        assert!(!are_known("/v1/spaces/s") && !are_known("/v1/groups/g/items/n"));
+        assert!(
+            is_supported("/v1/spaces/s/maps/m/k") && is_supported("/v1/spaces/s/documents/d/text")
+        );
+        assert!(!is_supported("/v1/spaces/s") && !is_supported("/v1/groups/g/items/n"));
     }
 }

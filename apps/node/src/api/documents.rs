@@ -1,14 +1,14 @@
-//! Routes about documents, which begin with an empty text here: what a program has as
+//! Document routes. Documents start with an empty text, as if opened with
 //! `space.document_from(name, &Template::text())`.
 //!
-//! Documents in hand have a task and threads of their own, so nothing blocks here.
+//! Open documents have their own task and threads, so these handlers never block.
 
+mod cache;
 mod content;
 mod copy;
+mod etag;
 mod events;
-mod kept;
 mod merge;
-mod tags;
 
 use std::{
     collections::BTreeMap,
@@ -37,33 +37,33 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::Deserialize;
 
 use self::merge::{Merge, Text};
-pub(super) use self::{copy::*, events::*, kept::Kept};
+pub(super) use self::{cache::DocumentCache, copy::*, events::*};
 use super::{
     Api, Document, DocumentChange, DocumentSplice, DocumentTurn, DocumentVersion, Problem,
-    spaces::{not_written, open},
+    spaces::{open, write_problem},
 };
-use crate::output::told;
+use crate::output::error_chain;
 
-/// Most splices at once.
+/// Maximum number of splices per request.
 const MAX_SPLICES: usize = 4_096;
-/// The last moment of the year 9999: what is said to be later can't be written.
-const LAST_MILLIS: u64 = 253_402_300_799_999;
+/// The last millisecond of the year 9999. Later timestamps can't be formatted.
+const MAX_MILLIS: u64 = 253_402_300_799_999;
 
-/// Which version.
+/// The query parameter that selects a version.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct At {
+pub(super) struct VersionQuery {
     at: Option<String>,
 }
 
-/// What an edit was made of.
+/// The query parameter for the version that an edit is based on.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Base {
+pub(super) struct BaseQuery {
     base: Option<String>,
 }
 
-/// A document with all that is in it.
+/// Returns a document's full content.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -80,21 +80,21 @@ pub(super) struct Base {
 pub(super) async fn show(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
-    Query(At { at }): Query<At>,
+    Query(VersionQuery { at }): Query<VersionQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let version = at.as_deref().map(version).transpose()?;
-    let document = document_of(&api, &space, &document).await?;
+    let version = at.as_deref().map(parse_version).transpose()?;
+    let document = open_document(&api, &space, &document).await?;
     let version = match version {
         Some(version) => version,
-        None => document.version().await.map_err(unreadable)?,
+        None => document.version().await.map_err(read_problem)?,
     };
-    let read = |view: &View<'_>| view.content(ObjId::Root).map(|all| content::whole(&all));
-    let found = document.view_at(version.clone(), read).await.map_err(unreadable)?;
-    let content = found.map_err(|error| unreadable(error.into()))?;
-    Ok((tags::tag(&version), Json(Document { version: hex(&version), content })))
+    let read = |view: &View<'_>| view.content(ObjId::Root).map(|all| content::to_json(&all));
+    let found = document.view_at(version.clone(), read).await.map_err(read_problem)?;
+    let content = found.map_err(|error| read_problem(error.into()))?;
+    Ok((etag::tag(&version), Json(Document { version: hex(&version), content })))
 }
 
-/// The text of a document.
+/// Returns a document's text.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/text",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -112,31 +112,30 @@ pub(super) async fn show(
 pub(super) async fn text(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
-    Query(At { at }): Query<At>,
+    Query(VersionQuery { at }): Query<VersionQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let version = at.as_deref().map(version).transpose()?;
-    let document = document_of(&api, &space, &document).await?;
+    let version = at.as_deref().map(parse_version).transpose()?;
+    let document = open_document(&api, &space, &document).await?;
     let read = |view: &View<'_>| view.text(text_of(view)?);
     let before = match &version {
         Some(version) => version.clone(),
-        None => document.version().await.map_err(unreadable)?,
+        None => document.version().await.map_err(read_problem)?,
     };
     let found = match version.clone() {
         Some(version) => document.view_at(version, read).await,
         None => document.view(read).await,
     };
-    let text = found.map_err(unreadable)?.map_err(|error| unreadable(error.into()))?;
-    // Of a text that somebody is writing it isn't known which version it is.
-    let is_known = version.is_some() || document.version().await.map_err(unreadable)? == before;
-    Ok((is_known.then(|| tags::tag(&before)), text))
+    let text = found.map_err(read_problem)?.map_err(|error| read_problem(error.into()))?;
+    // The text's version is unknown if the document changed during the read.
+    let is_known = version.is_some() || document.version().await.map_err(read_problem)? == before;
+    Ok((is_known.then(|| etag::tag(&before)), text))
 }
 
-/// Makes the text of a document another one, by what differs, all or nothing. It is durable here
-/// when this answers.
+/// Replaces a document's text by atomically applying the diff. Responds once the change is durable
+/// on this node.
 ///
-/// With `base`, what differs is looked for between the text at that version and the new one, and
-/// done to the text as it is now: what others wrote meanwhile stays. Sent again, as its answer was
-/// lost, it is done once.
+/// With `base`, the diff is computed against the text at that version and applied to the current
+/// text, which preserves concurrent edits. A retry after a lost response is applied only once.
 #[utoipa::path(put, path = "/v1/spaces/{space}/documents/{document}/text",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -158,32 +157,32 @@ pub(super) async fn text(
 pub(super) async fn replace(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
-    Query(Base { base }): Query<Base>,
+    Query(BaseQuery { base }): Query<BaseQuery>,
     headers: HeaderMap,
     body: String,
 ) -> Result<Json<DocumentVersion>, Problem> {
-    let version = base.as_deref().map(version).transpose()?;
-    // A comparison takes some 50 times the text.
-    let _turn = api.turn().await?;
-    let _alone = api.alone(&headers).await;
-    let paper = document_of(&api, &space, &document).await?;
-    let base = match version.or(tags::wanted(&paper, &headers).await?) {
+    let version = base.as_deref().map(parse_version).transpose()?;
+    // Diffing needs about 50 times the size of the text.
+    let _permit = api.work_permit().await?;
+    let _guard = api.lock_if_conditional(&headers).await;
+    let handle = open_document(&api, &space, &document).await?;
+    let base = match version.or(etag::check(&handle, &headers).await?) {
         None => None,
         Some(version) => {
-            let found = paper.view_at(version, |view| Text::new(view, text_of(view)?)).await;
-            Some(found.map_err(unreadable)?.map_err(|error| unreadable(error.into()))?)
+            let found = handle.view_at(version, |view| Text::new(view, text_of(view)?)).await;
+            Some(found.map_err(read_problem)?.map_err(|error| read_problem(error.into()))?)
         }
     };
-    write(&paper, base, body).await.map_err(|error| match error {
-        // It is done in parts that an edit holds.
-        ChangeError::Edit(EditError::TooLarge) => full(&space, &document),
-        error => unchanged(error),
+    write(&handle, base, body).await.map_err(|error| match error {
+        // The write is split into parts that fit an edit, so the document must be full.
+        ChangeError::Edit(EditError::TooLarge) => full_problem(&space, &document),
+        error => change_problem(error),
     })?;
-    answer(&paper).await
+    write_response(&handle).await
 }
 
-/// Makes the text another one. What differs is looked for within the edit, so that of two who write
-/// anew at once one is first, and their texts aren't mixed.
+/// Replaces the text. The diff is computed inside the edit, so that concurrent replacements are
+/// serialized rather than interleaved.
 async fn write(document: &Handle, base: Option<Text>, new: String) -> Result<(), ChangeError> {
     let weight = document.weight().await?;
     let begin = move |edit: &mut Edit<'_>| -> Result<(ObjId, Merge), EditError> {
@@ -202,7 +201,7 @@ async fn write(document: &Handle, base: Option<Text>, new: String) -> Result<(),
     };
     let Some((size, begin)) = document.commit(small).await? else { return Ok(()) };
     if is_full(document, size).await? {
-        // It would be found at the end of much work.
+        // Fail now rather than after doing all the work.
         return Err(EditError::TooLarge.into());
     }
     let mut begun = None;
@@ -217,8 +216,8 @@ async fn write(document: &Handle, base: Option<Text>, new: String) -> Result<(),
     document.commit_in_parts(part).await
 }
 
-/// Inserts into the text of a document and deletes from it, in order, all or nothing. It is durable
-/// here when this answers.
+/// Applies insertions and deletions to a document's text, in order and atomically. Responds once
+/// the change is durable on this node.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/splices",
     operation_id = "spliceSpaceDocument",
     params(
@@ -246,29 +245,30 @@ pub(super) async fn splice(
         let detail = format!("{} splices are more than {MAX_SPLICES}", splices.len());
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
-    let _alone = api.alone(&headers).await;
-    let paper = document_of(&api, &space, &document).await?;
-    tags::wanted(&paper, &headers).await?;
+    let _guard = api.lock_if_conditional(&headers).await;
+    let handle = open_document(&api, &space, &document).await?;
+    etag::check(&handle, &headers).await?;
     let size = |splice: &DocumentSplice| splice.delete.saturating_add(splice.insert.len());
     let size = splices.iter().map(size).fold(0, usize::saturating_add);
     let edit = move |edit: &mut Edit<'_>| {
         let text = text_of(&edit.view()?)?;
         for (number, DocumentSplice { at, delete, insert }) in splices.iter().enumerate() {
-            edit.splice_text(text, *at, *delete, insert).map_err(|error| beyond(number, error))?;
+            edit.splice_text(text, *at, *delete, insert)
+                .map_err(|error| splice_error(number, error))?;
         }
         Ok(())
     };
-    let done = paper.commit(edit).await;
+    let done = handle.commit(edit).await;
     if let Err(ChangeError::Edit(EditError::TooLarge)) = done
-        && is_full(&paper, size).await.map_err(unreadable)?
+        && is_full(&handle, size).await.map_err(read_problem)?
     {
-        return Err(full(&space, &document));
+        return Err(full_problem(&space, &document));
     }
-    done.map_err(unchanged)?;
-    answer(&paper).await
+    done.map_err(change_problem)?;
+    write_response(&handle).await
 }
 
-fn beyond(number: usize, error: EditError) -> EditError {
+fn splice_error(number: usize, error: EditError) -> EditError {
     match error {
         EditError::OutOfRange => EditError::Custom(format!(
             "splice {number} reaches beyond the text, so nothing was done; positions are code \
@@ -278,9 +278,9 @@ fn beyond(number: usize, error: EditError) -> EditError {
     }
 }
 
-/// Takes back the last edit of a document that was made at this node, durably; nothing that others
-/// wrote. What was edited before the document was last opened can't be taken back: it closes when
-/// nobody has used it for a minute.
+/// Durably undoes the last edit made to a document on this node; peers' edits are never undone.
+/// Edits from before the document was last opened can't be undone, and a document closes after a
+/// minute without use.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/undo",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -296,10 +296,10 @@ pub(super) async fn undo(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    turned(&api, &space, &document, Handle::undo).await
+    undo_or_redo(&api, &space, &document, Handle::undo).await
 }
 
-/// Takes back the last undo, durably, if nothing was edited at this node since.
+/// Durably redoes the last undone edit, if nothing has been edited on this node since.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/redo",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -315,27 +315,27 @@ pub(super) async fn redo(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    turned(&api, &space, &document, Handle::redo).await
+    undo_or_redo(&api, &space, &document, Handle::redo).await
 }
 
-async fn turned(
+async fn undo_or_redo(
     api: &Api,
     space: &str,
     document: &str,
-    turn: impl AsyncFnOnce(&Handle) -> Result<bool, ChangeError>,
+    action: impl AsyncFnOnce(&Handle) -> Result<bool, ChangeError>,
 ) -> Result<Json<DocumentTurn>, Problem> {
-    let paper = document_of(api, space, document).await?;
-    let done = turn(&paper).await.map_err(|error| match error {
-        // An undo is done in parts that an edit holds.
-        ChangeError::Edit(EditError::TooLarge) => full(space, document),
-        error => unchanged(error),
+    let handle = open_document(api, space, document).await?;
+    let done = action(&handle).await.map_err(|error| match error {
+        // An undo is split into parts that fit an edit, so the document must be full.
+        ChangeError::Edit(EditError::TooLarge) => full_problem(space, document),
+        error => change_problem(error),
     })?;
-    paper.durable().await.map_err(unchanged)?;
+    handle.durable().await.map_err(change_problem)?;
     Ok(Json(DocumentTurn { done }))
 }
 
-/// All changes of a document, oldest first by their authors' clocks, and each behind those that it
-/// builds on. Reads them all.
+/// Lists a document's changes, oldest first by their authors' clocks and each after its
+/// dependencies. Reads the entire history.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/history",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -351,14 +351,15 @@ pub(super) async fn history(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Json<Vec<DocumentChange>>, Problem> {
-    let _turn = api.turn().await?;
-    let document = document_of(&api, &space, &document).await?;
-    let all = document.history().await.map_err(unreadable)?;
-    Ok(Json(in_order(all).into_iter().map(described).collect()))
+    let _permit = api.work_permit().await?;
+    let document = open_document(&api, &space, &document).await?;
+    let all = document.history().await.map_err(read_problem)?;
+    Ok(Json(sort_causally(all).into_iter().map(describe).collect()))
 }
 
-/// The parts of an edit are stored last first: as a version, the last is what all of them made.
-fn in_order(mut all: Vec<Revision>) -> Vec<Revision> {
+/// Sorts by time, dependencies first. The parts of an edit are stored in reverse, but only the last
+/// part's hash is the version that includes them all.
+fn sort_causally(mut all: Vec<Revision>) -> Vec<Revision> {
     all.sort_by_key(|revision| revision.time);
     let by_time: Vec<ChangeHash> = all.iter().map(|revision| revision.change).collect();
     let mut left: BTreeMap<ChangeHash, Vec<Revision>> = BTreeMap::new();
@@ -381,8 +382,8 @@ fn in_order(mut all: Vec<Revision>) -> Vec<Revision> {
     ordered
 }
 
-fn described(revision: Revision) -> DocumentChange {
-    let millis = revision.time.wall().as_millis().min(LAST_MILLIS);
+fn describe(revision: Revision) -> DocumentChange {
+    let millis = revision.time.wall().as_millis().min(MAX_MILLIS);
     let time = UNIX_EPOCH + Duration::from_millis(millis);
     DocumentChange {
         change: format!("{:?}", revision.change),
@@ -394,30 +395,30 @@ fn described(revision: Revision) -> DocumentChange {
     }
 }
 
-async fn document_of(api: &Api, space: &str, name: &str) -> Result<Handle, Problem> {
+async fn open_document(api: &Api, space: &str, name: &str) -> Result<Handle, Problem> {
     Ok(api.documents().open(&open(api, space).await?, name))
 }
 
-/// The text that it began with, unless somebody put something else there.
+/// Returns the template's text object, unless it has been replaced.
 fn text_of(view: &View<'_>) -> Result<ObjId, ViewError> {
     view.get(ObjId::Root, TEXT)?.as_ref().and_then(Node::object).ok_or(ViewError::NotFound)
 }
 
-/// What is said of a document once it is written.
-async fn answer(document: &Handle) -> Result<Json<DocumentVersion>, Problem> {
-    let version = document.version().await.map_err(unreadable)?;
-    let weight = document.weight().await.map_err(unreadable)?;
+/// Builds the response to a write.
+async fn write_response(document: &Handle) -> Result<Json<DocumentVersion>, Problem> {
+    let version = document.version().await.map_err(read_problem)?;
+    let weight = document.weight().await.map_err(read_problem)?;
     let full = u8::try_from(weight.saturating_mul(100) / DEFAULT_LIMIT).unwrap_or(u8::MAX);
     Ok(Json(DocumentVersion { version: hex(&version), full: Some(full) }))
 }
 
-/// Whether a document doesn't hold so much more.
+/// Whether adding `more` would reach the document's size limit.
 async fn is_full(document: &Handle, more: usize) -> Result<bool, DocumentError> {
     let weight = document.weight().await?;
     Ok(weight.saturating_add(more as u64) >= DEFAULT_LIMIT)
 }
 
-fn full(space: &str, document: &str) -> Problem {
+fn full_problem(space: &str, document: &str) -> Problem {
     let detail = format!(
         "nothing was written: it is more than the document holds, in which all counts that was \
          ever written; `aether doc copy {space} {document} NEW` makes a new one of what it shows, \
@@ -430,7 +431,7 @@ fn hex(version: &[ChangeHash]) -> Vec<String> {
     version.iter().map(|hash| format!("{hash:?}")).collect()
 }
 
-fn version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
+fn parse_version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
     let hash = |hash: &str| {
         let bytes = HEXLOWER_PERMISSIVE.decode(hash.trim().as_bytes()).ok();
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok()).map(ChangeHash);
@@ -445,16 +446,16 @@ fn version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
     text.split(',').map(hash).collect()
 }
 
-fn unreadable(error: DocumentError) -> Problem {
+fn read_problem(error: DocumentError) -> Problem {
     let (status, detail) = match &error {
-        DocumentError::Closed => (StatusCode::SERVICE_UNAVAILABLE, told(&error)),
-        DocumentError::Left => (StatusCode::CONFLICT, told(&error)),
+        DocumentError::Closed => (StatusCode::SERVICE_UNAVAILABLE, error_chain(&error)),
+        DocumentError::Left => (StatusCode::CONFLICT, error_chain(&error)),
         DocumentError::UnknownVersion => {
             let next = "its history names the changes that are here";
             (StatusCode::NOT_FOUND, format!("{error}; {next}"))
         }
         DocumentError::View(ViewError::NotFound | ViewError::WrongType) => no_text(),
-        _ => (StatusCode::INTERNAL_SERVER_ERROR, told(&error)),
+        _ => (StatusCode::INTERNAL_SERVER_ERROR, error_chain(&error)),
     };
     Problem::new(status, detail)
 }
@@ -464,19 +465,19 @@ fn no_text() -> (StatusCode, String) {
     (StatusCode::CONFLICT, detail)
 }
 
-fn unchanged(error: ChangeError) -> Problem {
+fn change_problem(error: ChangeError) -> Problem {
     let (status, detail) = match error {
-        ChangeError::Document(error) => return unreadable(error),
-        ChangeError::Write(error) => return not_written(WriteError::Failed(error)),
+        ChangeError::Document(error) => return read_problem(error),
+        ChangeError::Write(error) => return write_problem(WriteError::Failed(error)),
         ChangeError::Edit(EditError::NotFound | EditError::WrongType) => no_text(),
         ChangeError::Edit(EditError::TooLarge) => {
             let detail = "that is more than an edit holds: make several of it";
             (StatusCode::PAYLOAD_TOO_LARGE, detail.to_owned())
         }
         ChangeError::Edit(EditError::Broken(_)) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, told(&error))
+            (StatusCode::INTERNAL_SERVER_ERROR, error_chain(&error))
         }
-        error => (StatusCode::UNPROCESSABLE_ENTITY, told(&error)),
+        error => (StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
     };
     Problem::new(status, detail)
 }

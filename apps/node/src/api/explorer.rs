@@ -1,5 +1,5 @@
-//! Pages that show ledgers in a browser. They are static, and ask the interface for all that they
-//! show: so they need no role, and who may read says the interface.
+//! The ledger explorer's web pages. They are static and load all data from the API, which enforces
+//! access, so the pages themselves require no role.
 
 use axum::{extract::Path, http::StatusCode, response::IntoResponse, routing::get};
 use utoipa_axum::router::OpenApiRouter;
@@ -8,7 +8,7 @@ use super::{Api, Problem};
 
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// What the pages are made of: names, types and contents.
+/// The static assets: name, content type and content.
 const FILES: [(&str, &str, &str); 8] = [
     ("", "text/html; charset=utf-8", include_str!("../explorer/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("../explorer/style.css")),
@@ -20,7 +20,7 @@ const FILES: [(&str, &str, &str); 8] = [
     ("blake3.js", JAVASCRIPT, include_str!("../explorer/blake3.js")),
 ];
 
-/// Nothing of another origin is loaded or asked, whatever a page is made to show.
+/// Content security policy: no cross-origin loads or requests, whatever a page displays.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 

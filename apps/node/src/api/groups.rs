@@ -1,4 +1,4 @@
-//! Routes about groups, whose members agree on one order of changes to a registry.
+//! Routes for groups, whose members agree on the order of changes to a registry.
 
 mod archive;
 mod events;
@@ -24,20 +24,21 @@ use super::{
     Api, Group, GroupAgreed, GroupLiar, GroupStatus, GroupTicket, Groups, NewGroup, Problem,
 };
 use crate::{
-    groups::{Begins, GroupsError, Taking},
-    output::told,
+    groups::{GroupEntry, GroupsError, InitialState},
+    output::error_chain,
     registry,
 };
 
-/// The groups that the node takes part in, those that haven't begun among them.
+/// Lists the node's groups, including those that haven't started.
 #[utoipa::path(get, path = "/v1/groups", responses((status = 200, body = Groups)))]
 pub(super) async fn list(State(api): State<Api>) -> Json<Groups> {
     let all = api.groups().list().await;
-    Json(Groups { groups: join_all(all.iter().map(described)).await })
+    Json(Groups { groups: join_all(all.iter().map(describe)).await })
 }
 
-/// Founds a group, in which this node votes. It begins when as many others as it says have joined
-/// with its ticket and have signed the list of all; with one validator at once.
+/// Founds a group with this node as a validator. The group starts once the requested number of
+/// validators have joined with its ticket and signed the validator list; with one validator,
+/// immediately.
 #[utoipa::path(post, path = "/v1/groups", request_body = NewGroup, responses(
     (status = 201, body = Group),
     (status = 409, description = "The node takes part in too many groups.", body = Problem),
@@ -48,17 +49,18 @@ pub(super) async fn create(
     State(api): State<Api>,
     Json(new): Json<NewGroup>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
-    found(&api, &new, Begins::Empty).await
+    found(&api, &new, InitialState::Empty).await
 }
 
 pub(super) async fn found(
     api: &Api,
     NewGroup { name, validators, allow }: &NewGroup,
-    begins: Begins<'_>,
+    begins: InitialState<'_>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
     let allowed = allow.iter().map(key_of).collect::<Result<_, _>>()?;
-    let taking = api.groups().create(name, *validators, allowed, begins).await.map_err(undone)?;
-    Ok((StatusCode::CREATED, Json(described(&taking).await)))
+    let joined =
+        api.groups().create(name, *validators, allowed, begins).await.map_err(group_problem)?;
+    Ok((StatusCode::CREATED, Json(describe(&joined).await)))
 }
 
 fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
@@ -66,9 +68,9 @@ fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
     public_key(peer).ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong()))
 }
 
-/// Takes part in the group of a ticket. It votes if there is room when the group begins, for which
-/// the node signs the list of validators by itself, or once they elect it; with `follow` it never
-/// does. Joining again does no harm.
+/// Joins a group by ticket. The node becomes a validator if a slot is free when the group starts
+/// (it signs the validator list automatically), or if it is elected later; with `follow`, never.
+/// Joining is idempotent.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = GroupTicket, responses(
     (status = 200, body = Group),
     (status = 409, description = "The node takes part in too many groups.", body = Problem),
@@ -79,12 +81,12 @@ pub(super) async fn join(
     State(api): State<Api>,
     Json(GroupTicket { ticket, follow }): Json<GroupTicket>,
 ) -> Result<Json<Group>, Problem> {
-    let taking = api.groups().join(&ticket, follow).await.map_err(undone)?;
-    Ok(Json(described(&taking).await))
+    let joined = api.groups().join(&ticket, follow).await.map_err(group_problem)?;
+    Ok(Json(describe(&joined).await))
 }
 
-/// The ticket with which others take part, with this node's addresses. Once the group has begun it
-/// says who votes, and proofs are checked with it.
+/// Returns a ticket for joining the group, with this node's addresses. Once the group has started,
+/// the ticket lists the validators and can be used to verify proofs.
 #[utoipa::path(get, path = "/v1/groups/{group}/ticket",
     params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -96,11 +98,11 @@ pub(super) async fn ticket(
     State(api): State<Api>,
     Path(group): Path<String>,
 ) -> Result<Json<GroupTicket>, Problem> {
-    let ticket = api.groups().ticket(&group).await.map_err(undone)?.to_string();
+    let ticket = api.groups().ticket(&group).await.map_err(group_problem)?.to_string();
     Ok(Json(GroupTicket { ticket, follow: false }))
 }
 
-/// How it stands with a group on this node.
+/// Returns a group's status on this node.
 #[utoipa::path(get, path = "/v1/groups/{group}",
     params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -112,29 +114,33 @@ pub(super) async fn status(
     State(api): State<Api>,
     Path(group): Path<String>,
 ) -> Result<Json<GroupStatus>, Problem> {
-    let taking = api.groups().get(&group).await.map_err(undone)?;
-    let agreed = match taking.group() {
+    let joined = api.groups().get(&group).await.map_err(group_problem)?;
+    let agreed = match joined.group() {
         Ok(group) => {
-            let status = group.status().await.map_err(unanswered)?;
+            let status = group.status().await.map_err(submit_problem)?;
             let known = group.query_local(|machine, view| {
-                (machine.version(view), machine.restores(view).is_some(), registry::liars(view))
+                (
+                    machine.version(view),
+                    machine.next_part(view).is_some(),
+                    registry::offenders(view),
+                )
             });
-            let (version, is_restoring, liars) = known.await.map_err(unanswered)?;
-            Some(agreed(&status, version, is_restoring, &liars))
+            let (version, is_restoring, liars) = known.await.map_err(submit_problem)?;
+            Some(consensus_status(&status, version, is_restoring, &liars))
         }
-        Err(_) => taking.status().await.map(|status| agreed(&status, 0, false, &[])),
+        Err(_) => joined.status().await.map(|status| consensus_status(&status, 0, false, &[])),
     };
-    Ok(Json(GroupStatus { group: described(&taking).await, agreed }))
+    Ok(Json(GroupStatus { group: describe(&joined).await, agreed }))
 }
 
-fn agreed(
+fn consensus_status(
     status: &Status,
     version: u64,
     is_restoring: bool,
-    liars: &[registry::Liar],
+    offenders: &[registry::Offender],
 ) -> GroupAgreed {
-    let liars = liars.iter().map(|liar| {
-        let registry::Liar { key, epoch, view, height } = liar;
+    let offenders = offenders.iter().map(|offender| {
+        let registry::Offender { key, epoch, view, height } = offender;
         GroupLiar { peer: peer_id(key), epoch: *epoch, view: *view, height: *height }
     });
     let peer = |place: u16| status.validators.get(place).map(|it| peer_id(&it.key));
@@ -154,21 +160,21 @@ fn agreed(
         waiting: status.waiting,
         snapshot: status.checkpoint,
         begins_after: status.begins_after,
-        liars: liars.collect(),
+        liars: offenders.collect(),
     }
 }
 
-/// How to leave.
+/// Query parameters for leaving a group.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Leaving {
+pub(super) struct LeaveQuery {
     force: bool,
 }
 
-/// Takes no part in a group any more, now and after a restart. Before it has begun this gives it
-/// up: if the founder does, or one whose signature is missing, it never begins. A validator should
-/// be expelled first. What this node has of the group stays on its disk, and joining again goes on
-/// with it.
+/// Leaves a group, also across restarts. Leaving before the group has started abandons the
+/// founding: it never starts if the founder leaves, or a node whose signature is missing. A
+/// validator should be expelled first. The group's data stays on disk, and rejoining resumes from
+/// it.
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "leaveGroup",
     params(
         ("group" = String, Path, description = "Its id, or its name if no other has it."),
@@ -185,60 +191,60 @@ pub(super) struct Leaving {
 pub(super) async fn leave(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(Leaving { force }): Query<Leaving>,
+    Query(LeaveQuery { force }): Query<LeaveQuery>,
 ) -> Result<StatusCode, Problem> {
-    api.groups().leave(&group, force).await.map_err(undone)?;
+    api.groups().leave(&group, force).await.map_err(group_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn described(taking: &Taking) -> Group {
-    let validators = match (taking.status().await, taking.genesis(), taking.founding()) {
+async fn describe(joined: &GroupEntry) -> Group {
+    let validators = match (joined.status().await, joined.genesis(), joined.founding()) {
         (Some(status), ..) => status.validators.len(),
         (None, Some(genesis), _) => genesis.validators.len(),
         (None, None, Some(founding)) => usize::from(founding.draft().validators),
         (None, None, None) => 0,
     };
-    let next = taking.failure().map(|why| format!("it can't be opened: {why}"));
+    let next = joined.failure().map(|why| format!("it can't be opened: {why}"));
     Group {
-        id: taking.id().to_string(),
-        name: taking.name().to_owned(),
-        has_begun: taking.genesis().is_some(),
-        is_ledger: taking.ledger().is_ok(),
+        id: joined.id().to_string(),
+        name: joined.name().to_owned(),
+        has_begun: joined.genesis().is_some(),
+        is_ledger: joined.ledger().is_ok(),
         validators,
-        next: next.or_else(|| taking.next()),
+        next: next.or_else(|| joined.next_step()),
     }
 }
 
-pub(super) fn undone(error: GroupsError) -> Problem {
+pub(super) fn group_problem(error: GroupsError) -> Problem {
     let status = match error {
         GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
-        GroupsError::Several { .. }
+        GroupsError::Ambiguous { .. }
         | GroupsError::Full { .. }
         | GroupsError::Ledger { .. }
         | GroupsError::NoLedger { .. }
-        | GroupsError::NotBegun { .. }
+        | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }
-        | GroupsError::Keeps { .. }
+        | GroupsError::NeededInLedger { .. }
         | GroupsError::Signed(_) => StatusCode::CONFLICT,
         GroupsError::Closed(_) | GroupsError::Serve(_) => StatusCode::SERVICE_UNAVAILABLE,
         GroupsError::Failed { .. } | GroupsError::Entropy | GroupsError::List => {
             StatusCode::INTERNAL_SERVER_ERROR
         }
-        GroupsError::Keep { .. } | GroupsError::Log(_) | GroupsError::Write(_) => {
+        GroupsError::Archive { .. } | GroupsError::Log(_) | GroupsError::Write(_) => {
             StatusCode::INSUFFICIENT_STORAGE
         }
         GroupsError::Name { .. }
         | GroupsError::Validators { .. }
         | GroupsError::Allowed { .. }
         | GroupsError::Mesh
-        | GroupsError::Told(_)
+        | GroupsError::Founding(_)
         | GroupsError::Ticket(_)
         | GroupsError::Beginning(_) => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }
 
-pub(super) fn unanswered(error: SubmitError) -> Problem {
+pub(super) fn submit_problem(error: SubmitError) -> Problem {
     let status = match error {
         SubmitError::Expired => StatusCode::GATEWAY_TIMEOUT,
         SubmitError::Busy => StatusCode::SERVICE_UNAVAILABLE,
@@ -247,5 +253,5 @@ pub(super) fn unanswered(error: SubmitError) -> Problem {
         SubmitError::Store(_) => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }

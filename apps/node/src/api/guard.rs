@@ -1,14 +1,14 @@
-//! Keeps web pages away from the interface.
+//! Protection against cross-site requests.
 //!
-//! A page in the operator's browser can send requests to loopback. Two checks refuse them, whether
-//! the interface asks for tokens or not:
+//! A page in the operator's browser can send requests to loopback. Three checks reject them,
+//! whether or not the API requires tokens:
 //!
-//! - `Host` must be `localhost`, an address, or a name from `api.hosts`. A page that has its own
-//!   name resolve to 127.0.0.1 (DNS rebinding) still sends its own name.
-//! - `Origin`, which browsers send with every request across sites that could change something,
-//!   must be absent or the interface itself.
-//! - `Sec-Fetch-Site`, which they send with images and links of other sites, too, must not say that
-//!   a page of another site asks. Links to the explorer are followed.
+//! - `Host` must be `localhost`, an IP address, or a name from `api.hosts`. A page whose name
+//!   resolves to 127.0.0.1 (DNS rebinding) still sends that name.
+//! - `Origin`, which browsers send with every state-changing cross-site request, must be absent or
+//!   the API's own.
+//! - `Sec-Fetch-Site`, which browsers also send for images and links, must not indicate another
+//!   site. Links to the explorer are exempt.
 
 use std::net::IpAddr;
 
@@ -34,7 +34,7 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let authority = uri.authority().map(|authority| authority.as_str());
     let host = authority.or_else(|| text(header::HOST)).unwrap_or_default();
-    if !is_allowed(name_of(host), allowed) {
+    if !is_allowed(host_name(host), allowed) {
         return Err("the Host header names a host that this interface doesn't answer to; use \
              localhost or an address, or add the name to api.hosts");
     }
@@ -44,13 +44,13 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
     }
     match text(header::ORIGIN) {
         None => Ok(()),
-        Some(origin) if is_own(origin, host) => Ok(()),
+        Some(origin) if is_same_origin(origin, host) => Ok(()),
         Some(_) => Err("requests from web pages of other origins are refused"),
     }
 }
 
-/// The host without its port, and an IPv6 address without its brackets.
-fn name_of(host: &str) -> &str {
+/// Strips the port, and the brackets of an IPv6 address, from a host.
+fn host_name(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
         None => host.split(':').next().unwrap_or_default(),
@@ -63,7 +63,7 @@ fn is_allowed(name: &str, allowed: &[String]) -> bool {
         || allowed.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
-fn is_own(origin: &str, host: &str) -> bool {
+fn is_same_origin(origin: &str, host: &str) -> bool {
     let bare = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
     bare.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
 }

@@ -8,64 +8,65 @@ use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Api, Health};
 
-/// How long a node may take to answer before it counts as stuck.
-const STUCK: Duration = Duration::from_secs(5);
+/// Time after which an unresponsive node counts as stuck.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes that the disk must have room for.
-const ROOM: u64 = 1 << 20;
+/// Free disk space required for readiness, in bytes.
+const MIN_FREE_SPACE: u64 = 1 << 20;
 
-type Answer = (StatusCode, Json<Health>);
+type HealthResponse = (StatusCode, Json<Health>);
 
-fn answer(reasons: Vec<String>) -> Answer {
+fn respond(reasons: Vec<String>) -> HealthResponse {
     let ok = reasons.is_empty();
     let status = if ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Health { ok, reasons }))
 }
 
 async fn network(api: &Api) -> Result<NetworkStatus, String> {
-    match tokio::time::timeout(STUCK, api.node().status()).await {
+    match tokio::time::timeout(LIVENESS_TIMEOUT, api.node().status()).await {
         Ok(Ok(status)) => Ok(status),
         Ok(Err(closed)) => Err(closed.to_string()),
-        Err(_) => Err(format!("the node has not answered for {STUCK:?}")),
+        Err(_) => Err(format!("the node has not answered for {LIVENESS_TIMEOUT:?}")),
     }
 }
 
-/// What only a restart can help: the node has stopped or is stuck, or a write to the disk has
-/// failed. Strangers may ask, so where its files are is said by the log alone.
-async fn ills(api: &Api) -> (Option<NetworkStatus>, Vec<String>) {
+/// Collects the failures that require a restart: a stopped or stuck node, or a failed disk write.
+/// The routes are unauthenticated, so file paths appear only in the log.
+async fn check_liveness(api: &Api) -> (Option<NetworkStatus>, Vec<String>) {
     let network = network(api).await;
     let written = api.node().store().health().map_err(|error| error.to_string());
-    let ills = [network.as_ref().err().cloned(), written.err()];
-    (network.ok(), ills.into_iter().flatten().collect())
+    let failures = [network.as_ref().err().cloned(), written.err()];
+    (network.ok(), failures.into_iter().flatten().collect())
 }
 
-/// Whether the node works, or only a restart can help: its tasks answer, and no write to the disk
-/// has failed.
+/// Liveness probe: succeeds if the node's tasks respond and no disk write has failed. Otherwise the
+/// node needs a restart.
 #[utoipa::path(get, path = "/health/live", responses(
     (status = 200, body = Health),
     (status = 503, description = "Restart it: it has stopped, is stuck, or can't write any more.",
         body = Health),
 ))]
-pub(super) async fn live(State(api): State<Api>) -> Answer {
-    answer(ills(&api).await.1)
+pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
+    respond(check_liveness(&api).await.1)
 }
 
-/// Whether the node can do its work: it is alive and isn't stopping, its disk has room, it listens
-/// if it was told to, and, if it has seeds, is connected to a peer.
+/// Readiness probe: succeeds if the node is live, isn't stopping, has free disk space, is listening
+/// (if configured to) and is connected to a peer (if it has seeds).
 #[utoipa::path(get, path = "/health/ready", responses(
     (status = 200, body = Health),
     (status = 503, description = "Not yet, or no longer.", body = Health),
 ))]
-pub(super) async fn ready(State(api): State<Api>) -> Answer {
-    let (network, mut reasons) = ills(&api).await;
-    if api.0.stopping.is_set() {
+pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
+    let (network, mut reasons) = check_liveness(&api).await;
+    if api.0.shutdown.is_set() {
         reasons.push("the node is stopping".to_owned());
     }
     let config = api.node().config();
-    if let Err(full @ CommitError::DiskFull { .. }) = api.node().store().check_room(ROOM) {
+    if let Err(full @ CommitError::DiskFull { .. }) = api.node().store().check_room(MIN_FREE_SPACE)
+    {
         reasons.push(full.to_string());
     }
-    // Strangers may ask: what helps is said by `aether status` and the log.
+    // This route is unauthenticated, so the remedy is left to `aether status` and the log.
     if api.node().access().is_some_and(|access| !access.is_in) {
         reasons.push("members of the mesh refuse this node".to_owned());
     }
@@ -78,19 +79,19 @@ pub(super) async fn ready(State(api): State<Api>) -> Answer {
             reasons.push(format!("not connected to any peer yet; {seeds} seeds are tried"));
         }
     }
-    answer(reasons)
+    respond(reasons)
 }
 
-/// The same as `/health/ready`.
+/// Alias of `/health/ready`.
 #[utoipa::path(get, path = "/health", responses(
     (status = 200, body = Health),
     (status = 503, description = "Not yet, or no longer.", body = Health),
 ))]
-pub(super) async fn health(state: State<Api>) -> Answer {
+pub(super) async fn health(state: State<Api>) -> HealthResponse {
     ready(state).await
 }
 
-/// Metrics of the node and of libp2p, in the OpenMetrics text format.
+/// Returns the metrics of the node and of libp2p, in the OpenMetrics text format.
 #[utoipa::path(get, path = "/metrics", operation_id = "getMetrics", responses(
     (status = 200, content_type = "application/openmetrics-text", body = String),
 ))]

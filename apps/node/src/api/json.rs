@@ -1,5 +1,4 @@
-//! JSON as the interface takes it: exactly; and as it gives what is CBOR, as RFC 8949, section 6.1
-//! advises.
+//! Lossless parsing of JSON bodies, and conversion of CBOR to JSON (RFC 8949, section 6.1).
 
 use axum::{
     body::{Body, Bytes},
@@ -12,30 +11,30 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Number, Value as Json};
 
 use super::Problem;
-use crate::exact;
+use crate::exact_json;
 
-/// A body of JSON whose values are kept: a number that would come out as another one is refused.
-pub(super) struct Exact<T>(pub(super) T);
+/// A JSON body extractor that rejects numbers which wouldn't round-trip.
+pub(super) struct ExactJson<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Exact<T> {
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for ExactJson<T> {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
         let (head, body) = request.into_parts();
         let whole = Request::from_parts(head.clone(), body);
         let bytes = Bytes::from_request(whole, state).await.map_err(|it| it.into_response())?;
-        // What is no JSON is refused as everywhere else.
+        // Reject invalid JSON in the same way as other routes.
         let again = Request::from_parts(head, Body::from(bytes.clone()));
         if let Err(refused) = axum::Json::<IgnoredAny>::from_request(again, state).await {
             return Err(refused.into_response());
         }
         let wrong = |error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error).into_response();
-        exact::read(&bytes).map(Self).map_err(wrong)
+        exact_json::read(&bytes).map(Self).map_err(wrong)
     }
 }
 
-/// What JSON can't say becomes what comes nearest: bytes are base64url without padding, keys are
-/// text, tags are left out, numbers beyond JSON's are `null`.
+/// Converts CBOR to the nearest JSON: bytes become unpadded base64url, keys become text, tags are
+/// dropped, and unrepresentable numbers become `null`.
 pub(super) fn from_cbor(value: Cbor) -> Json {
     match value {
         Cbor::Bool(value) => Json::Bool(value),

@@ -1,4 +1,4 @@
-//! Routes about ledgers: groups whose members keep accounts. Others join them as any group.
+//! Routes for ledgers: groups that maintain accounts. They are joined like any other group.
 
 mod blocks;
 mod events;
@@ -6,9 +6,9 @@ mod statement;
 
 use aether_consensus::{SubmitError, View};
 use aether_ledger::{
-    Account, Address, Beginning, CallError, Event, Ledger as Machine, Mempool, Pending, Prices,
-    Receipt, Refused, Staking, Transaction, TransactionId, Turned,
-    tokens::{News, Refusal, Tokens, holdings},
+    Account, Address, CallError, Event, GenesisConfig, Ledger as Machine, Mempool, MempoolError,
+    Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId,
+    tokens::{Refusal, Tokens, TransferEvent, holdings},
 };
 use aether_mesh::identity::peer_id;
 use axum::{
@@ -25,22 +25,22 @@ pub(super) use self::{blocks::*, events::*, statement::*};
 use super::{
     Api, Group, Ledger, LedgerAccount, LedgerPayment, LedgerPayments, LedgerStanding,
     LedgerTransaction, Ledgers, NewLedger, NewStaking, Problem,
-    groups::{found, in_time, octets, unanswered, undone},
+    groups::{found, group_problem, octets, submit_problem, with_deadline},
     services,
-    types::LedgerAsking as Asking,
+    types::LedgerQuery,
 };
 use crate::{
-    groups::{Begins, ProofFile, Proved, Taking},
-    output::told,
+    groups::{GroupEntry, InitialState, ProofFile, Proved},
+    output::error_chain,
 };
 
-/// Payments of a page, unless another number is asked for, and at most.
-const PAYMENTS: (usize, usize) = (50, 1000);
+/// Default and maximum number of payments per page.
+const PAYMENT_LIMITS: (usize, usize) = (50, 1000);
 
-/// Longest term of stakes, in seconds.
+/// Maximum staking term, in seconds.
 const MAX_TERM: u64 = 10 * 366 * 86_400;
 
-/// Founds a ledger, in whose group this node votes. Others take part with its group's ticket.
+/// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
 #[utoipa::path(post, path = "/v1/ledgers", request_body = NewLedger, responses(
     (status = 201, body = Group),
     (status = 409, description = "The node takes part in too many groups.", body = Problem),
@@ -60,7 +60,7 @@ pub(super) async fn create(
     }
     let prices = Prices { base: fee, byte: fee_per_byte, ..Prices::default() };
     let accounts = accounts.into_iter().collect();
-    let mut beginning = Beginning { prices, accounts, governor, ..Beginning::default() };
+    let mut beginning = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
     if let Some(NewStaking { founder, least, term_seconds, lost_percent: lost }) = staking {
         if group.validators != 1 {
             return Err(wrong(&"a ledger with staking begins with one validator"));
@@ -74,21 +74,21 @@ pub(super) async fn create(
         beginning.staking = Some(Staking { least, term, lost });
         beginning.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
-    // What can't be read again isn't founded.
-    let checked = Beginning::decode(&beginning.encode());
+    // Reject an initial state that can't be decoded again.
+    let checked = GenesisConfig::decode(&beginning.encode());
     checked.map_err(|error| wrong(&error))?;
-    found(&api, &group, Begins::Ledger(&beginning)).await
+    found(&api, &group, InitialState::Ledger(&beginning)).await
 }
 
-/// The ledgers that the node takes part in, and that have begun.
+/// Lists the node's ledgers that have started.
 #[utoipa::path(get, path = "/v1/ledgers", responses((status = 200, body = Ledgers)))]
 pub(super) async fn list(State(api): State<Api>) -> Json<Ledgers> {
     let all = api.groups().list().await;
-    let known = join_all(all.iter().map(described)).await;
+    let known = join_all(all.iter().map(describe)).await;
     Json(Ledgers { ledgers: known.into_iter().filter_map(Result::ok).collect() })
 }
 
-/// A ledger, as this node knows it: what it takes to sign a transaction, and who votes.
+/// Returns this node's view of a ledger: the parameters for signing, and the validators.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}",
     params(("ledger" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -100,17 +100,17 @@ pub(super) async fn show(
     State(api): State<Api>,
     Path(ledger): Path<String>,
 ) -> Result<Json<Ledger>, Problem> {
-    described(&api.groups().get(&ledger).await.map_err(undone)?).await.map(Json)
+    describe(&api.groups().get(&ledger).await.map_err(group_problem)?).await.map(Json)
 }
 
-async fn described(taking: &Taking) -> Result<Ledger, Problem> {
-    let group = taking.ledger().map_err(undone)?.group();
-    let status = group.status().await.map_err(unanswered)?;
+async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
+    let group = joined.ledger().map_err(group_problem)?.group();
+    let status = group.status().await.map_err(submit_problem)?;
     let prices = group.query_local(|ledger, _| ledger.beginning().prices);
-    let Prices { base, byte, work, .. } = prices.await.map_err(unanswered)?;
+    let Prices { base, byte, work, .. } = prices.await.map_err(submit_problem)?;
     Ok(Ledger {
         id: group.id().to_string(),
-        name: taking.name().to_owned(),
+        name: joined.name().to_owned(),
         height: status.height,
         root: status.root.to_string(),
         fee: base,
@@ -120,13 +120,13 @@ async fn described(taking: &Taking) -> Result<Ledger, Problem> {
     })
 }
 
-/// What an account has. It is linearizable, for which a quorum of validators has to answer; with
-/// `local` it is what this node has, which may be old.
+/// Returns an account's balances. The read is linearizable and needs a quorum of validators; with
+/// `local` it returns this node's state, which may be stale.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("address" = String, Path, description = "The account's address."),
-        Asking,
+        LedgerQuery,
     ),
     responses(
         (status = 200, body = LedgerAccount),
@@ -137,10 +137,10 @@ async fn described(taking: &Taking) -> Result<Ledger, Problem> {
 pub(super) async fn account(
     State(api): State<Api>,
     Path((ledger, address)): Path<(String, String)>,
-    Query(asking): Query<Asking>,
+    Query(query): Query<LedgerQuery>,
 ) -> Result<Json<LedgerAccount>, Problem> {
-    let address = address_of(&address)?;
-    let found = ask(&api, &ledger, asking, move |ledger, view| {
+    let address = parse_address(&address)?;
+    let found = read_state(&api, &ledger, query, move |ledger, view| {
         let Account { nonce, coins } = ledger.account(view, &address);
         let (tokens, height) = (holdings(view, &address), view.height());
         LedgerAccount { address, coins, tokens, nonce, height }
@@ -148,15 +148,15 @@ pub(super) async fn account(
     found.await.map(Json)
 }
 
-/// Which payments.
+/// Query parameters for a page of payments.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Paging {
+pub(super) struct PaymentsQuery {
     before: Option<String>,
     limit: Option<usize>,
 }
 
-/// What an account has paid and got, newest first, as this node knows it.
+/// Lists an account's outgoing and incoming payments known to this node, newest first.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/payments",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -172,18 +172,18 @@ pub(super) struct Paging {
 pub(super) async fn payments(
     State(api): State<Api>,
     Path((ledger, address)): Path<(String, String)>,
-    Query(Paging { before, limit }): Query<Paging>,
+    Query(PaymentsQuery { before, limit }): Query<PaymentsQuery>,
 ) -> Result<Json<LedgerPayments>, Problem> {
-    let address = address_of(&address)?;
+    let address = parse_address(&address)?;
     let place = |text: &str| {
         let (height, number) = text.split_once('/')?;
         Some((height.parse().ok()?, number.parse().ok()?))
     };
     let wrong = || Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "`before` is `next` of a page");
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
-    let limit = limit.unwrap_or(PAYMENTS.0).clamp(1, PAYMENTS.1);
-    let asking = Asking { local: true, deadline_seconds: None };
-    let events = ask(&api, &ledger, asking, move |ledger, view| {
+    let limit = limit.unwrap_or(PAYMENT_LIMITS.0).clamp(1, PAYMENT_LIMITS.1);
+    let query = LedgerQuery { local: true, deadline_seconds: None };
+    let events = read_state(&api, &ledger, query, move |ledger, view| {
         ledger.newest(view, address.as_bytes(), before, limit + 1)
     });
     let mut events = events.await?;
@@ -195,17 +195,17 @@ pub(super) async fn payments(
 }
 
 fn payment(event: &Event) -> Option<LedgerPayment> {
-    let News { from, to, token, amount } = event.read()?;
+    let TransferEvent { from, to, token, amount } = event.read()?;
     Some(LedgerPayment { id: event.id, height: event.place.0, from, to, amount, token })
 }
 
-/// A proof of what an account has in coins, which `aether ledger verify` checks without a node, by
-/// the group's ticket alone. It waits for the next final block.
+/// Returns a proof of an account's coin balance, after waiting for the next final block. `aether
+/// ledger verify` checks it without a node, using only the group's ticket.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/proof",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("address" = String, Path, description = "The account's address."),
-        Asking,
+        LedgerQuery,
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
@@ -216,48 +216,49 @@ fn payment(event: &Event) -> Option<LedgerPayment> {
 pub(super) async fn prove(
     State(api): State<Api>,
     Path((ledger, address)): Path<(String, String)>,
-    Query(Asking { deadline_seconds, .. }): Query<Asking>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    proved(&api, &ledger, Account::row(&address_of(&address)?), deadline_seconds).await
+    row_proof(&api, &ledger, Account::row(&parse_address(&address)?), deadline_seconds).await
 }
 
-/// A proof of a row, and what leads from the genesis to those who signed it.
-async fn proved(
+/// Returns a proof of a row, with the handovers from the genesis to its signers.
+async fn row_proof(
     api: &Api,
     ledger: &str,
     key: Vec<u8>,
     deadline_seconds: Option<f64>,
 ) -> Result<impl IntoResponse + use<>, Problem> {
-    let taking = api.groups().get(ledger).await.map_err(undone)?;
-    let group = taking.ledger().map_err(undone)?.group();
-    let proof = in_time(deadline_seconds, group.prove_row(&key)).await?;
-    let handovers = group.handovers().await.map_err(unanswered)?;
+    let joined = api.groups().get(ledger).await.map_err(group_problem)?;
+    let group = joined.ledger().map_err(group_problem)?.group();
+    let proof = with_deadline(deadline_seconds, group.prove_row(&key)).await?;
+    let handovers = group.handovers().await.map_err(submit_problem)?;
     Ok(octets(ProofFile::new(Proved::Row { key, proof }, handovers).encode()))
 }
 
-/// How a transaction is submitted.
+/// Query parameters for submitting a transaction.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Submitting {
+pub(super) struct SubmitQuery {
     deadline_seconds: Option<f64>,
     once: bool,
-    /// It says nothing here, and is taken as ever.
+    /// Ignored; accepted for compatibility.
     #[serde(rename = "local")]
     _local: bool,
 }
 
-/// Submits a signed transaction, in its binary form. It answers when that is final, or 202 if it
-/// isn't after `deadline_seconds`; 0 answers at once. Submitting it again does no harm: it takes
-/// effect once.
+/// Submits a signed transaction in binary form. Responds once it is final, or with 202 after
+/// `deadline_seconds` (immediately for 0). Resubmitting is safe: a transaction takes effect once.
 ///
-/// A transaction whose `expires` is 2^63 or more is a request: those bits tell it from others that
-/// look alike, so draw them for each payment. 412 says that another transaction has taken its nonce
-/// and that it will never take effect: sign it again, with the account's next. After an answer that
-/// was lost, or of another status than 4xx, submit the very same again until you are told more.
+/// A transaction whose `expires` is 2^63 or more is a request. That value distinguishes it from
+/// otherwise identical requests, so choose it at random for each payment. 412 means that another
+/// transaction has used its nonce and it will never take effect: sign it again with the account's
+/// next nonce. After a lost response or any status other than 4xx, resubmit the identical
+/// transaction until you learn the outcome.
 ///
-/// With `once` a request that the account has made before is found, and not made again, though its
-/// nonce is another. Give it the least fee, by which it is found, and derive its `expires` from
-/// what it is for, such as an invoice's number: then it counts once, whoever submits it and when.
+/// With `once`, a request that the account has already made is returned rather than repeated, even
+/// if its nonce differs. Use the minimum fee, which the lookup depends on, and derive `expires`
+/// from the purpose, such as an invoice number. The request then takes effect once, regardless of
+/// who submits it and when.
 #[utoipa::path(post, path = "/v1/ledgers/{ledger}/transactions",
     operation_id = "submitLedgerTransaction",
     params(
@@ -282,32 +283,32 @@ pub(super) struct Submitting {
 pub(super) async fn submit(
     State(api): State<Api>,
     Path(ledger): Path<String>,
-    Query(Submitting { deadline_seconds, once, .. }): Query<Submitting>,
+    Query(SubmitQuery { deadline_seconds, once, .. }): Query<SubmitQuery>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<LedgerTransaction>), Problem> {
     let transaction = Transaction::decode(&body);
     let transaction = transaction
-        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, told(&error)))?;
+        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
     let is_request = transaction.is_request();
     if once && !is_request {
         let detail = "`once` is for requests: give the transaction an `expires` of 2^63 or more";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?;
     let deadline = deadline_seconds.unwrap_or(10.0);
-    let taking = async {
+    let joined = async {
         match once {
             true => mempool.submit_once(transaction).await,
             false => mempool.submit(transaction).await,
         }
     };
-    // What seems to have no effect is looked at again once others have told their newest, and it
-    // takes a while to look through what a busy account has done.
-    let patience = if once { deadline.max(10.0) } else { 10.0 };
-    let taken = tokio::time::timeout(services::deadline(patience), taking).await;
-    let taken = taken.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
-    let pending = taken.map_err(|error| refused(&error, is_request))?;
+    // A seemingly ineffective transaction is rechecked once peers have reported their latest state,
+    // and searching a busy account's history takes a while.
+    let timeout = if once { deadline.max(10.0) } else { 10.0 };
+    let accepted = tokio::time::timeout(services::deadline(timeout), joined).await;
+    let accepted = accepted.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
+    let pending = accepted.map_err(|error| call_problem(&error, is_request))?;
     let id = *pending.id();
     match tokio::time::timeout(services::deadline(deadline), pending.wait()).await {
         Err(_) => {
@@ -319,12 +320,11 @@ pub(super) async fn submit(
             let standing = LedgerStanding::Final { height, time_ms };
             Ok((StatusCode::OK, Json(LedgerTransaction { id, standing })))
         }
-        Ok(Err(error)) => Err(refused(&error, is_request)),
+        Ok(Err(error)) => Err(call_problem(&error, is_request)),
     }
 }
 
-/// What became of a transaction: one that is final, or that this node was asked to submit not long
-/// ago.
+/// Returns the status of a transaction that is final or was recently submitted to this node.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -338,14 +338,14 @@ pub(super) async fn transaction(
     State(api): State<Api>,
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<Json<LedgerTransaction>, Problem> {
-    let id = transaction_of(&name)?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let found = taking.ledger().map_err(undone)?.find(&id).await.map_err(unanswered)?;
-    let standing = standing(&found.ok_or_else(|| unknown(&name))?);
+    let id = parse_id(&name)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let found = joined.ledger().map_err(group_problem)?.find(&id).await.map_err(submit_problem)?;
+    let standing = transaction_status(&found.ok_or_else(|| unknown(&name))?);
     Ok(Json(LedgerTransaction { id, standing }))
 }
 
-fn transaction_of(name: &str) -> Result<TransactionId, Problem> {
+fn parse_id(name: &str) -> Result<TransactionId, Problem> {
     name.parse().map(TransactionId).map_err(|_| unknown(name))
 }
 
@@ -354,13 +354,13 @@ fn unknown(name: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
-/// A proof that a transaction took effect, and in which block, or that it didn't yet. It is checked
-/// like that of an account, and waits for the next final block.
+/// Returns a proof that a transaction took effect, and in which block, or that it hasn't yet. Waits
+/// for the next final block. It is verified like an account proof.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}/proof",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("id" = String, Path, description = "The transaction's name."),
-        Asking,
+        LedgerQuery,
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
@@ -370,55 +370,53 @@ fn unknown(name: &str) -> Problem {
 pub(super) async fn prove_transaction(
     State(api): State<Api>,
     Path((ledger, name)): Path<(String, String)>,
-    Query(Asking { deadline_seconds, .. }): Query<Asking>,
+    Query(LedgerQuery { deadline_seconds, .. }): Query<LedgerQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    proved(&api, &ledger, Receipt::row(&transaction_of(&name)?), deadline_seconds).await
+    row_proof(&api, &ledger, Receipt::row(&parse_id(&name)?), deadline_seconds).await
 }
 
-fn standing(pending: &Pending<Tokens>) -> LedgerStanding {
+fn transaction_status(pending: &Pending<Tokens>) -> LedgerStanding {
     match pending.outcome() {
         None => LedgerStanding::Waiting,
         Some(Ok(receipt)) => {
             LedgerStanding::Final { height: receipt.height, time_ms: receipt.time }
         }
-        Some(Err(error)) => LedgerStanding::Refused { why: told(&*error) },
+        Some(Err(error)) => LedgerStanding::Refused { why: error_chain(&*error) },
     }
 }
 
-/// Why a transaction has had no effect, or may have had none. Whoever submits a request is told
-/// whether to submit it again, or to sign it again.
-fn refused(error: &CallError<Refusal>, is_request: bool) -> Problem {
+/// Maps the error of a failed or indeterminate transaction to a problem. For a request, the status
+/// tells the client whether to resubmit it or sign it again.
+fn call_problem(error: &CallError<Refusal>, is_request: bool) -> Problem {
     match error {
-        CallError::Group(error) => unanswered(error.clone()),
-        CallError::Turned(Turned::Full) => Problem::busy(error),
+        CallError::Group(error) => submit_problem(error.clone()),
+        CallError::Turned(MempoolError::Full) => Problem::busy(error),
         CallError::Refused(Refused::Used { .. }) if is_request => {
             Problem::new(StatusCode::PRECONDITION_FAILED, error)
         }
-        CallError::Turned(Turned::Going { .. } | Turned::Taken { .. } | Turned::Replaced)
-            if is_request =>
-        {
-            Problem::busy(error)
-        }
-        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, told(error)),
+        CallError::Turned(
+            MempoolError::Going { .. } | MempoolError::Taken { .. } | MempoolError::Replaced,
+        ) if is_request => Problem::busy(error),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(error)),
     }
 }
 
-fn address_of(text: &str) -> Result<Address, Problem> {
+fn parse_address(text: &str) -> Result<Address, Problem> {
     text.parse().map_err(|error: aether_ledger::AddressError| {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
     })
 }
 
-async fn ask<T: Send + 'static>(
+async fn read_state<T: Send + 'static>(
     api: &Api,
     ledger: &str,
-    Asking { local, deadline_seconds }: Asking,
-    ask: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
+    LedgerQuery { local, deadline_seconds }: LedgerQuery,
+    read: impl FnOnce(&Machine<Tokens>, &View<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let taking = api.groups().get(ledger).await.map_err(undone)?;
-    let group = taking.ledger().map_err(undone).map(Mempool::group)?;
+    let joined = api.groups().get(ledger).await.map_err(group_problem)?;
+    let group = joined.ledger().map_err(group_problem).map(Mempool::group)?;
     match local {
-        true => group.query_local(ask).await.map_err(unanswered),
-        false => in_time(deadline_seconds, group.query(ask)).await,
+        true => group.query_local(read).await.map_err(submit_problem),
+        false => with_deadline(deadline_seconds, group.query(read)).await,
     }
 }

@@ -1,4 +1,4 @@
-//! What bodies come as, and leave as: their types and how they are packed.
+//! Media types and compression of request and response bodies.
 
 use std::{
     io,
@@ -27,42 +27,43 @@ use tower_http::{
 
 use super::Problem;
 
-/// Shortest answer that is packed, in bytes.
-const MIN_PACKED: u16 = 1024;
-/// To how many times its size a body may unpack, beside [`SPARE`]. Texts and logs come to 20.
-const MAX_GROWTH: u64 = 200;
-/// Bytes that any body may unpack to.
-const SPARE: u64 = 16 << 20;
+/// Minimum size of a response that is compressed, in bytes.
+const MIN_COMPRESS_SIZE: u16 = 1024;
+/// Maximum decompression ratio, in addition to [`ALLOWANCE`]. Texts and logs reach 20.
+const MAX_RATIO: u64 = 200;
+/// Decompressed bytes that every body is allowed, regardless of the ratio.
+const ALLOWANCE: u64 = 16 << 20;
 
-/// Bytes of a packed body that have come.
+/// The number of compressed body bytes received so far.
 #[derive(Clone, Debug, Default)]
-struct Packed(Arc<AtomicU64>);
+struct WireBytes(Arc<AtomicU64>);
 
-/// Packs answers as gzip for those who take it. Blobs, archives and streams of events go as they
-/// are: the first are often packed already, and the last must not wait.
-pub(super) fn packing() -> CompressionLayer<impl Predicate> {
-    let worth = SizeAbove::new(MIN_PACKED)
+/// Compresses responses for clients that accept gzip. Skips blobs and archives, which are often
+/// compressed already, and event streams, which must not be delayed.
+pub(super) fn compression() -> CompressionLayer<impl Predicate> {
+    let worth = SizeAbove::new(MIN_COMPRESS_SIZE)
         .and(NotForContentType::SSE)
         .and(NotForContentType::const_new("application/octet-stream"));
     CompressionLayer::new().compress_when(worth)
 }
 
-/// Unpacks what comes as gzip.
-pub(super) fn unpacking() -> RequestDecompressionLayer {
+/// Decompresses gzip request bodies.
+pub(super) fn decompression() -> RequestDecompressionLayer {
     RequestDecompressionLayer::new()
 }
 
-/// Has handlers see types as they are registered, in lower case, though they may come in any (RFC
-/// 9110, section 8.3.1), and refuses what can't be unpacked.
-pub(super) async fn known(mut request: Request, next: Next) -> Response {
+/// Middleware that lowercases the media type, which is case-insensitive (RFC 9110, section 8.3.1),
+/// and rejects unsupported content encodings.
+pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
     let headers = request.headers_mut();
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    if let Some(kind) = kind.map(in_lower_case) {
+    if let Some(kind) = kind.map(lowercase_type) {
         let kind = HeaderValue::from_str(&kind).expect("it was a header's value before");
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let packed = headers.get(header::CONTENT_ENCODING).map(|it| it.as_bytes().to_ascii_lowercase());
-    match packed.as_deref() {
+    let encoding =
+        headers.get(header::CONTENT_ENCODING).map(|it| it.as_bytes().to_ascii_lowercase());
+    match encoding.as_deref() {
         None => next.run(request).await,
         Some(b"" | b"identity") => {
             headers.remove(header::CONTENT_ENCODING);
@@ -70,7 +71,7 @@ pub(super) async fn known(mut request: Request, next: Next) -> Response {
         }
         Some(b"gzip" | b"x-gzip") => {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            next.run(counted(request)).await
+            next.run(count_bytes(request)).await
         }
         Some(_) => {
             let detail = "the body's Content-Encoding isn't known: send it as gzip, or as it is";
@@ -80,24 +81,24 @@ pub(super) async fn known(mut request: Request, next: Next) -> Response {
     }
 }
 
-/// A type without its parameters, whose values may not be changed, in lower case.
-fn in_lower_case(kind: &str) -> String {
+/// Lowercases a media type but not its parameters, whose values must be preserved.
+fn lowercase_type(kind: &str) -> String {
     let (name, parameters) = kind.split_at(kind.find(';').unwrap_or(kind.len()));
     name.trim().to_ascii_lowercase() + parameters
 }
 
-fn counted(mut request: Request) -> Request {
-    let Packed(come) = request.extensions_mut().get_or_insert_default::<Packed>().clone();
+fn count_bytes(mut request: Request) -> Request {
+    let WireBytes(received) = request.extensions_mut().get_or_insert_default::<WireBytes>().clone();
     request.map(|body| {
         let count = move |piece: &Result<Bytes, _>| {
-            come.fetch_add(piece.as_ref().map_or(0, |it| it.len() as u64), Relaxed);
+            received.fetch_add(piece.as_ref().map_or(0, |it| it.len() as u64), Relaxed);
         };
         Body::from_stream(body.into_data_stream().inspect(count))
     })
 }
 
-/// One message in JSON, as clients send by themselves, is a list of one line.
-pub(super) async fn as_line(mut request: Request) -> Request {
+/// Treats a JSON body, which clients send by default, as a single line of NDJSON.
+pub(super) async fn json_as_ndjson(mut request: Request) -> Request {
     let kind = request.headers_mut().get_mut(header::CONTENT_TYPE);
     if let Some(kind) = kind.filter(|kind| kind.as_bytes().starts_with(b"application/json")) {
         *kind = HeaderValue::from_static("application/x-ndjson");
@@ -105,18 +106,18 @@ pub(super) async fn as_line(mut request: Request) -> Request {
     request
 }
 
-/// Ends a body that unpacks to far more than was sent.
-pub(super) async fn bounded(mut request: Request, next: Next) -> Response {
-    let Some(Packed(come)) = request.extensions_mut().remove() else {
+/// Middleware that aborts a body whose decompression ratio is excessive.
+pub(super) async fn limit_ratio(mut request: Request, next: Next) -> Response {
+    let Some(WireBytes(received)) = request.extensions_mut().remove() else {
         return next.run(request).await;
     };
     let mut grown = 0;
     let check = move |piece: Result<Bytes, axum::Error>| {
         let piece = piece.map_err(io::Error::other)?;
         grown += piece.len() as u64;
-        if grown > SPARE + come.load(Relaxed).saturating_mul(MAX_GROWTH) {
+        if grown > ALLOWANCE + received.load(Relaxed).saturating_mul(MAX_RATIO) {
             let detail =
-                format!("it unpacks to more than {MAX_GROWTH} times its size: send it as it is");
+                format!("it unpacks to more than {MAX_RATIO} times its size: send it as it is");
             return Err(io::Error::other(detail));
         }
         Ok(piece)
@@ -136,7 +137,7 @@ mod tests {
             ("TEXT/Plain ; Charset=UTF-8", "text/plain; Charset=UTF-8"),
             ("Multipart/Form-Data; boundary=AbC", "multipart/form-data; boundary=AbC"),
         ] {
-            assert_eq!(in_lower_case(kind), expected);
+            assert_eq!(lowercase_type(kind), expected);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Routes about the node itself and its peers.
+//! Routes for the node itself and its peers.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use futures::{Stream, stream};
 use super::{Api, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerPath, PeerState, Problem, Status};
 use crate::{
     config::parse_address,
-    doctor::{self, Facts, Relayed},
+    doctor::{self, Facts, RelayFacts},
 };
 
-/// The node as it is now.
+/// Returns the node's current status.
 #[utoipa::path(get, path = "/v1/status", responses(
     (status = 200, body = Status),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -43,18 +43,18 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Json<Status>, Probl
     }))
 }
 
-/// What the node's network allows, and what to do about each thing, in words. It is judged by what
-/// the node has seen; nothing is sent to find out.
+/// Diagnoses the node's connectivity, with advice for each finding. The diagnosis is based on past
+/// observations; no probes are sent.
 #[utoipa::path(get, path = "/v1/doctor", responses(
     (status = 200, body = Diagnosis),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn doctor(State(api): State<Api>) -> Result<Json<Diagnosis>, Problem> {
-    let facts = Facts::of(api.node(), Some(api.spaces())).await?;
-    Ok(Json(doctor::judge(&facts)))
+    let facts = Facts::collect(api.node(), Some(api.spaces())).await?;
+    Ok(Json(doctor::diagnose(&facts)))
 }
 
-/// Members of the mesh and connected peers, in one list by peer id.
+/// Lists mesh members and connected peers together, ordered by peer id.
 #[utoipa::path(get, path = "/v1/peers", responses(
     (status = 200, body = Vec<Peer>),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -69,15 +69,15 @@ fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {
     let symmetric: BTreeMap<PeerId, Option<bool>> =
         members.iter().map(|member| (member.peer, member.is_symmetric)).collect();
     let mut peers: BTreeMap<PeerId, Peer> =
-        members.into_iter().map(|member| (member.peer, of_member(member))).collect();
+        members.into_iter().map(|member| (member.peer, from_member(member))).collect();
     for connection in network.connections {
-        let relayed = connection.relayed.then(|| Relayed {
+        let relayed = connection.relayed.then(|| RelayFacts {
             own: network.reachability,
             is_symmetric: symmetric.get(&connection.peer).copied().flatten(),
             udp: network.outward.udp,
             failed: (connection.failed_punches, connection.last_punch),
         });
-        let peer = peers.entry(connection.peer).or_insert_with(|| stranger(&connection));
+        let peer = peers.entry(connection.peer).or_insert_with(|| from_connection(&connection));
         peer.connected = true;
         peer.direction = Some(connection.direction);
         peer.relayed = Some(connection.relayed);
@@ -96,7 +96,7 @@ fn join(members: Vec<Member>, network: NetworkStatus) -> Vec<Peer> {
     peers.into_values().collect()
 }
 
-fn of_member(member: Member) -> Peer {
+fn from_member(member: Member) -> Peer {
     Peer {
         peer: member.peer,
         state: if member.suspect { PeerState::Suspect } else { PeerState::Alive },
@@ -117,7 +117,7 @@ fn of_member(member: Member) -> Peer {
     }
 }
 
-fn stranger(connection: &Connection) -> Peer {
+fn from_connection(connection: &Connection) -> Peer {
     Peer {
         peer: connection.peer,
         state: PeerState::Connected,
@@ -138,9 +138,9 @@ fn stranger(connection: &Connection) -> Peer {
     }
 }
 
-/// Takes an address for a seed from now on, and dials it if peers are still looked for.
+/// Adds an address as a seed, and dials it if the node still needs peers.
 ///
-/// The answer comes before the connection: `/v1/peers` tells whether it was made.
+/// Responds before the connection is established; check `/v1/peers` for the result.
 #[utoipa::path(post, path = "/v1/peers/dial", request_body = Dial, responses(
     (status = 202, description = "The address will be tried."),
     (status = 422, description = "It is no address.", body = Problem),
@@ -156,7 +156,7 @@ pub(super) async fn dial(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Changes among the members from now on, as server-sent events named `joined`, `updated`, `left`,
+/// Streams future membership changes as server-sent events named `joined`, `updated`, `left`,
 /// `failed` and `missed`. Comments keep an idle stream alive.
 #[utoipa::path(get, path = "/v1/members/events", responses(
     (status = 200, content_type = "text/event-stream", body = MemberChange),
@@ -165,7 +165,7 @@ pub(super) async fn dial(
 pub(super) async fn member_events(
     State(api): State<Api>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
+    let permit = api.stream_permit()?;
     let changes = stream::unfold(api.node().member_events(), |mut events| async move {
         loop {
             if let Some(change) = change(events.next().await?) {
@@ -183,7 +183,7 @@ fn change(event: MemberEvent) -> Option<(&'static str, MemberChange)> {
         MemberEvent::Left(peer) => ("left", MemberChange::Left { peer }),
         MemberEvent::Failed(peer) => ("failed", MemberChange::Failed { peer }),
         MemberEvent::Missed(count) => ("missed", MemberChange::Missed { count }),
-        // Kinds of a later release of the library have no name here yet.
+        // Skip event kinds added by later releases of the library.
         _ => return None,
     })
 }

@@ -1,8 +1,7 @@
-//! The OpenAPI document, as generators of clients and their users read it.
+//! Post-processing of the OpenAPI document, for client generators and their users.
 //!
-//! Each handler describes itself. What holds for all of them is said here, once and by rules: what
-//! an operation is called and of which part it is, what it may answer beside its own answers, and
-//! what bodies that are no JSON look like.
+//! Each handler describes itself. This module derives the common parts by rule: operation ids and
+//! tags, generic error responses, and the schemas of non-JSON bodies.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +13,8 @@ use super::{Api, Level};
 
 type Object = Map<String, Value>;
 
-/// The parts, and what they are about.
-const PARTS: [(&str, &str); 13] = [
+/// The operation tags and their descriptions.
+const TAGS: [(&str, &str); 13] = [
     ("access", "Who is in a closed mesh."),
     ("blobs", "Content by its hash."),
     ("cdn", "The sites that the node serves."),
@@ -31,13 +30,13 @@ const PARTS: [(&str, &str); 13] = [
     ("topics", "Messages to all who listen."),
 ];
 
-/// What the whole interface has in common.
+/// The description of the API as a whole.
 const ABOUT: &str = "The local interface of a running node.\n\nErrors are problem documents (RFC \
     9457). Answers have entity tags: sent back as `If-None-Match`, they have an answer of 304 if \
     nothing changed. Bodies may be packed as gzip. An event stream goes on behind the event whose \
     id is sent as `Last-Event-ID`, where events have ids. 503 comes with `Retry-After`.";
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, body = serde_json::Value)))]
 pub(super) async fn document(
     State(api): State<Api>,
@@ -45,21 +44,21 @@ pub(super) async fn document(
     ([("content-type", "application/json")], api.0.openapi.clone())
 }
 
-/// The document that the handlers' own descriptions make.
+/// Completes and serializes the document generated from the handlers.
 pub(super) fn finish(mut openapi: OpenApi) -> String {
     openapi.info.title = "Aether node".to_owned();
     openapi.info.version = env!("CARGO_PKG_VERSION").to_owned();
     openapi.info.description = Some(ABOUT.to_owned());
-    // Only parameters name it, which aren't searched for schemas.
+    // `Level` is used only by parameters, which aren't searched for schemas.
     let components = openapi.components.get_or_insert_default();
     components.schemas.insert("Level".to_owned(), Level::schema());
     let mut document = serde_json::to_value(openapi).expect("it is made of plain strings and maps");
     let tag = |(name, description)| json!({ "name": name, "description": description });
-    document["tags"] = PARTS.into_iter().map(tag).collect();
-    let taken = taken(&document);
+    document["tags"] = TAGS.into_iter().map(tag).collect();
+    let inputs = request_schemas(&document);
     for (name, schema) in object(&mut document["components"]["schemas"]) {
-        if !taken.contains(name) {
-            require(schema);
+        if !inputs.contains(name) {
+            require_nullable(schema);
         }
     }
     flatten(object(&mut document["components"]["schemas"]));
@@ -78,13 +77,13 @@ fn object(value: &mut Value) -> &mut Object {
 fn complete(path: &str, method: &str, operation: &mut Object) {
     let given = operation["operationId"].as_str().filter(|id| id.contains(char::is_uppercase));
     let is_stream = operation["responses"]["200"]["content"].get("text/event-stream").is_some();
-    let name = given.map_or_else(|| name(path, method, is_stream), str::to_owned);
+    let name = given.map_or_else(|| operation_id(path, method, is_stream), str::to_owned);
     operation.insert("operationId".to_owned(), name.into());
-    operation.insert("tags".to_owned(), json!([part(path)]));
+    operation.insert("tags".to_owned(), json!([tag_for(path)]));
     let has_body = operation.contains_key("requestBody");
     if has_body {
         operation["requestBody"]["required"] = true.into();
-        contents(&mut operation["requestBody"]);
+        fix_content(&mut operation["requestBody"]);
     }
     if is_conditional(path, method) {
         let of = |name: &str, about: &str| {
@@ -102,20 +101,20 @@ fn complete(path: &str, method: &str, operation: &mut Object) {
     let responses = object(&mut operation["responses"]);
     for (status, what) in failures(path, method, has_body, has_parameters) {
         responses.entry(status).or_insert_with(|| {
-            let problem = json!({ "schema": link("Problem") });
+            let problem = json!({ "schema": schema_ref("Problem") });
             json!({ "description": what, "content": { "application/problem+json": problem } })
         });
     }
     for (status, response) in responses {
-        let said = response["description"].as_str().unwrap_or_default();
-        if said.is_empty() {
+        let description = response["description"].as_str().unwrap_or_default();
+        if description.is_empty() {
             response["description"] = success(status).into();
         }
-        contents(response);
+        fix_content(response);
     }
 }
 
-/// Whether a request may say on what it depends.
+/// Whether the operation supports preconditions.
 fn is_conditional(path: &str, method: &str) -> bool {
     let ends = ["/maps/{map}/{key}", "/text", "/splices"];
     method != "get" && ends.iter().any(|end| path.ends_with(end))
@@ -131,7 +130,7 @@ const fn success(status: &str) -> &'static str {
     }
 }
 
-/// What any request of this kind may be answered.
+/// Returns the error responses common to all operations of this kind.
 fn failures(
     path: &str,
     method: &str,
@@ -156,9 +155,9 @@ fn failures(
     .filter_map(|(may_be, status, what)| may_be.then_some((status, what)))
 }
 
-/// Says of bodies what they are: problems have a type of their own, and what is no JSON is octets
+/// Fixes up body descriptions: problems have their own media type, and non-JSON bodies are binary
 /// or text.
-fn contents(of: &mut Value) {
+fn fix_content(of: &mut Value) {
     let Some(contents) = of.get_mut("content").and_then(Value::as_object_mut) else { return };
     for (kind, mut content) in std::mem::take(contents) {
         let is_problem = content["schema"]["$ref"] == "#/components/schemas/Problem";
@@ -176,33 +175,33 @@ fn contents(of: &mut Value) {
     }
 }
 
-fn part(path: &str) -> &str {
+fn tag_for(path: &str) -> &str {
     let mut parts = path.split('/').filter(|part| !part.is_empty());
     let inner = parts.clone().find(|part| matches!(*part, "documents" | "presence"));
     match parts.next() {
-        Some("v1") => inner.or(parts.next()).filter(|part| PARTS.iter().any(|it| it.0 == *part)),
+        Some("v1") => inner.or(parts.next()).filter(|part| TAGS.iter().any(|it| it.0 == *part)),
         _ => Some("health"),
     }
     .unwrap_or("node")
 }
 
-/// What a function of a client is called: what it does, and then to what, as the path says it.
+/// Derives an operation id, a generated client's function name: a verb, then the path's nouns.
 ///
 /// `GET /v1/blobs` is `listBlobs`, and `POST /v1/spaces/{space}/close` is `closeSpace`.
-fn name(path: &str, method: &str, is_stream: bool) -> String {
+fn operation_id(path: &str, method: &str, is_stream: bool) -> String {
     let parts: Vec<&str> = path.split('/').filter(|it| !it.is_empty() && *it != "v1").collect();
     let (last, before) = parts.split_last().expect("each path has a part");
     let mut words: Vec<&str> = Vec::new();
     for (at, part) in before.iter().enumerate() {
         match part.strip_prefix('{') {
-            // The part before it says what it is, unless that is a name, too.
+            // The previous segment names the resource, unless it is a parameter too.
             Some(name) if parts[at - 1].starts_with('{') => words.push(name.trim_end_matches('}')),
             Some(_) => {}
-            None => words.push(one(part)),
+            None => words.push(singular(part)),
         }
     }
     let is_name = last.starts_with('{');
-    let is_list = !is_name && one(last) != *last;
+    let is_list = !is_name && singular(last) != *last;
     let mut what = last.split('.').next().unwrap_or(last);
     if is_name {
         let is_second = before.last().is_some_and(|it| it.starts_with('{'));
@@ -217,13 +216,13 @@ fn name(path: &str, method: &str, is_stream: bool) -> String {
         _ if is_name || is_list => "create",
         _ => std::mem::take(&mut what),
     };
-    let what = if method == "get" { what } else { one(what) };
+    let what = if method == "get" { what } else { singular(what) };
     let words = words.into_iter().chain([what]).filter(|word| !word.is_empty());
     verb.to_owned() + &words.map(capitalized).collect::<String>()
 }
 
-/// One of what a word names several of.
-fn one(word: &str) -> &str {
+/// Returns the singular of a word.
+fn singular(word: &str) -> &str {
     let is_one = ["ss", "us", "is"].iter().any(|end| word.ends_with(end));
     word.strip_suffix('s').filter(|_| !is_one).unwrap_or(word)
 }
@@ -233,8 +232,8 @@ fn capitalized(word: &str) -> String {
     first.to_uppercase() + rest
 }
 
-/// The schemas of what is sent to the node.
-fn taken(document: &Value) -> BTreeSet<String> {
+/// Returns the names of the schemas used in request bodies.
+fn request_schemas(document: &Value) -> BTreeSet<String> {
     let paths = document["paths"].as_object().into_iter().flatten();
     let operations = paths.filter_map(|(_, item)| item.as_object()).flatten();
     let mut left: Vec<&Value> = operations.filter_map(|(_, it)| it.get("requestBody")).collect();
@@ -256,15 +255,20 @@ fn taken(document: &Value) -> BTreeSet<String> {
     found
 }
 
-/// What may be `null` is always there in an answer: only what may not be `null` may be missing.
-fn require(schema: &mut Value) {
+/// Marks nullable properties as required: responses omit only non-nullable ones.
+fn require_nullable(schema: &mut Value) {
     let is_nullable = |schema: &Value| {
         let types = schema["type"].as_array().into_iter().flatten();
         let choices = schema["oneOf"].as_array().into_iter().flatten();
         types.chain(choices.map(|choice| &choice["type"])).any(|kind| kind == "null")
     };
     for inner in ["oneOf", "allOf"] {
-        schema.get_mut(inner).and_then(Value::as_array_mut).into_iter().flatten().for_each(require);
+        schema
+            .get_mut(inner)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+            .for_each(require_nullable);
     }
     let properties = schema["properties"].as_object().into_iter().flatten();
     let nullable = properties.filter(|(_, it)| is_nullable(it)).map(|(name, _)| json!(name));
@@ -275,8 +279,8 @@ fn require(schema: &mut Value) {
     }
 }
 
-/// Puts what a schema is made of into one place, and gives each of several choices a name of its
-/// own. Generators make types of objects and of choices among them, not of all mixtures of both.
+/// Inlines `allOf` parts and names each `oneOf` variant. Generators support objects and unions of
+/// objects, but not every combination of the two.
 fn flatten(schemas: &mut Object) {
     let all = schemas.clone();
     let mut named = Object::new();
@@ -291,14 +295,14 @@ fn flatten(schemas: &mut Object) {
             for (property, inner) in properties {
                 if inner.get("properties").is_some() {
                     let name = name.clone() + &capitalized(property);
-                    named.insert(name.clone(), std::mem::replace(inner, link(&name)));
+                    named.insert(name.clone(), std::mem::replace(inner, schema_ref(&name)));
                 }
                 let only = inner["enum"].as_array().filter(|values| values.len() == 1);
                 tag = tag.or(only.and_then(|values| values[0].as_str()).map(str::to_owned));
             }
             if let Some(tag) = tag {
                 let name = name.clone() + &tag.split('_').map(capitalized).collect::<String>();
-                named.insert(name.clone(), std::mem::replace(choice, link(&name)));
+                named.insert(name.clone(), std::mem::replace(choice, schema_ref(&name)));
             }
         }
     }
@@ -306,7 +310,7 @@ fn flatten(schemas: &mut Object) {
     schemas.extend(named.into_iter().filter(is_new));
 }
 
-fn link(name: &str) -> Value {
+fn schema_ref(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
@@ -322,7 +326,7 @@ fn flat(schema: &Value, all: &Object) -> Value {
         let name = part["$ref"].as_str().and_then(|it| it.rsplit('/').next());
         let part = flat(name.and_then(|name| all.get(name)).unwrap_or(part), all);
         let others = part["oneOf"].as_array().cloned().unwrap_or_else(|| vec![part]);
-        let both = |one: &Value| others.iter().map(|other| joined(one, other)).collect::<Vec<_>>();
+        let both = |one: &Value| others.iter().map(|other| merge(one, other)).collect::<Vec<_>>();
         choices = choices.iter().flat_map(both).collect();
     }
     let mut whole =
@@ -333,8 +337,8 @@ fn flat(schema: &Value, all: &Object) -> Value {
     whole
 }
 
-/// An object that has what two have.
-fn joined(one: &Value, other: &Value) -> Value {
+/// Merges two object schemas.
+fn merge(one: &Value, other: &Value) -> Value {
     let mut both = one.clone();
     let properties = other["properties"].as_object().cloned().unwrap_or_default();
     object(&mut both["properties"]).extend(properties);
@@ -366,9 +370,9 @@ mod tests {
                 "listLedgerAccountPayments",
             ),
         ] {
-            assert_eq!(name(path, method, false), expected);
+            assert_eq!(operation_id(path, method, false), expected);
         }
-        assert_eq!(name("/v1/groups/{group}/events", "get", true), "watchGroupEvents");
+        assert_eq!(operation_id("/v1/groups/{group}/events", "get", true), "watchGroupEvents");
     }
 
     #[test]
@@ -388,7 +392,7 @@ mod tests {
         let mut schema = json!({
             "properties": { "a": { "type": ["string", "null"] }, "b": { "type": "string" } },
         });
-        require(&mut schema);
+        require_nullable(&mut schema);
         assert_eq!(schema["required"], json!(["a"]));
     }
 }

@@ -1,6 +1,5 @@
-//! Routes about partitioned maps. Keys are text here, and values JSON; between nodes and in
-//! programs they are CBOR, so that `PartitionedMap<String, T>` of a program and a map here are the
-//! same.
+//! Routes for partitioned maps. The API uses text keys and JSON values. Values are CBOR between
+//! nodes and in programs, so these maps interoperate with `PartitionedMap<String, T>`.
 
 mod items;
 mod members;
@@ -18,27 +17,27 @@ use serde::Deserialize;
 pub(super) use self::{items::*, members::*};
 use super::{
     Api, Level, NewPmap, Pmap, PmapStatus, Pmaps, Problem, SpaceTicket, services,
-    spaces::{AnyJson, no_space, not_written},
+    spaces::{AnyJson, open_problem, write_problem},
 };
-use crate::output::told;
+use crate::output::error_chain;
 
-/// A map as it is used here. Keys that are no text are passed over by a scan alone.
+/// A partitioned map of JSON values. Only scans encounter non-text keys, and skip them.
 type Map<K> = PartitionedMap<K, AnyJson>;
 
-/// How long an operation may take.
+/// The query parameter for an operation's deadline.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Patience {
+pub(super) struct DeadlineQuery {
     deadline_seconds: Option<f64>,
 }
 
-/// The partitioned maps that the node has and that aren't closed.
+/// Lists the node's open partitioned maps.
 #[utoipa::path(get, path = "/v1/pmaps", responses(
     (status = 200, body = Pmaps),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<Pmaps>, Problem> {
-    let spaces = api.spaces().list().await.map_err(no_space)?;
+    let spaces = api.spaces().list().await.map_err(open_problem)?;
     let maps = spaces.iter().filter(|space| space.is_partitioned());
     let maps = maps.map(|space| {
         let (id, name) = (space.id().to_string(), space.name().to_owned());
@@ -47,8 +46,8 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Pmaps>, Problem>
     Ok(Json(Pmaps { maps: maps.collect() }))
 }
 
-/// Founds a partitioned map. Nobody holds anything of it until a node serves it: this one, say, by
-/// `POST /v1/pmaps/{map}/serve`.
+/// Creates a partitioned map. It stores nothing until a node serves it, for example this node
+/// through `POST /v1/pmaps/{map}/serve`.
 #[utoipa::path(post, path = "/v1/pmaps", request_body = NewPmap, responses(
     (status = 201, body = Pmap),
     (status = 422, description = "The name is too long, or it can't be split so.",
@@ -63,13 +62,13 @@ pub(super) async fn create(
     let usual = Partitioning::default();
     let partitions = partitions.unwrap_or(usual.partitions());
     let partitioning = Partitioning::new(partitions, replicas.unwrap_or(usual.replicas()));
-    let partitioning = partitioning.map_err(|error| undone(error.into()))?;
-    let map = api.spaces().create_partitioned(&name, partitioning).await.map_err(undone)?;
-    Ok((StatusCode::CREATED, Json(described(&map))))
+    let partitioning = partitioning.map_err(|error| pmap_problem(error.into()))?;
+    let map = api.spaces().create_partitioned(&name, partitioning).await.map_err(pmap_problem)?;
+    Ok((StatusCode::CREATED, Json(describe(&map))))
 }
 
-/// Takes part in the partitioned map of a ticket: to read and write it through its members, which
-/// are dialled if the ticket names them. Joining again does no harm.
+/// Joins a partitioned map by ticket, to read and write it through its members. Members named in
+/// the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/pmaps/join", request_body = SpaceTicket, responses(
     (status = 200, body = Pmap),
     (status = 422, description = "That is no ticket of a partitioned map.", body = Problem),
@@ -80,11 +79,11 @@ pub(super) async fn join(
     State(api): State<Api>,
     Json(SpaceTicket { ticket }): Json<SpaceTicket>,
 ) -> Result<Json<Pmap>, Problem> {
-    let map = api.spaces().join_partitioned(&ticket).await.map_err(undone)?;
-    Ok(Json(described(&map)))
+    let map = api.spaces().join_partitioned(&ticket).await.map_err(pmap_problem)?;
+    Ok(Json(describe(&map)))
 }
 
-/// How it stands with a map on this node: which partitions it holds, fetches and hands over.
+/// Returns a map's status: the partitions that this node holds, is fetching and is handing over.
 #[utoipa::path(get, path = "/v1/pmaps/{map}",
     params(
         ("map" = String, Path, description = "Its id, or its name if no other has it."),
@@ -102,9 +101,9 @@ pub(super) async fn join(
 pub(super) async fn status(
     State(api): State<Api>,
     Path(map): Path<String>,
-    Query(patience): Query<Patience>,
+    Query(query): Query<DeadlineQuery>,
 ) -> Result<Json<PmapStatus>, Problem> {
-    let map = open(&api, &map, &patience).await?;
+    let map = open(&api, &map, &query).await?;
     let PartitionStatus {
         partitions,
         replicas,
@@ -116,12 +115,12 @@ pub(super) async fn status(
         copies,
         view,
         ..
-    } = map.status().await.map_err(undone)?;
+    } = map.status().await.map_err(pmap_problem)?;
     let with = |state| {
         let copies = copies.iter().filter(move |copy| copy.state == state);
         copies.map(|copy| copy.partition).collect()
     };
-    let Pmap { id, name } = described(&map);
+    let Pmap { id, name } = describe(&map);
     Ok(Json(PmapStatus {
         id,
         name,
@@ -139,7 +138,7 @@ pub(super) async fn status(
     }))
 }
 
-/// The ticket that lets others read, write and serve a map, with this node's addresses.
+/// Returns a ticket, with this node's addresses, for reading, writing and serving a map.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/ticket",
     params(("map" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -152,27 +151,27 @@ pub(super) async fn ticket(
     State(api): State<Api>,
     Path(map): Path<String>,
 ) -> Result<Json<SpaceTicket>, Problem> {
-    let map = open(&api, &map, &Patience::default()).await?;
-    let ticket = map.ticket().await.map_err(undone)?.to_string();
+    let map = open(&api, &map, &DeadlineQuery::default()).await?;
+    let ticket = map.ticket().await.map_err(pmap_problem)?.to_string();
     Ok(Json(SpaceTicket { ticket }))
 }
 
-fn described(map: &Map<String>) -> Pmap {
+fn describe(map: &Map<String>) -> Pmap {
     Pmap { id: map.id().to_string(), name: map.name().to_owned() }
 }
 
-async fn open(api: &Api, map: &str, patience: &Patience) -> Result<Map<String>, Problem> {
-    open_at(api, map, Level::default(), patience.deadline_seconds).await
+async fn open(api: &Api, map: &str, query: &DeadlineQuery) -> Result<Map<String>, Problem> {
+    open_at(api, map, Level::default(), query.deadline_seconds).await
 }
 
-/// The map of this name or id, with operations at a level and with a deadline.
+/// Opens a map by name or id, with a consistency level and deadline for its operations.
 async fn open_at<K>(
     api: &Api,
     map: &str,
     level: Level,
     deadline: Option<f64>,
 ) -> Result<Map<K>, Problem> {
-    let map = api.spaces().partitioned(map).await.map_err(undone)?;
+    let map = api.spaces().partitioned(map).await.map_err(pmap_problem)?;
     let map = map.reading(level.into()).writing(level.into());
     Ok(match deadline.map(services::deadline) {
         Some(deadline) => map.deadline(deadline),
@@ -180,10 +179,10 @@ async fn open_at<K>(
     })
 }
 
-fn undone(error: PartitionError) -> Problem {
+fn pmap_problem(error: PartitionError) -> Problem {
     let status = match error {
-        PartitionError::Open(error) => return no_space(error),
-        PartitionError::Write(error) => return not_written(error),
+        PartitionError::Open(error) => return open_problem(error),
+        PartitionError::Write(error) => return write_problem(error),
         PartitionError::Closed
         | PartitionError::NotReady
         | PartitionError::NoMembers
@@ -197,7 +196,7 @@ fn undone(error: PartitionError) -> Problem {
         PartitionError::Lookup(_) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }
 
 #[cfg(test)]
@@ -205,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_did_not_come_in_time_may_be_tried_again_and_is_told_from_what_can_t_be() {
+    fn timeouts_and_permanent_errors_have_different_statuses() {
         let level = aether_crdt::Level::All;
         for (error, status) in [
             (PartitionError::Short { answered: 1, need: 2, level }, 504),
@@ -218,7 +217,7 @@ mod tests {
             (PartitionError::Open(aether_crdt::OpenError::Closed), 503),
             (PartitionError::Mode, 422),
         ] {
-            assert_eq!(undone(error).status, status);
+            assert_eq!(pmap_problem(error).status, status);
         }
     }
 }

@@ -1,6 +1,5 @@
-//! Routes about presence: what nodes say of themselves while they are there. Values are JSON here;
-//! between nodes and in programs they are CBOR, so that a `Presence<T>` of a program and one here
-//! are the same.
+//! Routes for presence: ephemeral values that nodes publish while online. Values are JSON in the
+//! API, and CBOR between nodes and in programs, so they interoperate with `Presence<T>`.
 
 use std::{
     collections::VecDeque,
@@ -10,8 +9,7 @@ use std::{
 };
 
 use aether_crdt::{
-    Presence, PresenceChanges, PresenceError, PresenceEvent as Told, Present as Other, Space,
-    proto::id::SpaceId,
+    Presence, PresenceChanges, PresenceError, Present as PeerPresence, Space, proto::id::SpaceId,
 };
 use axum::{
     Json,
@@ -27,40 +25,40 @@ use super::{
     Api, PresenceEvent, Present, Problem,
     spaces::{AnyJson, open},
 };
-use crate::output::told;
+use crate::output::error_chain;
 
-/// How long a value stays that a client has set and doesn't set again.
-const LASTS: Duration = Duration::from_secs(45);
-/// Names that are listened to between requests.
-const MAX_KEPT: NonZeroUsize = NonZeroUsize::new(16).expect("it is no zero");
+/// Lifetime of a value that the client doesn't refresh.
+const TTL: Duration = Duration::from_secs(45);
+/// Maximum number of names that stay subscribed between requests.
+const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(16).expect("it is no zero");
 
-type Named = (SpaceId, String);
+type CacheKey = (SpaceId, String);
 
-/// Presence that was asked for last: whoever begins to listen must first hear the others.
-pub(super) struct Kept(Mutex<LruCache<Named, (Space, Presence<AnyJson>)>>);
+/// Recently used presence handles, cached because a new one must wait for the peers' values.
+pub(super) struct PresenceCache(Mutex<LruCache<CacheKey, (Space, Presence<AnyJson>)>>);
 
-impl Default for Kept {
+impl Default for PresenceCache {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(MAX_KEPT)))
+        Self(Mutex::new(LruCache::new(MAX_CACHED)))
     }
 }
 
-impl Kept {
+impl PresenceCache {
     fn open(&self, space: &Space, name: &str) -> Presence<AnyJson> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let named = (space.id(), name.to_owned());
-        // Of a space that was closed and opened again, what was in hand before is of no use.
-        if let Some((_, presence)) = kept.get(&named).filter(|(space, _)| !space.is_left()) {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (space.id(), name.to_owned());
+        // A cached handle is stale if its space was closed and reopened.
+        if let Some((_, presence)) = cache.get(&key).filter(|(space, _)| !space.is_left()) {
             return presence.clone();
         }
         let presence = space.presence(name);
-        kept.put(named, (space.clone(), presence.clone()));
+        cache.put(key, (space.clone(), presence.clone()));
         presence
     }
 }
 
-/// What other nodes say under a name; for a document its name is a good one. The first request for
-/// a name begins to listen: what others say comes about a second later.
+/// Lists other nodes' presence values under a name, such as a document's name. The first request
+/// for a name subscribes to it, and values arrive about a second later.
 #[utoipa::path(get, path = "/v1/spaces/{space}/presence/{name}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -75,12 +73,11 @@ pub(super) async fn others(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
 ) -> Result<Json<Vec<Present>>, Problem> {
-    let others = presence_of(&api, &space, &name).await?.others().await.map_err(refused)?;
-    Ok(Json(others.into_iter().map(described).collect()))
+    let others = open_presence(&api, &space, &name).await?.others().await.map_err(problem)?;
+    Ok(Json(others.into_iter().map(describe).collect()))
 }
 
-/// Says something under a name in this node's name, for 45 seconds: say it again before they are
-/// over.
+/// Sets this node's presence value under a name. It expires after 45 seconds unless set again.
 #[utoipa::path(put, path = "/v1/spaces/{space}/presence/{name}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -99,12 +96,12 @@ pub(super) async fn say(
     Path((space, name)): Path<(String, String)>,
     Json(value): Json<Value>,
 ) -> Result<StatusCode, Problem> {
-    let presence = presence_of(&api, &space, &name).await?;
-    presence.set_for(&AnyJson(value), LASTS).await.map_err(refused)?;
+    let presence = open_presence(&api, &space, &name).await?;
+    presence.set_for(&AnyJson(value), TTL).await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Says nothing under a name any more.
+/// Clears this node's presence value under a name.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/presence/{name}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -119,12 +116,12 @@ pub(super) async fn clear(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    presence_of(&api, &space, &name).await?.clear().await.map_err(refused)?;
+    open_presence(&api, &space, &name).await?.clear().await.map_err(problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// What other nodes say under a name, and what becomes of it, as server-sent events: first those
-/// who say something already.
+/// Streams other nodes' presence under a name as server-sent events: the current values first, then
+/// changes.
 #[utoipa::path(get, path = "/v1/spaces/{space}/presence/{name}/events",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -139,48 +136,48 @@ pub(super) async fn events(
     State(api): State<Api>,
     Path((space, name)): Path<(String, String)>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
-    let presence = presence_of(&api, &space, &name).await?;
-    // What comes while those who are there are asked for may be told twice, and isn't missed.
+    let permit = api.stream_permit()?;
+    let presence = open_presence(&api, &space, &name).await?;
+    // Subscribe before reading, so that a concurrent change may be duplicated but is never missed.
     let changes = presence.changes();
-    let others = presence.others().await.map_err(refused)?;
-    let first = others.into_iter().map(|other| PresenceEvent::Says(described(other))).collect();
-    Ok(api.events(permit, stream::unfold(Reader { first, changes }, Reader::next)))
+    let others = presence.others().await.map_err(problem)?;
+    let first = others.into_iter().map(|other| PresenceEvent::Says(describe(other))).collect();
+    Ok(api.events(permit, stream::unfold(Subscriber { first, changes }, Subscriber::next)))
 }
 
-struct Reader {
+struct Subscriber {
     first: VecDeque<PresenceEvent>,
     changes: PresenceChanges<AnyJson>,
 }
 
-impl Reader {
+impl Subscriber {
     async fn next(mut self) -> Option<((&'static str, PresenceEvent), Self)> {
         let event = match self.first.pop_front() {
             Some(event) => event,
             None => match self.changes.next().await? {
-                Told::Says(other) => PresenceEvent::Says(described(other)),
-                Told::Gone { peer } => PresenceEvent::Gone { peer },
-                Told::Missed => PresenceEvent::Missed,
+                aether_crdt::PresenceEvent::Says(other) => PresenceEvent::Says(describe(other)),
+                aether_crdt::PresenceEvent::Gone { peer } => PresenceEvent::Gone { peer },
+                aether_crdt::PresenceEvent::Missed => PresenceEvent::Missed,
             },
         };
         Some(((event.name(), event), self))
     }
 }
 
-async fn presence_of(api: &Api, space: &str, name: &str) -> Result<Presence<AnyJson>, Problem> {
+async fn open_presence(api: &Api, space: &str, name: &str) -> Result<Presence<AnyJson>, Problem> {
     Ok(api.presence().open(&open(api, space).await?, name))
 }
 
-fn described(Other { peer, value: AnyJson(value) }: Other<AnyJson>) -> Present {
+fn describe(PeerPresence { peer, value: AnyJson(value) }: PeerPresence<AnyJson>) -> Present {
     Present { peer, value }
 }
 
-fn refused(error: PresenceError) -> Problem {
+fn problem(error: PresenceError) -> Problem {
     let status = match error {
         PresenceError::Closed | PresenceError::Topic(_) => StatusCode::SERVICE_UNAVAILABLE,
         PresenceError::Left => StatusCode::CONFLICT,
         PresenceError::Set(_) => StatusCode::PAYLOAD_TOO_LARGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }

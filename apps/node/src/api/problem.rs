@@ -11,18 +11,18 @@ use utoipa::ToSchema;
 
 const CONTENT_TYPE: &str = "application/problem+json";
 
-/// Why a request wasn't served.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// Always `about:blank`: the status says which kind it is.
+    /// Always `about:blank`; the status identifies the kind of error.
     pub r#type: String,
-    /// The status in words.
+    /// The reason phrase of the status code.
     pub title: String,
     /// The HTTP status code.
     pub status: u16,
-    /// What is wrong with this very request, and what to do.
+    /// An explanation of this request's error, and how to fix it.
     pub detail: String,
-    /// Of a request to publish: messages that were queued before it failed.
+    /// For a publish request, the number of messages queued before the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub published: Option<u64>,
@@ -67,7 +67,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Turns the framework's own refusals, which are plain text or nothing, into problem documents.
+/// Converts axum's own rejections, which are plain text or empty, into problem documents.
 pub(super) async fn unify(response: Response) -> Response {
     let status = response.status();
     let kind = response.headers().get(header::CONTENT_TYPE);

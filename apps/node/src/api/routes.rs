@@ -1,4 +1,4 @@
-//! Which routes there are, and who may use them.
+//! The route table, grouped by required role.
 
 use aether_mesh::access::Role;
 use axum::{extract::DefaultBodyLimit, middleware};
@@ -6,17 +6,17 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, cdn, documents,
-    explorer, form, groups, health, ledgers, media, node, openapi, pmaps, presence, room, services,
-    spaces, topics,
+    explorer, form, groups, health, ledgers, limiter, media, node, openapi, pmaps, presence,
+    services, spaces, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
-/// Every route stands in one of these groups.
+/// Returns all routes. Each belongs to one of these groups.
 pub(super) fn routes(auth: &Auth) -> Routes {
     Routes::open(for_everybody())
-        .and(Routes::needing(Role::Reader, auth, for_readers()))
-        .and(Routes::needing(Role::Writer, auth, for_writers()))
-        .and(Routes::needing(Role::Admin, auth, for_admins()))
+        .and(Routes::with_role(Role::Reader, auth, for_readers()))
+        .and(Routes::with_role(Role::Writer, auth, for_writers()))
+        .and(Routes::with_role(Role::Admin, auth, for_admins()))
 }
 
 fn for_everybody() -> OpenApiRouter<Api> {
@@ -28,7 +28,7 @@ fn for_everybody() -> OpenApiRouter<Api> {
         .merge(explorer::pages())
 }
 
-/// What only reads.
+/// Read-only routes.
 fn for_readers() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(node::status))
@@ -85,7 +85,7 @@ fn for_readers() -> OpenApiRouter<Api> {
         .routes(routes!(health::metrics))
 }
 
-/// What says something in the mesh, or keeps content.
+/// Routes that send to the mesh or store content.
 fn for_writers() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .merge(publishing())
@@ -110,7 +110,7 @@ fn for_writers() -> OpenApiRouter<Api> {
         .merge(edits())
 }
 
-/// What changes whom the node is with, throws something away, or touches the machine's files.
+/// Routes that change the node's peers or memberships, delete data, or access local files.
 fn for_admins() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(node::dial))
@@ -137,7 +137,7 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(blobs::export))
 }
 
-/// Routes whose bodies are arguments of calls.
+/// Routes whose bodies are call arguments.
 fn calls() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(services::call))
@@ -146,7 +146,7 @@ fn calls() -> OpenApiRouter<Api> {
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
 }
 
-/// Routes whose bodies are values of maps, or texts.
+/// Routes whose bodies are map values or texts.
 fn edits() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(spaces::put, spaces::remove))
@@ -160,33 +160,33 @@ fn edits() -> OpenApiRouter<Api> {
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
 }
 
-/// Routes whose bodies are files, which may come in a form.
+/// Routes whose bodies are files, optionally sent as a form.
 fn files() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(ledgers::submit))
         .routes(routes!(documents::replace))
-        .layer(middleware::from_fn(form::unwrapped))
+        .layer(middleware::from_fn(form::single_file))
 }
 
-/// Many messages may be published at once, each by a request of its own.
+/// The publish route, which queues bursts of single-message requests.
 fn publishing() -> OpenApiRouter<Api> {
-    let room = room::Room::new(MAX_PUBLISHING);
+    let limiter = limiter::Limiter::new(MAX_PUBLISHING);
     OpenApiRouter::default()
         .routes(routes!(topics::publish))
-        .layer(middleware::map_request(media::as_line))
-        .layer(middleware::from_fn_with_state(room, room::in_turn))
+        .layer(middleware::map_request(media::json_as_ndjson))
+        .layer(middleware::from_fn_with_state(limiter, limiter::limit))
 }
 
-/// Routes whose bodies may be as long as they like: they go to disk as they come.
+/// Routes with unlimited bodies, which are streamed to disk.
 fn uploads() -> OpenApiRouter<Api> {
     OpenApiRouter::default().routes(routes!(blobs::add)).layer(DefaultBodyLimit::disable())
 }
 
-/// The same, for admins.
+/// Admin routes that upload archives.
 fn imports() -> OpenApiRouter<Api> {
     let archives = DefaultBodyLimit::max(MAX_ARCHIVE);
     let groups = OpenApiRouter::default().routes(routes!(groups::restore)).layer(archives);
     let spaces = OpenApiRouter::default().routes(routes!(spaces::import));
     let files = spaces.layer(DefaultBodyLimit::disable()).merge(groups);
-    files.layer(middleware::from_fn(form::unwrapped))
+    files.layer(middleware::from_fn(form::single_file))
 }

@@ -1,5 +1,4 @@
-//! The HTTP server: connections are bounded, handshakes and headers must come in time, and a stop
-//! lets requests finish for a while.
+//! The HTTP server, with a connection limit, handshake and header timeouts, and graceful shutdown.
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
@@ -22,47 +21,47 @@ use tokio::{
 
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use super::{Problem, Stopping};
+use super::{Problem, Shutdown};
 
-/// Connections served at a time; more wait in the system's queue.
+/// Maximum concurrent connections; further ones wait in the listen backlog.
 const MAX_CONNECTIONS: usize = 256;
-/// How long a client may take for the handshake of TLS, and to hear that it came to nothing.
+/// Time limit for the TLS handshake, including reporting a failure to the client.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// What TLS begins with: a record of the handshake (RFC 8446, section 5.1).
+/// The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1).
 const HANDSHAKE: u8 = 22;
-/// How long a client may take for the headers of a request, and between requests.
+/// Time limit for sending a request's headers, and for idling between requests.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may be silent before its system is asked whether it is still there.
-const SILENCE: Duration = Duration::from_secs(60);
-/// How long requests may go on after a stop.
-const DRAIN: Duration = Duration::from_secs(3);
+/// Idle time before TCP keepalive probes are sent.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
+/// Time that requests may continue after the shutdown signal.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Serves until told to stop, then drains. Returns once every connection is closed.
+/// Serves until the shutdown signal, then drains. Returns once every connection is closed.
 pub(crate) async fn serve(
     listener: TcpListener,
     router: Router,
     tls: Option<TlsAcceptor>,
-    mut stopping: Stopping,
+    mut shutdown: Shutdown,
 ) {
-    let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
-            () = stopping.wait() => break,
-            accepted = accept(&listener, &room) => accepted,
+            () = shutdown.wait() => break,
+            accepted = accept(&listener, &slots) => accepted,
         };
         match accepted {
             Ok((stream, permit)) => {
-                let (tls, stopping) = (tls.clone(), stopping.clone());
-                let served = Served { router: router.clone(), room: room.clone() };
-                let connection = connection(stream, tls, served, stopping);
+                let (tls, shutdown) = (tls.clone(), shutdown.clone());
+                let server = Server { router: router.clone(), slots: slots.clone() };
+                let connection = connection(stream, tls, server, shutdown);
                 connections.spawn(async move {
                     connection.await;
                     drop(permit);
                 });
             }
             Err(error) => {
-                // Out of descriptors, most likely: it passes, and trying at once would spin.
+                // Probably out of file descriptors. That is transient, but retrying now would spin.
                 tracing::warn!(%error, "can't accept a connection to the interface");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -71,7 +70,7 @@ pub(crate) async fn serve(
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(DRAIN, drained).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
         tracing::warn!(open = connections.len(), "requests did not end in time, and are cut off");
         connections.shutdown().await;
     }
@@ -79,53 +78,53 @@ pub(crate) async fn serve(
 
 async fn accept(
     listener: &TcpListener,
-    room: &Arc<Semaphore>,
+    slots: &Arc<Semaphore>,
 ) -> io::Result<(TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-    let permit = room.clone().acquire_owned().await.map_err(io::Error::other)?;
+    let permit = slots.clone().acquire_owned().await.map_err(io::Error::other)?;
     let (stream, _) = listener.accept().await?;
-    // Events are small, and each is to leave at once.
+    // Events are small and should be sent immediately.
     stream.set_nodelay(true)?;
-    // Who vanished without a word makes room for others.
-    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
+    // Free the slots of clients that vanish without closing the connection.
+    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME))?;
     Ok((stream, permit))
 }
 
 async fn connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
-    served: Served,
-    mut stopping: Stopping,
+    server: Server,
+    mut shutdown: Shutdown,
 ) {
-    let Some(tls) = tls else { return exchange(stream, served, stopping).await };
-    let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, shake_hands(stream, &tls));
-    let shaken = tokio::select! {
-        () = stopping.wait() => return,
-        shaken = shaken => shaken.unwrap_or_else(|late| Err(late.into())),
+    let Some(tls) = tls else { return serve_http(stream, server, shutdown).await };
+    let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream, &tls));
+    let result = tokio::select! {
+        () = shutdown.wait() => return,
+        result = result => result.unwrap_or_else(|late| Err(late.into())),
     };
-    match shaken {
-        Ok(stream) => exchange(stream, served, stopping).await,
+    match result {
+        Ok(stream) => serve_http(stream, server, shutdown).await,
         Err(error) => tracing::debug!(%error, "no TLS with a client of the interface"),
     }
 }
 
-async fn shake_hands(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<TlsStream<TcpStream>> {
+async fn handshake(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
-        stream.write_all(&in_the_clear()?).await?;
-        hang_up(stream).await?;
+        stream.write_all(&plaintext_response()?).await?;
+        close_gracefully(stream).await?;
         return Err(io::Error::other("the client doesn't speak TLS"));
     }
     match tls.accept(stream).into_fallible().await {
         Ok(stream) => Ok(stream),
         Err((error, stream)) => {
-            hang_up(stream).await?;
+            close_gracefully(stream).await?;
             Err(error)
         }
     }
 }
 
-/// What a client hears that doesn't speak TLS.
-fn in_the_clear() -> io::Result<Vec<u8>> {
+/// Builds the response for a client that doesn't use TLS.
+fn plaintext_response() -> io::Result<Vec<u8>> {
     let detail = "this interface speaks TLS: its URL begins with https://";
     let problem = serde_json::to_vec(&Problem::new(StatusCode::BAD_REQUEST, detail))?;
     let mut answer = format!(
@@ -138,32 +137,32 @@ fn in_the_clear() -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// Closes a connection so that the client can read what it was told last: what it has sent and
-/// nobody has read would have the system cut it off.
-async fn hang_up(mut stream: TcpStream) -> io::Result<()> {
+/// Closes a connection so that the client can read the last response. Drains the input, since
+/// closing with unread data would reset the connection.
+async fn close_gracefully(mut stream: TcpStream) -> io::Result<()> {
     stream.shutdown().await?;
     let mut unread = [0; 1024];
     while stream.read(&mut unread).await? > 0 {}
     Ok(())
 }
 
-/// What a connection is for, and the room that it takes from others.
-struct Served {
+/// The router and the connection slots, shared by all connections.
+struct Server {
     router: Router,
-    room: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
-async fn exchange<S>(stream: S, Served { router, room }: Served, mut stopping: Stopping)
+async fn serve_http<S>(stream: S, Server { router, slots }: Server, mut shutdown: Shutdown)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |request| {
-        let (answer, room) = (router.call(request), room.clone());
+        let (answer, slots) = (router.call(request), slots.clone());
         async move {
             let mut answer = answer.await?;
-            if room.available_permits() == 0 {
-                // Others wait for a connection, and this one may be kept for nothing.
+            if slots.available_permits() == 0 {
+                // Other clients are waiting for a slot, so don't let this connection idle.
                 let close = HeaderValue::from_static("close");
                 answer.headers_mut().insert(header::CONNECTION, close);
             }
@@ -175,7 +174,7 @@ where
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     let result = tokio::select! {
         result = connection.as_mut() => result,
-        () = stopping.wait() => {
+        () = shutdown.wait() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

@@ -1,9 +1,9 @@
-//! Routes about services. Arguments and replies are JSON here, and CBOR between nodes.
+//! Service routes. Arguments and replies are JSON in the API, and CBOR between nodes.
 
 use std::time::Duration;
 
 use aether_mesh::{
-    Announced, CallFailed, Calling, Hedge,
+    Announced, CallBuilder, CallFailed, Hedge,
     services::{Code, Replies},
 };
 use axum::{
@@ -18,13 +18,13 @@ use serde::Deserialize;
 
 use super::{
     Api, Instance, Item, NodeReply, Problem, Services,
-    json::{self, Exact},
+    json::{self, ExactJson},
 };
 
-/// Longest deadline that may be asked for.
+/// Maximum deadline that a client may request.
 const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Instances of services that the node knows, of this node and of others.
+/// Lists the known service instances, both local and remote.
 #[utoipa::path(get, path = "/v1/services", responses(
     (status = 200, body = Services),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -41,18 +41,18 @@ fn instance(announced: Announced) -> Instance {
     Instance { service, peer, version, endpoints, health, in_flight, capacity }
 }
 
-/// How to call.
+/// Query parameters of a call.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct How {
+pub(super) struct CallQuery {
     deadline_seconds: Option<f64>,
     idempotent: bool,
     hedge: bool,
     owner: Option<String>,
 }
 
-impl How {
-    fn apply<R>(&self, mut call: Calling<R>) -> Calling<R> {
+impl CallQuery {
+    fn apply<R>(&self, mut call: CallBuilder<R>) -> CallBuilder<R> {
         if let Some(seconds) = self.deadline_seconds {
             call = call.deadline(deadline(seconds));
         }
@@ -69,15 +69,15 @@ impl How {
     }
 }
 
-/// The deadline that a request asks for. What is no time counts as none.
+/// Converts a requested deadline. An invalid duration counts as zero.
 pub(super) fn deadline(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_DEADLINE)
 }
 
-/// Calls a service: any one instance, and the reply is the answer's body.
+/// Calls any one instance of a service, and returns its reply as the response body.
 ///
-/// A failure that another try may mend is 503 or 504. 502 says that the instance was lost, or
-/// failed in a way that is its own; 422 that the service has answered with an error.
+/// 503 and 504 are failures that a retry may fix. 502 means that the instance was lost or failed
+/// internally, and 422 that the service returned an error.
 #[utoipa::path(post, path = "/v1/services/{service}/{endpoint}", operation_id = "callService",
     params(
         ("service" = String, Path, description = "The service's name."),
@@ -104,11 +104,11 @@ pub(super) fn deadline(seconds: f64) -> Duration {
 pub(super) async fn call(
     State(api): State<Api>,
     Path((service, endpoint)): Path<(String, String)>,
-    Query(how): Query<How>,
-    Exact(arguments): Exact<serde_json::Value>,
+    Query(query): Query<CallQuery>,
+    ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Json<serde_json::Value>, Problem> {
     let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
-    let reply = how.apply(call).await.map_err(problem)?;
+    let reply = query.apply(call).await.map_err(problem)?;
     Ok(Json(json::from_cbor(reply)))
 }
 
@@ -129,11 +129,11 @@ pub(super) async fn call(
 pub(super) async fn every(
     State(api): State<Api>,
     Path((service, endpoint)): Path<(String, String)>,
-    Query(how): Query<How>,
-    Exact(arguments): Exact<serde_json::Value>,
+    Query(query): Query<CallQuery>,
+    ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Json<Vec<NodeReply>>, Problem> {
     let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
-    let answers = how.apply(call).every().await.map_err(problem)?;
+    let answers = query.apply(call).every().await.map_err(problem)?;
     let each = answers.into_iter().map(|answer| match answer.result {
         Ok(reply) => {
             NodeReply { peer: answer.peer, reply: Some(json::from_cbor(reply)), error: None }
@@ -143,9 +143,8 @@ pub(super) async fn every(
     Ok(Json(each.collect()))
 }
 
-/// Calls an endpoint that answers with a stream, and passes its items on as server-sent events
-/// named `item`; the last event is named `end` or `failed`. Closing the connection cancels the
-/// call.
+/// Calls a streaming endpoint and forwards its items as server-sent events named `item`, followed
+/// by `end` or `failed`. Closing the connection cancels the call.
 #[utoipa::path(post, path = "/v1/services/{service}/{endpoint}/items",
     operation_id = "streamFromService",
     params(
@@ -162,18 +161,18 @@ pub(super) async fn every(
 pub(super) async fn items(
     State(api): State<Api>,
     Path((service, endpoint)): Path<(String, String)>,
-    Query(how): Query<How>,
-    Exact(arguments): Exact<serde_json::Value>,
+    Query(query): Query<CallQuery>,
+    ExactJson(arguments): ExactJson<serde_json::Value>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
+    let permit = api.stream_permit()?;
     let call = api.node().client(&service).call::<Value>(&endpoint, &arguments);
-    let replies = how.apply(call).items().await.map_err(problem)?;
+    let replies = query.apply(call).items().await.map_err(problem)?;
     Ok(api.events(permit, stream::unfold(Some(replies), next)))
 }
 
-type Named = (&'static str, Item);
+type NamedItem = (&'static str, Item);
 
-async fn next(from: Option<Replies<Value>>) -> Option<(Named, Option<Replies<Value>>)> {
+async fn next(from: Option<Replies<Value>>) -> Option<(NamedItem, Option<Replies<Value>>)> {
     let mut replies = from?;
     Some(match replies.next().await {
         Some(Ok(item)) => (("item", Item::Item { value: json::from_cbor(item) }), Some(replies)),

@@ -1,12 +1,12 @@
-//! Routes about spaces and their maps. Keys are text here, and values JSON; between nodes and in
-//! programs they are CBOR, so that `Map<String, T>` of a program and a map here are the same.
+//! Routes for spaces and their maps. The API uses text keys and JSON values. Values are CBOR
+//! between nodes and in programs, so these maps interoperate with `Map<String, T>`.
 //!
-//! Reads are of this node's replica, and away from the runtime, as they block on the disk.
+//! Reads use this node's replica, and run on blocking threads because they access the disk.
 
 mod archive;
-mod compacting;
+mod compaction;
 mod events;
-mod leaving;
+mod lifecycle;
 mod members;
 mod page;
 mod value;
@@ -23,30 +23,30 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub(super) use self::{
-    archive::*, compacting::*, events::*, leaving::*, members::*, page::*, value::AnyJson,
+    archive::*, compaction::*, events::*, lifecycle::*, members::*, page::*, value::AnyJson,
 };
 use super::{
     Api, ClosedSpace, MapBatch, NewSpace, Problem, Space, SpaceAccess, SpaceStatus, SpaceTicket,
-    Spaces, conditions, json::Exact,
+    Spaces, conditions, json::ExactJson,
 };
-use crate::output::told;
+use crate::output::error_chain;
 
-/// The spaces that the node has, and those that are closed on it.
+/// Lists the node's open and closed spaces.
 #[utoipa::path(get, path = "/v1/spaces", responses(
     (status = 200, body = Spaces),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem> {
     let mut spaces = Vec::new();
-    for space in api.spaces().list().await.map_err(no_space)? {
-        match described(&space).await {
+    for space in api.spaces().list().await.map_err(open_problem)? {
+        match describe(&space).await {
             Ok(space) => spaces.push(space),
-            // It has just been closed.
+            // The space was closed concurrently.
             Err(problem) if problem.status == StatusCode::CONFLICT => {}
             Err(problem) => return Err(problem),
         }
     }
-    let closed = api.spaces().closed().await.map_err(no_space)?;
+    let closed = api.spaces().closed().await.map_err(open_problem)?;
     let closed = closed.iter().map(|space| {
         let (id, name) = (space.id().to_string(), space.name().to_owned());
         ClosedSpace { id, name }
@@ -54,8 +54,7 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem
     Ok(Json(Spaces { spaces, closed: closed.collect() }))
 }
 
-/// Founds a space. Unless it says who has access, everyone may read and write it who has its
-/// ticket.
+/// Creates a space. Unless `access` is set, anyone with its ticket can read and write it.
 #[utoipa::path(post, path = "/v1/spaces", request_body = NewSpace, responses(
     (status = 201, body = Space),
     (status = 422, description = "The name is too long.", body = Problem),
@@ -71,12 +70,12 @@ pub(super) async fn create(
         SpaceAccess::Readable => Mode::Readable,
         SpaceAccess::Granted => Mode::Granted,
     };
-    let space = api.spaces().create_as(&name, mode).await.map_err(no_space)?;
-    Ok((StatusCode::CREATED, Json(described(&space).await?)))
+    let space = api.spaces().create_as(&name, mode).await.map_err(open_problem)?;
+    Ok((StatusCode::CREATED, Json(describe(&space).await?)))
 }
 
-/// Takes part in the space of a ticket. What is in it comes from the nodes that have it, of which
-/// those are dialled that the ticket names. Joining again does no harm.
+/// Joins a space by ticket. Its content is replicated from the nodes that have it, and the nodes
+/// named in the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/spaces/join", request_body = SpaceTicket, responses(
     (status = 200, body = Space),
     (status = 422, description = "That is no ticket, or not of this release.", body = Problem),
@@ -87,18 +86,18 @@ pub(super) async fn join(
     State(api): State<Api>,
     Json(SpaceTicket { ticket }): Json<SpaceTicket>,
 ) -> Result<Json<Space>, Problem> {
-    let space = api.spaces().join(&ticket).await.map_err(no_space)?;
-    Ok(Json(described(&space).await?))
+    let space = api.spaces().join(&ticket).await.map_err(open_problem)?;
+    Ok(Json(describe(&space).await?))
 }
 
-/// What to show of a space.
+/// Query parameters for showing a space.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct What {
+pub(super) struct ShowQuery {
     state: bool,
 }
 
-/// A space that the node has.
+/// Returns one of the node's spaces.
 #[utoipa::path(get, path = "/v1/spaces/{space}",
     params(
         ("space" = String, Path, description = "Its id, or its name if no other has it."),
@@ -114,14 +113,14 @@ pub(super) struct What {
 pub(super) async fn show(
     State(api): State<Api>,
     Path(space): Path<String>,
-    Query(what): Query<What>,
+    Query(query): Query<ShowQuery>,
 ) -> Result<Json<Space>, Problem> {
     let space = open(&api, &space).await?;
-    let mut described = described(&space).await?;
-    if what.state {
-        let turn = api.turn().await?;
+    let mut described = describe(&space).await?;
+    if query.state {
+        let permit = api.work_permit().await?;
         let hash = blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             Ok(space.state_hash()?)
         });
         described.state = Some(hash.await?.to_string());
@@ -129,7 +128,7 @@ pub(super) async fn show(
     Ok(Json(described))
 }
 
-/// The ticket that lets others into a space, with this node's addresses.
+/// Returns a ticket for joining a space, with this node's addresses.
 #[utoipa::path(get, path = "/v1/spaces/{space}/ticket",
     params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -141,21 +140,21 @@ pub(super) async fn ticket(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<Json<SpaceTicket>, Problem> {
-    let ticket = open(&api, &space).await?.ticket().await.map_err(no_space)?;
+    let ticket = open(&api, &space).await?.ticket().await.map_err(open_problem)?;
     Ok(Json(SpaceTicket { ticket: ticket.to_string() }))
 }
 
-/// How to read a key.
+/// Query parameters for reading a key.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct How {
+pub(super) struct ValueQuery {
     all: bool,
 }
 
-/// The value of a key.
+/// Returns a key's value.
 ///
-/// Nodes that put values without knowing of each other leave several: this is the latest by hybrid
-/// time, and with `all` an array of all of them, the latest last. The next put resolves them.
+/// Concurrent writes leave several values. This returns the latest by hybrid time or, with `all`,
+/// an array of all of them, latest last. The next put resolves the conflict.
 #[utoipa::path(get, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -171,12 +170,12 @@ pub(super) struct How {
 pub(super) async fn value(
     State(api): State<Api>,
     Path((space, map, key)): Path<(String, String, String)>,
-    Query(how): Query<How>,
+    Query(query): Query<ValueQuery>,
 ) -> Result<Json<Value>, Problem> {
-    let map = map_of(&api, &space, &map).await?;
+    let map = open_map(&api, &space, &map).await?;
     let missing = format!("nothing is at the key {key:?}");
     let found = blocking(move || {
-        if !how.all {
+        if !query.all {
             return Ok(map.get(&key)?.map(|AnyJson(value)| value));
         }
         let all: Vec<Value> = map.all(&key)?.into_iter().map(|AnyJson(value)| value).collect();
@@ -186,8 +185,8 @@ pub(super) async fn value(
     found.map(Json).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))
 }
 
-/// Gives a key a value, which is any JSON. It is durable here when this answers, and the other
-/// nodes get it from here.
+/// Sets a key to any JSON value. Responds once the write is durable on this node, which replicates
+/// it to the others.
 #[utoipa::path(put, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -207,16 +206,16 @@ pub(super) async fn put(
     State(api): State<Api>,
     Path((space, map, key)): Path<(String, String, String)>,
     headers: HeaderMap,
-    Exact(value): Exact<Value>,
+    ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let map = map_of(&api, &space, &map).await?;
-    let _alone = api.alone(&headers).await;
-    check(&map, &key, &headers).await?;
-    map.put(&key, &AnyJson(value)).await.map_err(not_written)?;
+    let map = open_map(&api, &space, &map).await?;
+    let _guard = api.lock_if_conditional(&headers).await;
+    check_conditions(&map, &key, &headers).await?;
+    map.put(&key, &AnyJson(value)).await.map_err(write_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes what is seen at a key. That nothing is there is no error.
+/// Removes the values that this node sees at a key. Succeeds even if the key doesn't exist.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -234,14 +233,14 @@ pub(super) async fn remove(
     Path((space, map, key)): Path<(String, String, String)>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let map = map_of(&api, &space, &map).await?;
-    let _alone = api.alone(&headers).await;
-    check(&map, &key, &headers).await?;
-    map.remove(&key).await.map_err(not_written)?;
+    let map = open_map(&api, &space, &map).await?;
+    let _guard = api.lock_if_conditional(&headers).await;
+    check_conditions(&map, &key, &headers).await?;
+    map.remove(&key).await.map_err(write_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Makes many changes to a map visible and durable here at once.
+/// Applies a batch of changes to a map, atomically and durably on this node.
 #[utoipa::path(post, path = "/v1/spaces/{space}/maps/{map}", operation_id = "writeSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -261,47 +260,51 @@ pub(super) async fn remove(
 pub(super) async fn write(
     State(api): State<Api>,
     Path((space, map)): Path<(String, String)>,
-    Exact(MapBatch { put, remove }): Exact<MapBatch>,
+    ExactJson(MapBatch { put, remove }): ExactJson<MapBatch>,
 ) -> Result<StatusCode, Problem> {
-    let map = map_of(&api, &space, &map).await?;
+    let map = open_map(&api, &space, &map).await?;
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {
         let detail = format!("the key {key:?} is put and removed: say which");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
     let mut batch = map.batch();
     for (key, value) in put {
-        batch = batch.put(&key, &AnyJson(value)).map_err(not_written)?;
+        batch = batch.put(&key, &AnyJson(value)).map_err(write_problem)?;
     }
     for key in &remove {
-        batch = batch.remove(key).map_err(not_written)?;
+        batch = batch.remove(key).map_err(write_problem)?;
     }
-    map.write(batch).await.map_err(not_written)?;
+    map.write(batch).await.map_err(write_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Whether at a key is what a request to write wants to be there, as far as this node knows.
-async fn check(map: &Map<String, AnyJson>, key: &str, headers: &HeaderMap) -> Result<(), Problem> {
+/// Checks a write request's preconditions against this node's value for the key.
+async fn check_conditions(
+    map: &Map<String, AnyJson>,
+    key: &str,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
     if !conditions::has_any(headers) {
         return Ok(());
     }
     let (map, key) = (map.clone(), key.to_owned());
     let found = blocking(move || map.get(&key)).await?;
-    let tag = found.map(|AnyJson(value)| conditions::tag_of(value.to_string().as_bytes()));
+    let tag = found.map(|AnyJson(value)| conditions::etag(value.to_string().as_bytes()));
     conditions::check(headers, tag.as_ref())
 }
 
 pub(super) async fn open(api: &Api, space: &str) -> Result<aether_crdt::Space, Problem> {
-    api.spaces().get(space).await.map_err(no_space)
+    api.spaces().get(space).await.map_err(open_problem)
 }
 
-async fn map_of(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
+async fn open_map(api: &Api, space: &str, map: &str) -> Result<Map<String, AnyJson>, Problem> {
     Ok(open(api, space).await?.map(map))
 }
 
-async fn described(space: &aether_crdt::Space) -> Result<Space, Problem> {
+async fn describe(space: &aether_crdt::Space) -> Result<Space, Problem> {
     let Status { entries, feeds, forked, peers, digest, role, is_compacting, has_failed } =
-        space.status().await.map_err(no_space)?;
-    let warnings = space.warnings().await.map_err(no_space)?;
+        space.status().await.map_err(open_problem)?;
+    let warnings = space.warnings().await.map_err(open_problem)?;
     let status = SpaceStatus {
         entries,
         feeds,
@@ -316,7 +319,7 @@ async fn described(space: &aether_crdt::Space) -> Result<Space, Problem> {
     Ok(Space { id: space.id().to_string(), name: space.name().to_owned(), status, state: None })
 }
 
-/// Reads where blocking does no harm.
+/// Runs a read on a blocking thread.
 async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, LookupError> + Send + 'static,
 ) -> Result<T, Problem> {
@@ -327,11 +330,11 @@ async fn blocking<T: Send + 'static>(
             LookupError::Left => StatusCode::CONFLICT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Problem::new(status, told(&error))
+        Problem::new(status, error_chain(&error))
     })
 }
 
-pub(super) fn no_space(error: OpenError) -> Problem {
+pub(super) fn open_problem(error: OpenError) -> Problem {
     let status = match error {
         OpenError::Closed => StatusCode::SERVICE_UNAVAILABLE,
         OpenError::NotFound { .. } => StatusCode::NOT_FOUND,
@@ -340,10 +343,10 @@ pub(super) fn no_space(error: OpenError) -> Problem {
         OpenError::Write(_) => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }
 
-pub(super) fn not_written(error: WriteError) -> Problem {
+pub(super) fn write_problem(error: WriteError) -> Problem {
     use replica::WriteError as Refused;
     let status = match &error {
         WriteError::Edit(_) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -359,5 +362,5 @@ pub(super) fn not_written(error: WriteError) -> Problem {
         )) => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }

@@ -1,6 +1,6 @@
-//! Routes about topics. A message is text here: a CBOR text string, in Rust a `Topic<String>`.
+//! Topic routes. Messages are text: a CBOR text string on the wire, a `Topic<String>` in Rust.
 
-mod kept;
+mod cache;
 mod lines;
 
 use std::{
@@ -19,18 +19,18 @@ use axum::{
 use futures::{Stream, stream};
 use serde::Deserialize;
 
-pub(super) use self::kept::Kept;
+pub(super) use self::cache::TopicCache;
 use self::lines::{LineError, Lines};
 use super::{Api, Problem, Published, TopicEvent, Topics};
 
-/// Longest wait for neighbours that may be asked for.
+/// Maximum wait for neighbours that a client may request.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
-/// Shortest wait for room in the outbox.
-const LEAST_WAIT: Duration = Duration::from_secs(1);
-/// Longest id of a client, in bytes.
+/// Minimum wait for outbox capacity.
+const MIN_WAIT: Duration = Duration::from_secs(1);
+/// Maximum length of a client id, in bytes.
 const MAX_CLIENT_ID: usize = 255;
 
-/// The topics that the node has joined.
+/// Lists the topics that the node has joined.
 #[utoipa::path(get, path = "/v1/topics", responses(
     (status = 200, body = Topics),
     (status = 503, description = "The node is stopping.", body = Problem),
@@ -39,49 +39,49 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Topics>, Problem
     Ok(Json(Topics { topics: api.node().topics_joined().await? }))
 }
 
-/// When to publish, and who does.
+/// Query parameters for publishing.
 #[derive(Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct When {
+pub(super) struct PublishQuery {
     wait_neighbours: usize,
     timeout_seconds: f64,
     client_id: Option<String>,
 }
 
-impl Default for When {
+impl Default for PublishQuery {
     fn default() -> Self {
         Self { wait_neighbours: 0, timeout_seconds: 30.0, client_id: None }
     }
 }
 
-impl When {
-    fn limit(&self) -> Duration {
-        // What is no time counts as none.
+impl PublishQuery {
+    fn timeout(&self) -> Duration {
+        // An invalid duration counts as zero.
         Duration::try_from_secs_f64(self.timeout_seconds).unwrap_or_default().min(MAX_WAIT)
     }
 }
 
-/// Whose messages of this node to read.
+/// Query parameters that filter locally published messages.
 #[derive(Debug, Deserialize)]
 #[serde(default)]
-pub(super) struct Whose {
+pub(super) struct SubscribeQuery {
     client_id: Option<String>,
     echo: bool,
 }
 
-impl Default for Whose {
+impl Default for SubscribeQuery {
     fn default() -> Self {
         Self { client_id: None, echo: true }
     }
 }
 
-/// A topic as the client of this id uses it.
+/// Opens a topic on behalf of the client with the given id.
 async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<String>, Problem> {
     if let Some(id) = client.filter(|id| id.is_empty() || id.len() > MAX_CLIENT_ID) {
         let detail = format!("a client_id has 1 to {MAX_CLIENT_ID} bytes, not {}", id.len());
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
-    let topic = api.0.topics.open(api.node(), name).await.map_err(no_topic)?;
+    let topic = api.0.topics.open(api.node(), name).await.map_err(topic_problem)?;
     Ok(match client {
         Some(id) => topic.client_id(id),
         None => topic,
@@ -90,14 +90,13 @@ async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<Strin
 
 /// Publishes messages.
 ///
-/// The body is one message as `text/plain`, or any number of them as `application/x-ndjson`: a JSON
-/// string on each line. Lines are published as they come, and read no faster than the topic's
-/// outbox takes them; so a request may last as long as its client likes, while somebody reads the
-/// topic. Messages leave once
-/// another node reads the topic; until then they wait in the outbox, 4 MiB of them. Those who read
-/// the topic at this node get them at once, and `neighbours` doesn't count them.
+/// The body is one message as `text/plain`, or any number as `application/x-ndjson`, with one JSON
+/// string per line. Lines are published as they arrive, with backpressure from the topic's outbox,
+/// so a request can stay open indefinitely while the topic has a subscriber. Until another node
+/// subscribes, messages wait in the outbox, which holds 4 MiB. Subscribers on this node receive
+/// them immediately and aren't counted in `neighbours`.
 ///
-/// The topic is joined by this, and stays joined: of the topics used here the 32 used last.
+/// Publishing joins the topic. The 32 topics most recently used through the API stay joined.
 #[utoipa::path(post, path = "/v1/topics/{name}/messages", operation_id = "publishTopicMessages",
     params(
         ("name" = String, Path, description = "The topic's name, 1 to 255 bytes."),
@@ -130,29 +129,29 @@ async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<Strin
 pub(super) async fn publish(
     State(api): State<Api>,
     Path(name): Path<String>,
-    Query(when): Query<When>,
+    Query(query): Query<PublishQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Published>, Problem> {
-    let kind = Kind::of(&headers)?;
-    let topic = open(&api, &name, when.client_id.as_deref()).await?;
-    let mut stopping = api.stopping();
-    wait(&topic, &when, &mut stopping).await?;
+    let kind = BodyKind::from_headers(&headers)?;
+    let topic = open(&api, &name, query.client_id.as_deref()).await?;
+    let mut shutdown = api.shutdown();
+    wait(&topic, &query, &mut shutdown).await?;
     let published = match kind {
-        Kind::One => publish_one(&topic, body, when.limit(), &mut stopping).await?,
-        Kind::Lines => publish_lines(&topic, body, when.limit(), &mut stopping).await?,
+        BodyKind::One => publish_one(&topic, body, query.timeout(), &mut shutdown).await?,
+        BodyKind::Lines => publish_lines(&topic, body, query.timeout(), &mut shutdown).await?,
     };
     Ok(Json(Published { published, neighbours: topic.neighbours() }))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum BodyKind {
     One,
     Lines,
 }
 
-impl Kind {
-    fn of(headers: &HeaderMap) -> Result<Self, Problem> {
+impl BodyKind {
+    fn from_headers(headers: &HeaderMap) -> Result<Self, Problem> {
         let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         match value.and_then(|value| value.split(';').next()).map(str::trim) {
             Some("text/plain") => Ok(Self::One),
@@ -166,18 +165,18 @@ impl Kind {
     }
 }
 
-fn stopping_now() -> Problem {
+fn shutting_down() -> Problem {
     aether_mesh::Closed.into()
 }
 
-fn no_topic(error: TopicError) -> Problem {
+fn topic_problem(error: TopicError) -> Problem {
     match error {
         TopicError::Name { .. } => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error),
         _ => Problem::busy(error),
     }
 }
 
-fn not_published(error: PublishError) -> Problem {
+fn publish_problem(error: PublishError) -> Problem {
     match error {
         PublishError::TooLarge { .. } => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, error),
         PublishError::Store(_) => Problem::new(StatusCode::INSUFFICIENT_STORAGE, error),
@@ -187,17 +186,17 @@ fn not_published(error: PublishError) -> Problem {
 
 async fn wait(
     topic: &Topic<String>,
-    when: &When,
-    stopping: &mut super::Stopping,
+    query: &PublishQuery,
+    shutdown: &mut super::Shutdown,
 ) -> Result<(), Problem> {
-    let limit = when.limit();
-    let enough = tokio::time::timeout(limit, topic.wait_for_neighbours(when.wait_neighbours));
+    let limit = query.timeout();
+    let enough = tokio::time::timeout(limit, topic.wait_for_neighbours(query.wait_neighbours));
     let waited = tokio::select! {
-        () = stopping.wait() => return Err(stopping_now()),
+        () = shutdown.wait() => return Err(shutting_down()),
         waited = enough => waited,
     };
     waited.map_err(|_| {
-        let (wanted, found) = (when.wait_neighbours, topic.neighbours());
+        let (wanted, found) = (query.wait_neighbours, topic.neighbours());
         let detail = format!("{found} connected nodes read the topic, not {wanted}, {limit:?} on");
         Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).published(0)
     })
@@ -207,7 +206,7 @@ async fn publish_one(
     topic: &Topic<String>,
     body: Body,
     limit: Duration,
-    stopping: &mut super::Stopping,
+    shutdown: &mut super::Shutdown,
 ) -> Result<u64, Problem> {
     let bytes = to_bytes(body, MAX_MESSAGE).await.map_err(|error| {
         let detail = format!("a message has at most {MAX_MESSAGE} bytes encoded: {error}");
@@ -216,24 +215,24 @@ async fn publish_one(
     let text = String::from_utf8(bytes.into())
         .map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "the body is not UTF-8"))?;
     tokio::select! {
-        () = stopping.wait() => Err(stopping_now()),
-        published = publish_in_time(topic, &text, limit) => published.map(|()| 1),
+        () = shutdown.wait() => Err(shutting_down()),
+        published = publish_within(topic, &text, limit) => published.map(|()| 1),
     }
 }
 
-/// Publishes a message, or says that there is no room for it and nobody who makes some.
-async fn publish_in_time(
+/// Publishes a message. Times out if the outbox is full and no neighbour is draining it.
+async fn publish_within(
     topic: &Topic<String>,
     text: &String,
     limit: Duration,
 ) -> Result<(), Problem> {
     let mut publishing = pin!(topic.publish(text));
-    // Room for what fits is there at once, whatever the limit.
-    let limit = limit.max(LEAST_WAIT);
+    // A message that fits in the outbox must succeed, however short the timeout.
+    let limit = limit.max(MIN_WAIT);
     loop {
         match tokio::time::timeout(limit, &mut publishing).await {
-            Ok(published) => return published.map(drop).map_err(not_published),
-            // They are slow, and there.
+            Ok(published) => return published.map(drop).map_err(publish_problem),
+            // There are neighbours, only slow ones: keep waiting.
             Err(_) if topic.neighbours() > 0 => {}
             Err(_) => {
                 let detail = "the topic's outbox is full, and nobody reads it: subscribe to the \
@@ -248,7 +247,7 @@ async fn publish_lines(
     topic: &Topic<String>,
     body: Body,
     limit: Duration,
-    stopping: &mut super::Stopping,
+    shutdown: &mut super::Shutdown,
 ) -> Result<u64, Problem> {
     let mut lines = Lines::new(body.into_data_stream());
     let mut published = 0;
@@ -258,13 +257,13 @@ async fn publish_lines(
                 let detail = format!("line {} is no JSON string: {error}", lines.number());
                 Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
             })?;
-            publish_in_time(topic, &text, limit).await?;
+            publish_within(topic, &text, limit).await?;
             published += 1;
         }
         Ok(())
     };
     let result = tokio::select! {
-        () = stopping.wait() => Err(stopping_now()),
+        () = shutdown.wait() => Err(shutting_down()),
         result = publishing => result,
     };
     result.map(|()| published).map_err(|problem| problem.published(published))
@@ -278,10 +277,9 @@ fn bad_line(error: &LineError) -> Problem {
     Problem::new(status, error)
 }
 
-/// Messages published from now on, as server-sent events named `message`, `missed`, `undecodable`
-/// and `unpulled`. Comments keep an idle stream alive. What is published at this node is among
-/// them, but for what the reader itself has published: it says who it is by `client_id`, both
-/// times.
+/// Streams future messages as server-sent events named `message`, `missed`, `undecodable` and
+/// `unpulled`. Comments keep an idle stream alive. Messages published on this node are included,
+/// except those published with the subscriber's own `client_id`.
 #[utoipa::path(get, path = "/v1/topics/{name}/messages",
     params(
         ("name" = String, Path, description = "The topic's name, 1 to 255 bytes."),
@@ -299,28 +297,28 @@ fn bad_line(error: &LineError) -> Problem {
 pub(super) async fn subscribe(
     State(api): State<Api>,
     Path(name): Path<String>,
-    Query(whose): Query<Whose>,
+    Query(query): Query<SubscribeQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
-    let topic = open(&api, &name, whose.client_id.as_deref()).await?;
+    let permit = api.stream_permit()?;
+    let topic = open(&api, &name, query.client_id.as_deref()).await?;
     let mut subscription = topic.subscribe().await?;
-    if whose.echo {
+    if query.echo {
         subscription = subscription.with_echo();
     }
     Ok(api.events(permit, stream::unfold(subscription, next)))
 }
 
-type Named = (&'static str, TopicEvent);
+type NamedEvent = (&'static str, TopicEvent);
 
-async fn next(mut from: Subscription<String>) -> Option<(Named, Subscription<String>)> {
+async fn next(mut from: Subscription<String>) -> Option<(NamedEvent, Subscription<String>)> {
     loop {
-        if let Some(event) = named(from.next_event().await?) {
+        if let Some(event) = api_event(from.next_event().await?) {
             return Some((event, from));
         }
     }
 }
 
-fn named(event: Received<String>) -> Option<Named> {
+fn api_event(event: Received<String>) -> Option<NamedEvent> {
     Some(match event {
         Received::Message(message) => {
             let since = message.time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -341,7 +339,7 @@ fn named(event: Received<String>) -> Option<Named> {
             let (blob, error) = (id.to_string(), error.to_string());
             ("unpulled", TopicEvent::Unpulled { author, number, blob, size, error })
         }
-        // Kinds of a later release of the library have no name here yet.
+        // Skip event kinds added by later releases of the library.
         _ => return None,
     })
 }

@@ -1,6 +1,7 @@
-//! What the interface says and hears, in JSON. Unknown members are to be ignored: later releases
-//! add some.
+//! The API's JSON request and response types. Clients must ignore unknown fields, since later
+//! releases may add some.
 
+mod access;
 mod cdn;
 mod doctor;
 mod documents;
@@ -8,7 +9,6 @@ mod groups;
 mod ledgers;
 mod pmaps;
 mod presence;
-mod roll;
 mod spaces;
 
 use aether_mesh::{Direction, Multiaddr, PeerId, Reachability};
@@ -18,8 +18,8 @@ use utoipa::{
     openapi::schema::{Array, KnownFormat, ObjectBuilder, SchemaFormat, Type},
 };
 
-pub(super) use self::{cdn::SiteMeant, ledgers::LedgerAsking};
 pub use self::{
+    access::{Revoked, Roll, RollMember},
     cdn::{Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed},
     doctor::{Diagnosis, Finding, PeerPath},
     documents::{
@@ -38,44 +38,44 @@ pub use self::{
     },
     pmaps::{Level, NewPmap, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps},
     presence::{PresenceEvent, Present},
-    roll::{Revoked, Roll, RollMember},
     spaces::{
         ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
         SpaceCompacted, SpaceImported, SpaceMember, SpaceMembers, SpaceRole, SpaceStatus,
         SpaceTicket, Spaces,
     },
 };
+pub(super) use self::{cdn::SiteMeant, ledgers::LedgerQuery};
 
-/// The node as it is now.
+/// The node's current status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// The mesh that it is part of.
+    /// The node's mesh.
     pub mesh: Mesh,
-    /// Its place in a closed mesh; `null` if the mesh is open.
+    /// The node's membership of a closed mesh; `null` if the mesh is open.
     pub access: Option<Access>,
-    /// The release of the program.
+    /// The program's version.
     pub version: String,
-    /// The program and its version, as other nodes see it.
+    /// The program name and version advertised to peers.
     pub agent: String,
-    /// Seconds since it started.
+    /// Seconds since the node started.
     pub uptime_seconds: f64,
-    /// Addresses that others reach it at, with its peer id: what another node's seed may be.
+    /// The node's reachable addresses, including its peer id. Other nodes can use them as seeds.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<Multiaddr>,
-    /// What it does for others: `relay`, `rendezvous`.
+    /// Roles that the node performs for peers: `relay`, `rendezvous`.
     pub roles: Vec<String>,
-    /// Names of the topics that it has joined.
+    /// Names of the joined topics.
     pub topics: Vec<String>,
-    /// Peers that it is connected to.
+    /// Number of connected peers.
     pub connections: usize,
-    /// Other members of the mesh that it knows to be alive.
+    /// Number of other mesh members known to be alive.
     pub members: usize,
-    /// Whether others get through to it: `public`, `port-keeping` (a firewall or NAT that hole
-    /// punching gets through), `symmetric` (a NAT that it doesn't), or `unknown` as yet; `null` by
-    /// the presets that expect none.
+    /// How reachable the node is: `public`, `port-keeping` (a firewall or NAT that hole punching
+    /// can traverse), `symmetric` (a NAT that it can't), or `unknown` so far; `null` for presets
+    /// that expect no NAT.
     #[serde(default)]
     #[schema(value_type = Option<String>, example = "port-keeping")]
     pub reachability: Option<Reachability>,
@@ -84,31 +84,31 @@ pub struct Status {
 /// A mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Mesh {
-    /// Its name.
+    /// The mesh's name.
     pub name: String,
-    /// The hash of its genesis, in hexadecimal digits.
+    /// The hash of the genesis, in hex.
     pub id: String,
 }
 
-/// The node's own place in a closed mesh.
+/// The node's own membership of a closed mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Access {
-    /// In which role it is a member: `reader`, `writer`, `validator` or `admin`.
+    /// The node's role: `reader`, `writer`, `validator` or `admin`.
     pub role: String,
-    /// Until when, in seconds since 1970, unless it is renewed.
+    /// Expiry unless renewed, in seconds since 1970.
     pub expires: u64,
-    /// Whether it came by an invite and no admin's node has made it a full member yet.
+    /// Whether the node joined by invite and no admin node has made it a full member yet.
     pub provisional: bool,
-    /// Whether it renews members.
+    /// Whether the node renews other nodes' memberships.
     pub admits: bool,
-    /// How many revocations it knows.
+    /// Number of known revocations.
     pub revocations: usize,
-    /// Why the last node that refused it did.
+    /// The reason given by the last peer that refused this node.
     pub refused: Option<String>,
-    /// Whether what it shows lets it in now, as far as it knows.
+    /// Whether the node's credentials are currently accepted, as far as it knows.
     #[serde(default = "yes")]
     pub is_in: bool,
-    /// What threatens its membership, and what helps.
+    /// A warning if the membership is at risk, with a remedy.
     #[serde(default)]
     pub warning: Option<String>,
 }
@@ -117,16 +117,16 @@ const fn yes() -> bool {
     true
 }
 
-/// A connected peer's place in a closed mesh.
+/// A connected peer's membership of a closed mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerAccess {
-    /// In which role it is a member: `reader`, `writer`, `validator` or `admin`.
+    /// The peer's role: `reader`, `writer`, `validator` or `admin`.
     pub role: String,
-    /// Until when, in seconds since 1970, unless it is renewed.
+    /// Expiry unless renewed, in seconds since 1970.
     pub expires: u64,
 }
 
-/// A revocation or a membership, as it was printed.
+/// A revocation or membership in its printed form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Token {
     /// The text.
@@ -137,90 +137,90 @@ pub struct Token {
 /// Another node: a member of the mesh, a connected peer, or both.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Peer {
-    /// Its peer id.
+    /// The peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// What is known of its life.
+    /// The peer's liveness.
     pub state: PeerState,
-    /// Whether this node is connected to it.
+    /// Whether this node is connected to the peer.
     pub connected: bool,
-    /// Where it says it can be reached; of a peer that is no member, its end of the connection.
+    /// The advertised addresses; for a non-member, the remote address of the connection.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<Multiaddr>,
-    /// Its program and version, as it says.
+    /// The advertised program name and version.
     pub agent: String,
-    /// What it does for others, as it says.
+    /// The advertised roles.
     pub roles: Vec<String>,
     /// Smoothed round trip time, once measured.
     pub latency_ms: Option<f64>,
-    /// Seconds since it was last heard of, if it is a member.
+    /// Seconds since the peer was last seen, if it is a member.
     pub last_seen_seconds: Option<f64>,
-    /// Who began the connection.
+    /// The direction in which the connection was opened.
     #[schema(value_type = Option<String>, example = "outbound")]
     pub direction: Option<Direction>,
     /// Whether the connection goes through a relay.
     pub relayed: Option<bool>,
-    /// In how many of this node's topics' gossip meshes it is.
+    /// Number of this node's topics whose gossip mesh includes the peer.
     pub meshes: Option<usize>,
-    /// Gossipsub's score of it.
+    /// The peer's gossipsub score.
     pub score: Option<f64>,
-    /// Its place in a closed mesh, if it is connected.
+    /// The peer's membership of a closed mesh, if connected.
     pub access: Option<PeerAccess>,
-    /// How it is reached, if it is connected.
+    /// The network path to the peer, if connected.
     #[serde(default)]
     pub path: Option<PeerPath>,
-    /// Through which relay.
+    /// The relay in use, if any.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     pub relay: Option<PeerId>,
-    /// Why not without one, as far as the node knows, in words.
+    /// A best-effort explanation of why the connection isn't direct.
     #[serde(default)]
     pub why_relayed: Option<String>,
 }
 
-/// What is known of a peer's life.
+/// A peer's liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PeerState {
-    /// A member that answers.
+    /// A responsive member.
     Alive,
-    /// A member whose probes fail at present.
+    /// A member whose probes are currently failing.
     Suspect,
     /// Connected, and not (yet) a member.
     Connected,
 }
 
-/// A change among the members; the data of an event of the same name.
+/// A membership change, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum MemberChange {
-    /// A member is there that wasn't.
+    /// A member joined.
     Joined {
-        /// Who.
+        /// The member.
         #[schema(value_type = String)]
         peer: PeerId,
     },
-    /// A member told something new of itself.
+    /// A member updated its advertised information.
     Updated {
-        /// Who.
+        /// The member.
         #[schema(value_type = String)]
         peer: PeerId,
     },
-    /// A member said farewell.
+    /// A member left gracefully.
     Left {
-        /// Who.
+        /// The member.
         #[schema(value_type = String)]
         peer: PeerId,
     },
-    /// A member no longer answers.
+    /// A member stopped responding.
     Failed {
-        /// Who.
+        /// The member.
         #[schema(value_type = String)]
         peer: PeerId,
     },
-    /// The reader was slow: so many changes are lost. Ask for the whole list.
+    /// The subscriber lagged and missed changes. Fetch the full list again.
     Missed {
-        /// How many.
+        /// Number of missed changes.
         count: u64,
     },
 }
@@ -229,64 +229,64 @@ pub enum MemberChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = TopicList)]
 pub struct Topics {
-    /// Their names.
+    /// The topic names.
     pub topics: Vec<String>,
 }
 
-/// What became of a request to publish.
+/// The result of a publish request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Published {
     /// Messages queued for sending.
     pub published: u64,
-    /// Connected nodes that read the topic now. With none, messages wait in the outbox.
+    /// Number of connected nodes subscribed to the topic. If 0, messages wait in the outbox.
     pub neighbours: usize,
 }
 
-/// A message, or what is to be said in its place; the data of an event of the same name.
+/// A message or a notice in its place, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum TopicEvent {
     /// A message.
     Message {
-        /// What was published.
+        /// The published text.
         value: String,
-        /// Who published it; its signature was checked.
+        /// The publisher, whose signature has been verified.
         #[schema(value_type = String)]
         author: PeerId,
-        /// The author's life that it comes from.
+        /// The author's incarnation that published the message.
         life: u64,
-        /// Its number among the author's messages on this topic in this life, from 1.
+        /// The sequence number, from 1, per author, topic and incarnation.
         number: u64,
-        /// When the author sealed it, by the author's clock: milliseconds since 1970.
+        /// Time of signing by the author's clock, in milliseconds since 1970.
         time_ms: u64,
     },
-    /// So many messages are lost just here: the reader was slow, or they couldn't be repaired.
+    /// Messages were lost at this point: the subscriber lagged, or repair failed.
     Missed {
-        /// How many.
+        /// Number of lost messages.
         count: u64,
     },
     /// A message that isn't text.
     Undecodable {
-        /// Who published it.
+        /// The publisher.
         #[schema(value_type = String)]
         author: PeerId,
-        /// Its number.
+        /// The sequence number.
         number: u64,
-        /// Why it isn't.
+        /// The decoding error.
         error: String,
     },
-    /// A large message that nobody sent. Its blob may be had later.
+    /// A large message that no peer supplied. Its blob may become available later.
     Unpulled {
-        /// Who published it.
+        /// The publisher.
         #[schema(value_type = String)]
         author: PeerId,
-        /// Its number.
+        /// The sequence number.
         number: u64,
-        /// The blob that is its encoding in CBOR.
+        /// Id of the blob that holds the CBOR-encoded message.
         blob: String,
-        /// Bytes that it has, as its author says.
+        /// Size in bytes, according to the author.
         size: u64,
-        /// Why it isn't here.
+        /// The reason the fetch failed.
         error: String,
     },
 }
@@ -295,7 +295,7 @@ pub enum TopicEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ServiceList)]
 pub struct Services {
-    /// One for each service and node.
+    /// One instance per service and node.
     pub instances: Vec<Instance>,
 }
 
@@ -304,121 +304,121 @@ pub struct Services {
 pub struct Instance {
     /// The service's name.
     pub service: String,
-    /// The node that serves it.
+    /// The node that runs the instance.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// Its version, as it says.
+    /// The advertised version.
     pub version: String,
-    /// What can be called.
+    /// The callable endpoints.
     pub endpoints: Vec<String>,
     /// `serving`, `draining` or `unhealthy`.
     pub health: String,
-    /// Calls that it works on, as it last said.
+    /// Number of calls in progress, as last reported.
     pub in_flight: u32,
-    /// How many it works on at once; 0 if it sets no limit.
+    /// Maximum concurrent calls; 0 if unlimited.
     pub capacity: u32,
 }
 
-/// What one instance answered to a call to every one: a reply, or an error.
+/// One instance's reply or error, from a call to every instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeReply {
     /// The node.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// Its reply.
+    /// The reply, on success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply: Option<serde_json::Value>,
-    /// Why there is none.
+    /// The error, on failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub error: Option<String>,
 }
 
-/// An item of a streamed reply, or its end; the data of an event of the same name.
+/// An item or the end of a streamed reply, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum Item {
     /// An item.
     Item {
-        /// What it is.
+        /// The item's value.
         value: serde_json::Value,
     },
-    /// All items have come.
+    /// The stream is complete.
     End,
-    /// The call failed; no more items come.
+    /// The call failed; no more items follow.
     Failed {
-        /// Why.
+        /// The error message.
         error: String,
     },
 }
 
-/// What the node holds of blobs.
+/// The blobs stored on the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlobsHeld {
-    /// Bytes that they take on disk.
+    /// Disk space used, in bytes.
     pub used: u64,
-    /// Bytes that they may take.
+    /// Disk quota, in bytes.
     pub quota: u64,
-    /// Ascending by id.
+    /// The blobs, ordered by id.
     pub blobs: Vec<Blob>,
 }
 
-/// A blob, in whole or part.
+/// A complete or partial blob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Blob {
     /// The BLAKE3 hash of the content.
     pub id: String,
-    /// Its size in bytes.
+    /// Size in bytes.
     pub size: u64,
-    /// Bytes of it that are here.
+    /// Bytes stored on this node.
     pub held: u64,
-    /// Whether all of it is.
+    /// Whether the blob is complete.
     pub is_whole: bool,
-    /// Bytes that it takes on disk, about.
+    /// Approximate disk usage, in bytes.
     pub on_disk: u64,
-    /// Whether a pin keeps it, its own or a collection's.
+    /// Whether the blob is pinned, directly or through a collection.
     pub kept: bool,
-    /// Its own pins.
+    /// Names of the blob's own pins.
     pub pins: Vec<String>,
 }
 
-/// A blob that is here now.
+/// A blob that was added or fetched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlobAdded {
-    /// The BLAKE3 hash of the content; of a folder, of its collection.
+    /// The BLAKE3 hash of the content, or of a folder's collection.
     pub id: String,
-    /// Its size in bytes; of a collection that came with its content, all of that.
+    /// Size in bytes; for a collection that came with its files, the total.
     pub size: u64,
-    /// How many files of a folder were added.
+    /// Number of files added from a folder.
     pub files: u64,
 }
 
-/// What was uploaded.
+/// The result of an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlobUploaded {
-    /// The BLAKE3 hash of the content; of several files, of their collection.
+    /// The BLAKE3 hash of the content, or of the collection if there were several files.
     pub id: String,
-    /// Its size in bytes.
+    /// Size in bytes.
     pub size: u64,
-    /// How many files were uploaded.
+    /// Number of files uploaded.
     pub files: u64,
-    /// Each of several files, as it came.
+    /// The individual files in upload order, if there were several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub content: Vec<BlobFile>,
 }
 
-/// One of several files that were uploaded.
+/// A file of a multi-file upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlobFile {
-    /// Its name.
+    /// The file name.
     pub name: String,
     /// The BLAKE3 hash of the content.
     pub id: String,
-    /// Its size in bytes.
+    /// Size in bytes.
     pub size: u64,
 }
 
-/// A form with files, whatever its fields are called.
+/// A multipart form with files. Field names are ignored.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "it describes what is read as it comes")]
 pub(super) struct BlobForm {
@@ -432,36 +432,36 @@ fn files() -> Array {
     Array::new(ObjectBuilder::new().schema_type(Type::String).format(Some(octets)))
 }
 
-/// How a blob is kept.
+/// Options for pinning a blob.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BlobPin {
-    /// It is a collection, and its files are kept too.
+    /// Treat the blob as a collection and pin its files too.
     pub content: bool,
 }
 
-/// How far a blob is; the data of an event of the same name.
+/// Progress of adding or fetching a blob, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum BlobEvent {
-    /// So many bytes are here.
+    /// A progress update.
     Progress {
         /// Bytes so far.
         done: u64,
-        /// Bytes in all, once that is proved.
+        /// Total bytes, once the size has been verified.
         of: Option<u64>,
     },
-    /// All is here, and synced to disk.
+    /// The blob is complete and synced to disk.
     Added(BlobAdded),
-    /// It came to nothing.
+    /// The operation failed.
     Failed {
-        /// Why.
+        /// The error message.
         error: String,
     },
 }
 
 impl BlobEvent {
-    /// The event's name.
+    /// Returns the event's name.
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Progress { .. } => "progress",
@@ -474,16 +474,16 @@ impl BlobEvent {
 /// An address to dial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Dial {
-    /// A multiaddress, best with a peer id at its end.
+    /// A multiaddress, preferably ending in a peer id.
     #[schema(example = "/ip4/192.0.2.1/udp/4001/quic-v1")]
     pub address: String,
 }
 
-/// Whether the node can do its work.
+/// The result of a health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Health {
-    /// Whether all is well.
+    /// Whether the check passed.
     pub ok: bool,
-    /// What isn't.
+    /// The reasons it failed.
     pub reasons: Vec<String>,
 }

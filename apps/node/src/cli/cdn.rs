@@ -1,30 +1,28 @@
-//! What the command line says about sites.
+//! Arguments of `aether cdn`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
 use super::{Remote, Run};
-use crate::config::Given;
+use crate::config::Override;
 
-/// Flags of `aether cdn run`, beside those of `aether run`. Each stands for the key that its help
-/// names.
+/// Flags that `aether cdn run` adds to `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// The server that the site is from, such as https://example.org; may be given several times
-    /// (cdn.origin)
+    /// Origin server of the site, such as https://example.org; may be repeated (cdn.origin)
     #[arg(long, value_name = "URL")]
     origin: Vec<String>,
-    /// Ask its servers for this path to see whether they are well (cdn.health)
+    /// Path to request from the origin servers as a health check (cdn.health)
     #[arg(long, value_name = "PATH")]
     health: Option<String>,
-    /// Take part in a site: a ticket that `aether cdn status` printed at another edge (cdn.site)
+    /// Join a site, using the ticket that `aether cdn status` prints on another edge (cdn.site)
     #[arg(long, value_name = "TICKET")]
     site: Option<String>,
-    /// Where the site is served (cdn.listen)
+    /// Address to serve the site on (cdn.listen)
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
     http: String,
-    /// Bytes of memory for what is stored of it (cdn.memory)
+    /// Memory for the site's cache, in bytes (cdn.memory)
     #[arg(long, value_name = "BYTES")]
     memory: Option<String>,
     #[command(flatten)]
@@ -32,19 +30,19 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    pub(super) fn given(&self) -> Vec<Given> {
+    pub(super) fn overrides(&self) -> Vec<Override> {
         let texts = [
             ("--health", "cdn.health", self.health.as_ref()),
             ("--site", "cdn.site", self.site.as_ref()),
             ("--http", "cdn.listen", Some(&self.http)),
             ("--memory", "cdn.memory", self.memory.as_ref()),
         ];
-        let texts = texts
-            .into_iter()
-            .filter_map(|(flag, key, text)| text.map(|text| Given::flag(flag, key, text.clone())));
+        let texts = texts.into_iter().filter_map(|(flag, key, text)| {
+            text.map(|text| Override::flag(flag, key, text.clone()))
+        });
         let origin = Some(&self.origin).filter(|urls| !urls.is_empty());
-        let origin = origin.map(|urls| Given::flag("--origin", "cdn.origin", urls.clone()));
-        self.node.given().into_iter().chain(texts).chain(origin).collect()
+        let origin = origin.map(|urls| Override::flag("--origin", "cdn.origin", urls.clone()));
+        self.node.overrides().into_iter().chain(texts).chain(origin).collect()
     }
 }
 
@@ -54,88 +52,88 @@ pub(crate) enum Cdn {
     /// Run a node that serves a site from its cache, until Ctrl-C or SIGTERM
     Run(Box<Serve>),
     #[command(flatten)]
-    Curator(Box<Curator>),
+    Client(Box<SiteCommand>),
 }
 
-/// Those that a running edge answers.
+/// Commands of `aether cdn` that are sent to a running edge.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Curator {
-    /// Show the site that the node serves, how well its cache does, and the ticket for other edges
-    Status(Which),
-    /// Publish a folder of the node's machine as the site: every edge serves it, without a server
+pub(crate) enum SiteCommand {
+    /// Show the site that the node serves, its cache statistics, and the ticket for other edges
+    Status(SiteArgs),
+    /// Publish a folder on the node's machine as the site; edges serve it without an origin server
     Publish {
         /// The folder
         folder: PathBuf,
         #[command(flatten)]
-        place: Which,
+        place: SiteArgs,
     },
-    /// Say which server the site is from, or which several give the same
+    /// Set the site's origin server, or several servers with the same content
     Origin {
-        /// Its address, such as https://example.org
+        /// The servers' URLs, such as https://example.org
         #[arg(required = true)]
         urls: Vec<String>,
-        /// Ask the servers for this path every few seconds, and leave those alone that aren't well
+        /// Request this path from each server every few seconds, and skip unhealthy servers
         #[arg(long, value_name = "PATH")]
         health: Option<String>,
         #[command(flatten)]
-        place: Which,
+        place: SiteArgs,
     },
-    /// Say how long a part of the site may be stored, whatever its servers say
+    /// Set how long a part of the site may be cached, overriding the origin's headers
     ///
-    /// The rule for the longest path counts.
+    /// The rule with the longest matching prefix applies.
     Rule {
-        /// What the paths begin with, such as /static/
+        /// Path prefix, such as /static/
         prefix: String,
-        /// As in Cache-Control, such as max-age=86400 or no-store; without it the rule is removed
+        /// Cache-Control value, such as max-age=86400 or no-store; omit it to remove the rule
         control: Option<String>,
         #[command(flatten)]
-        place: Which,
+        place: SiteArgs,
     },
-    /// Have all edges fetch pages before anybody asks for them
+    /// Prefetch pages on all edges
     Warm {
-        /// Their paths, with their queries, such as /a?b
+        /// Paths to fetch, including queries, such as /a?b
         paths: Vec<String>,
-        /// A file with more of them, one on each line; - is the input
+        /// File with more paths, one per line; - is stdin
         #[arg(long, value_name = "FILE", required_unless_present = "paths")]
         from: Option<PathBuf>,
         #[command(flatten)]
-        place: Which,
+        place: SiteArgs,
     },
-    /// Have all edges forget what they have stored, and show which have
+    /// Purge cached responses on all edges, and show how many edges confirmed
     Purge {
         #[command(flatten)]
-        meant: Meant,
-        /// Keep it, and use it again if the origin says that it is still good, or fails
+        meant: PurgeArgs,
+        /// Keep the responses, and reuse them if the origin revalidates them or fails
         #[arg(long)]
         soft: bool,
         #[command(flatten)]
-        place: Which,
+        place: SiteArgs,
     },
 }
 
-/// Which site of which node.
+/// Arguments that select a node and one of its sites.
 #[derive(Debug, Args)]
-pub(crate) struct Which {
-    /// The host that the site's clients name, if the node serves several (cdn.hosts)
+pub(crate) struct SiteArgs {
+    /// The site's host name, if the node serves several sites (cdn.hosts)
     #[arg(long)]
     pub(crate) host: Option<String>,
     #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
-/// What is to be forgotten.
+/// Arguments that select the responses to purge.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct Meant {
-    /// What is at this path, with its query, such as /a?b; it may be typed as browsers show it
+pub(crate) struct PurgeArgs {
+    /// Purge this path, including its query, such as /a?b; may be typed as browsers display it
     pub(crate) path: Option<String>,
-    /// All paths that begin so
+    /// Purge all paths with this prefix
     #[arg(long, value_name = "PATH")]
     pub(crate) prefix: Option<String>,
-    /// All that the origin has given this name, in Surrogate-Key, Cache-Tag or Cache-Groups
+    /// Purge all responses with this tag in Surrogate-Key, Cache-Tag or Cache-Groups
     #[arg(long, value_name = "NAME")]
     pub(crate) tag: Option<String>,
-    /// Everything
+    /// Purge everything
     #[arg(long)]
     pub(crate) all: bool,
 }

@@ -1,4 +1,4 @@
-//! What the command line says about documents.
+//! Arguments of `aether doc`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 
 use super::{Remote, time};
 
-/// Which document.
+/// Arguments that select a document.
 #[derive(Debug, Args)]
-pub(crate) struct Paper {
-    /// The space's id, or its name
+pub(crate) struct DocArgs {
+    /// The space's id or name
     pub(crate) space: String,
-    /// The document's name; it is there once it is written to
+    /// The document's name; the first write creates the document
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
@@ -20,84 +20,84 @@ pub(crate) struct Paper {
 /// Commands of `aether doc`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Doc {
-    /// Print the text; as JSON the version, with all that is in the document
+    /// Print the text; JSON output has the version and the document's full content
     Show {
         #[command(flatten)]
-        paper: Paper,
-        /// As it was at this version: a hash that `aether doc history` shows, or its beginning
+        paper: DocArgs,
+        /// Show this version: a hash from `aether doc history`, or a prefix of one
         #[arg(long, value_name = "VERSION")]
         at: Option<String>,
     },
-    /// Open the text in $VISUAL or $EDITOR, and merge what becomes of it with what others wrote
-    Edit(Paper),
-    /// Make the text that of a file, by what differs
+    /// Edit the text in $VISUAL or $EDITOR, and merge the result with concurrent edits
+    Edit(DocArgs),
+    /// Replace the text with a file's content, applying only the differences
     Write {
         #[command(flatten)]
-        paper: Paper,
-        /// The file; `-` is the input
+        paper: DocArgs,
+        /// The file; `-` is stdin
         #[arg(default_value = "-")]
         file: PathBuf,
     },
-    /// Print what changes as it comes; control characters are escaped
-    Watch(Watching),
-    /// Show all changes, the newest last
-    History(Paper),
-    /// Show what differs between the texts of two versions; as JSON both texts
+    /// Print changes as they arrive; control characters are escaped
+    Watch(DocWatchArgs),
+    /// List all changes, newest last
+    History(DocArgs),
+    /// Show a diff between two versions of the text; JSON output has both texts
     Diff {
         #[command(flatten)]
-        paper: Paper,
-        /// A hash that `aether doc history` shows, or its beginning
+        paper: DocArgs,
+        /// The old version: a hash from `aether doc history`, or a prefix of one
         from: String,
-        /// Another one [default: the text as it is]
+        /// The new version [default: the current text]
         to: Option<String>,
     },
-    /// Take back the last edit that was made at this node
+    /// Undo the last edit made on this node
     ///
-    /// What others wrote stays. Edits are remembered until nobody has used the document for a
-    /// minute.
-    Undo(Paper),
-    /// Take back the last undo
-    Redo(Paper),
-    /// Make a new document of what this one shows, without its history
+    /// Edits by others are preserved. The undo history is dropped once the document has been unused
+    /// for a minute.
+    Undo(DocArgs),
+    /// Redo the last undone edit
+    Redo(DocArgs),
+    /// Copy the current content to a new document, without the history
     ///
-    /// A document keeps all that was ever written, so this is the way to shrink it. Let everybody
-    /// know that the copy is where they go on: nothing tells them, and what is written to the old
-    /// document isn't in it.
+    /// A document retains everything ever written to it, so copying is the way to shrink it. Ask
+    /// all users to switch to the copy: they are not notified, and later edits to the old document
+    /// don't reach the copy.
     Copy {
         #[command(flatten)]
-        paper: Paper,
+        paper: DocArgs,
         /// The name of the new document
         to: String,
     },
-    /// Print who is there, as nodes come, say something else, and go
+    /// Print presence events as nodes join, update their state, and leave
     ///
-    /// As JSON one event a line. Control characters are escaped.
-    Presence(Attending),
+    /// JSON output has one event per line. Control characters are escaped.
+    Presence(PresenceArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Watching {
+pub(crate) struct DocWatchArgs {
     #[command(flatten)]
-    pub(crate) paper: Paper,
-    /// Stop after so many changes
+    pub(crate) paper: DocArgs,
+    /// Stop after this many changes
     #[arg(long, value_name = "CHANGES")]
     pub(crate) count: Option<u64>,
-    /// Stop after so long; without all of --count this exits with 4
+    /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) timeout: Option<Duration>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Attending {
+pub(crate) struct PresenceArgs {
     #[command(flatten)]
-    pub(crate) paper: Paper,
-    /// What this node says of itself meanwhile: JSON, or else text
+    pub(crate) paper: DocArgs,
+    /// Presence state to announce while the command runs: JSON, or else plain text
     #[arg(long, value_name = "VALUE")]
     pub(crate) say: Option<String>,
-    /// Stop after so many lines
+    /// Stop after this many lines
     #[arg(long, value_name = "LINES")]
     pub(crate) count: Option<u64>,
-    /// Stop after so long; without all of --count this exits with 4
+    /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) timeout: Option<Duration>,
 }

@@ -1,4 +1,4 @@
-//! What the command line says about groups.
+//! Arguments of `aether group`.
 
 use std::{num::ParseIntError, path::PathBuf, time::Duration};
 
@@ -8,69 +8,69 @@ use clap::{Args, Subcommand};
 use super::{Remote, time};
 use crate::{api::NewGroup, client::GroupCall};
 
-/// Which group.
+/// Arguments that select a group.
 #[derive(Debug, Args)]
-pub(crate) struct Club {
-    /// Its id, or its name
+pub(crate) struct GroupArgs {
+    /// The group's id or name
     pub(crate) group: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
-/// Which group, and how long its members may take.
+/// Arguments that select a group and set a deadline for the call.
 #[derive(Debug, Args)]
-pub(crate) struct Asked {
+pub(crate) struct GroupCallArgs {
     #[command(flatten)]
-    pub(crate) club: Club,
-    /// How long the members may take to agree; without an answer this exits with 4
+    pub(crate) target: GroupArgs,
+    /// How long to wait for the members to agree; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     pub(crate) deadline: Duration,
 }
 
-impl Asked {
+impl GroupCallArgs {
     pub(crate) const fn call(&self, local: bool) -> GroupCall {
         GroupCall { deadline: self.deadline, local }
     }
 }
 
-/// A group to found.
+/// Arguments that describe a new group.
 #[derive(Debug, Args)]
-pub(crate) struct Founded {
-    /// Its name
+pub(crate) struct NewGroupArgs {
+    /// The group's name
     name: String,
-    /// How many are to vote, this node among them; with 4 one may fail or lie
+    /// Number of validators, including this node; 4 tolerate one failed or malicious node
     #[arg(long, value_name = "NODES", default_value_t = 4)]
     validators: u16,
-    /// Who may join to vote, once for each; without it whoever has the ticket may
+    /// Peer that may join as a validator; may be repeated. By default anyone with the ticket may
     #[arg(long, value_name = "PEER")]
     allow: Vec<PeerId>,
     #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
-impl Founded {
+impl NewGroupArgs {
     pub(crate) fn group(&self) -> NewGroup {
         let Self { name, validators, allow, .. } = self;
         NewGroup { name: name.clone(), validators: *validators, allow: allow.clone() }
     }
 }
 
-/// What a swap expects.
+/// The precondition of a compare-and-swap.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct Expecting {
-    /// This value has to be there, as JSON
+pub(crate) struct CasCondition {
+    /// Require this current value, as JSON
     #[arg(long, value_name = "JSON", allow_negative_numbers = true)]
     pub(crate) is: Option<String>,
-    /// This version has to be the last, as `get -o json` tells it
+    /// Require this current version, as printed by `get -o json`
     #[arg(long = "at", id = "at", value_name = "VERSION")]
     pub(crate) version: Option<u64>,
-    /// Nothing may be there
+    /// Require that the name has no value
     #[arg(long)]
     pub(crate) absent: bool,
 }
 
-/// Where something is final.
+/// The position of a finalized command: block height and index within the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) height: u64,
@@ -87,175 +87,175 @@ fn position(text: &str) -> Result<Position, String> {
 /// Commands of `aether group`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// Found a group, and print the ticket with which others take part
-    Create(Founded),
-    /// Take part in a group: to vote if there is room when it begins, or once it elects this node
+    /// Found a group, and print the ticket that others join with
+    Create(NewGroupArgs),
+    /// Join a group: as a validator if a slot is free when the group starts, or once elected
     Join {
-        /// The ticket; `-` reads it from the input, where nobody else on this machine sees it
+        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
         ticket: String,
-        /// Not to vote
+        /// Join as a non-voting follower
         #[arg(long)]
         follow: bool,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show the groups that the node takes part in
+    /// List the groups that the node belongs to
     List(Remote),
-    /// Print the ticket with which others take part, and proofs are checked
-    Ticket(Club),
-    /// Show who votes in a group, or asks to, and whom they want to vote next
-    Members(Club),
-    /// Vote, as a validator, for a node to vote too; it does once a quorum has voted for the same
+    /// Print the ticket, which is used to join the group and to verify proofs
+    Ticket(GroupArgs),
+    /// Show a group's validators, its candidates, and the votes for the next validator set
+    Members(GroupArgs),
+    /// Vote, as a validator, to add a validator; takes effect once a quorum casts the same vote
     Elect {
         #[command(flatten)]
-        asked: Asked,
-        /// The node's peer id; it has to have joined the group
+        asked: GroupCallArgs,
+        /// The node's peer id; the node must have joined the group
         peer: PeerId,
-        /// What its vote is to weigh
+        /// The new validator's voting weight
         #[arg(long, default_value_t = 1)]
         stake: u64,
-        /// A validator that is to leave for it, such as one that is lost for good
+        /// A validator to remove in exchange, such as one that is permanently lost
         #[arg(long, value_name = "PEER")]
         replace: Option<PeerId>,
     },
-    /// Vote, as a validator, for another to vote no more; it doesn't once a quorum has done so
+    /// Vote, as a validator, to remove a validator; takes effect once a quorum casts the same vote
     Expel {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The validator's peer id
         peer: PeerId,
     },
-    /// Show how far a group is, and who is missing
+    /// Show a group's progress and which members are missing
     Status {
         #[command(flatten)]
-        club: Club,
-        /// Wait so long for the group to begin; if it doesn't this exits with 4
+        target: GroupArgs,
+        /// Wait this long for the group to start; exits with 4 on timeout
         #[arg(long, value_name = "TIME", value_parser = time)]
         wait: Option<Duration>,
     },
-    /// Take no part in a group any more; before it has begun this gives it up
+    /// Leave a group; if it has not started yet, this abandons it
     Leave {
         #[command(flatten)]
-        club: Club,
-        /// Though the others count on this node's vote
+        target: GroupArgs,
+        /// Leave even if the other members depend on this node's vote
         #[arg(long)]
         force: bool,
     },
-    /// Print the value at a name, as JSON
+    /// Print the value of a name, as JSON
     Get {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The name
         name: String,
-        /// What this node has, without asking the others: it may be old
+        /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]
         local: bool,
     },
-    /// Give a name a value, and print where that is final
+    /// Set the value of a name, and print the position at which the write was finalized
     Put {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The name
         name: String,
-        /// The value as JSON; `-` reads it from the input
+        /// The value as JSON; `-` reads it from stdin
         #[arg(allow_negative_numbers = true)]
         value: String,
-        /// The value is text, and no JSON
+        /// Treat the value as plain text, not JSON
         #[arg(long)]
         text: bool,
     },
     /// Remove names
     Remove {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The names
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Give a name a value if it is as expected; else this exits with 1
+    /// Set the value of a name if a condition holds (compare-and-swap); otherwise exit with 1
     Cas {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The name
         name: String,
-        /// The value as JSON; without it the name is removed
+        /// The new value as JSON; omit it to remove the name
         #[arg(allow_negative_numbers = true)]
         value: Option<String>,
         #[command(flatten)]
-        expecting: Expecting,
+        expecting: CasCondition,
     },
-    /// Add to the integer at a name, and print the sum
+    /// Add to the integer stored under a name, and print the sum
     Add {
         #[command(flatten)]
-        asked: Asked,
+        asked: GroupCallArgs,
         /// The name
         name: String,
-        /// What to add
+        /// The amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         number: i64,
     },
-    /// Show names and their values, sorted; as JSON a line for each
+    /// List names and their values, sorted; JSON output has one line per name
     Scan {
         #[command(flatten)]
-        asked: Asked,
-        /// Only names that begin so
+        asked: GroupCallArgs,
+        /// Only names with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
-        /// At most so many
+        /// Maximum number of names
         #[arg(long, default_value_t = 1000, value_name = "NAMES")]
         limit: usize,
-        /// What this node has, without asking the others: it may be old
+        /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]
         local: bool,
     },
-    /// Print changes as they become final
+    /// Print changes as they are finalized
     Watch {
         #[command(flatten)]
-        club: Club,
-        /// Only names that begin so
+        target: GroupArgs,
+        /// Only names with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
-        /// Stop after so many changes
+        /// Stop after this many changes
         #[arg(long, value_name = "CHANGES")]
         count: Option<u64>,
-        /// Stop after so long; without all of --count this exits with 4
+        /// Stop after this long; exits with 4 if --count was not reached
         #[arg(long, value_name = "TIME", value_parser = time)]
         timeout: Option<Duration>,
     },
-    /// Write a proof that a command is final, which anybody can check without a node
+    /// Write a proof that a command is final, which anyone can verify without a node
     Prove {
         #[command(flatten)]
-        club: Club,
-        /// Where it is final, as the command printed it: BLOCK/INDEX
+        target: GroupArgs,
+        /// The position that the command printed: BLOCK/INDEX
         #[arg(value_parser = position, value_name = "PLACE")]
         place: Position,
-        /// The file to write; nothing may be there
+        /// The output file; must not exist
         file: PathBuf,
     },
-    /// Check such a proof, without a node
+    /// Verify a proof written by `prove`, without a node
     Verify {
-        /// The file with the proof
+        /// The proof file
         file: PathBuf,
-        /// The group's ticket, which says whom to believe; `-` reads it from the input
+        /// The group's ticket, which is the root of trust; `-` reads it from stdin
         #[arg(long)]
         ticket: String,
     },
-    /// Write the state that the members agree on to a file, with which another group can begin
+    /// Write the agreed state to a snapshot file, from which a new group can start
     Snapshot {
         #[command(flatten)]
-        asked: Asked,
-        /// The file to write; nothing may be there
+        asked: GroupCallArgs,
+        /// The output file; must not exist
         file: PathBuf,
-        /// What this node has: the way when a quorum is lost for good
+        /// Use this node's local state, to recover when the quorum is permanently lost
         #[arg(long)]
         local: bool,
     },
-    /// Found a group that begins with the state in such a file, and print its ticket
+    /// Found a group from a snapshot file, and print its ticket
     Restore {
-        /// The file
+        /// The snapshot file
         file: PathBuf,
         #[command(flatten)]
-        founded: Founded,
+        founded: NewGroupArgs,
     },
 }
 

@@ -1,5 +1,4 @@
-//! What the command line says about a node's interface: which one, how a command proves who it is,
-//! and who else may use it.
+//! Arguments for a node's HTTP API: selecting the node, authenticating, and granting access.
 
 use std::{convert::Infallible, fmt, path::PathBuf, str::FromStr, time::Duration};
 
@@ -9,31 +8,31 @@ use clap::{Args, Subcommand};
 use super::time;
 use crate::client::ClientOptions;
 
-/// Which running node is meant, and how the command proves who it is.
+/// Arguments that select a running node and authenticate to it.
 #[derive(Debug, Args)]
 pub(crate) struct Remote {
-    /// URL of the node's interface [default: as api.json in the data folder says]
+    /// URL of the node's API [default: from api.json in the data folder]
     #[arg(long, value_name = "URL", env = "AETHER_API")]
     pub(crate) api: Option<String>,
-    /// Token for the interface, as `aether api token` prints it [default: api.json's]
+    /// API token, as printed by `aether api token` [default: from api.json]
     ///
-    /// Others on this machine see a flag: AETHER_TOKEN is more discreet.
+    /// Other users of this machine can see flags: prefer AETHER_TOKEN.
     #[arg(long, value_name = "TOKEN", env = "AETHER_TOKEN", hide_env_values = true)]
     token: Option<Secret>,
-    /// PEM file of certificates to trust [default: api.json's, or the system's]
+    /// PEM file of certificates to trust [default: from api.json, or the system's]
     #[arg(long, value_name = "FILE", env = "AETHER_CA")]
     ca: Option<PathBuf>,
-    /// PEM file of a certificate to show to the node
+    /// PEM file of a client certificate to present to the node
     #[arg(long, value_name = "FILE", env = "AETHER_CERT", requires = "key")]
     cert: Option<PathBuf>,
-    /// PEM file of that certificate's key
+    /// PEM file of the client certificate's key
     #[arg(long, value_name = "FILE", env = "AETHER_KEY", requires = "cert")]
     key: Option<PathBuf>,
 }
 
 impl Remote {
-    /// What flags and variables say, over what else is known.
-    pub(crate) fn over(&self, mut options: ClientOptions) -> ClientOptions {
+    /// Overrides `options` with the values of flags and environment variables.
+    pub(crate) fn apply_to(&self, mut options: ClientOptions) -> ClientOptions {
         if let Some(Secret(token)) = &self.token {
             options = options.token(token);
         }
@@ -47,7 +46,7 @@ impl Remote {
     }
 }
 
-/// A text that isn't shown.
+/// A string that is redacted in debug output.
 #[derive(Clone)]
 pub(crate) struct Secret(pub(crate) String);
 
@@ -68,16 +67,16 @@ impl fmt::Debug for Secret {
 /// Commands of `aether api`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Api {
-    /// Print a token for this node's interface, signed with its key; the node need not run
+    /// Print an API token signed with this node's key; the node need not be running
     Token {
-        /// reader, writer, validator or admin
+        /// Role to grant: reader, writer, validator or admin
         #[arg(long, default_value = "reader")]
         role: Role,
-        /// How long it lasts, at most 366d
+        /// How long the token is valid, at most 366d
         #[arg(long, value_name = "TIME", default_value = "90d", value_parser = time)]
         expires: Duration,
     },
-    /// Take a token of this node's interface back, for ever
+    /// Permanently revoke an API token of this node
     Revoke {
         /// The token, or its id
         what: Secret,
@@ -86,25 +85,25 @@ pub(crate) enum Api {
     },
 }
 
-/// Flags of `aether run` about its interface. Each stands for the key that its help names.
+/// API flags of `aether run`. Each sets the config key named in its help.
 #[derive(Debug, Args)]
 pub(crate) struct Interface {
-    /// Where the HTTP interface listens; port 0 is any free one (api.listen)
+    /// Address that the HTTP API listens on; port 0 picks a free port (api.listen)
     #[arg(long, value_name = "ADDR")]
     pub(super) api: Option<String>,
-    /// Who may use it: none (whoever reaches it) or token (api.auth)
+    /// API authentication: none (open to anyone who can connect) or token (api.auth)
     #[arg(long, value_name = "WHO")]
     pub(super) api_auth: Option<String>,
-    /// Speak TLS, with a certificate that the node makes itself (api.tls)
+    /// Serve the API over TLS, with a self-signed certificate (api.tls)
     #[arg(long)]
     pub(super) api_tls: bool,
-    /// PEM file of a certificate to use instead (api.certificate)
+    /// PEM file of a certificate to use instead of the self-signed one (api.certificate)
     #[arg(long, value_name = "FILE")]
     pub(super) api_certificate: Option<String>,
-    /// PEM file of its key (api.key)
+    /// PEM file of the certificate's key (api.key)
     #[arg(long, value_name = "FILE")]
     pub(super) api_key: Option<String>,
-    /// PEM file of what vouches for clients' certificates, which they must show (api.client_ca)
+    /// Require client certificates, signed by a CA in this PEM file (api.client_ca)
     #[arg(long, value_name = "FILE")]
     pub(super) api_client_ca: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! What the command line says about ledgers.
+//! Arguments of `aether ledger`.
 
 use std::{net::SocketAddr, ops::Range, path::PathBuf, time::Duration};
 
@@ -6,70 +6,70 @@ use aether_ledger::{RequestId, TransactionId, tokens::Symbol};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{Asked, Club, Founded};
+use super::{GroupArgs, GroupCallArgs, NewGroupArgs};
 use crate::commands::ledger::month;
 
-/// With which key.
+/// Arguments for signing a transaction.
 #[derive(Debug, Args)]
-pub(crate) struct Signed {
-    /// The name of the key that signs
+pub(crate) struct SignArgs {
+    /// Name of the signing key
     #[arg(long, value_name = "KEY", default_value = "main")]
     pub(crate) from: String,
-    /// Have a program sign instead that has the key, such as `ssh vault aether ledger keys sign`
+    /// Sign with an external program that has the key, such as `ssh vault aether ledger keys sign`
     #[arg(long, value_name = "COMMAND", conflicts_with = "from")]
     pub(crate) signer: Option<String>,
-    /// What to pay for it [default: the least that it takes]
+    /// Transaction fee [default: the minimum required]
     #[arg(long, value_name = "COINS")]
     pub(crate) fee: Option<u64>,
-    /// What it is for, such as an invoice's number: however often, whenever and wherever the same
-    /// is asked for with the same id, it is done once for the account
+    /// Idempotency key, such as an invoice number: the same request with the same id takes effect
+    /// once per account, no matter how often, when or where it is submitted
     #[arg(long, value_name = "ID", conflicts_with = "fee")]
     pub(crate) id: Option<RequestId>,
 }
 
-/// How validators are chosen by what is at stake for them.
+/// Arguments that configure stake-based validator selection.
 #[derive(Debug, Args)]
-pub(crate) struct NewStakes {
-    /// Have those vote for whom coins are at stake. This node begins alone, with one coin, and this
-    /// account can add to it: an address or the name of a key
+pub(crate) struct StakingArgs {
+    /// Select validators by stake. This node starts as the only one, with a stake of one coin, to
+    /// which this account can add: an address or key name
     #[arg(long, value_name = "WHO")]
     pub(crate) staked_by: Option<String>,
-    /// Fewest coins for a validator
+    /// Minimum stake of a validator
     #[arg(long, value_name = "COINS", default_value_t = 1, requires = "staked_by")]
     pub(crate) least_stake: u64,
-    /// How long coins stay at stake after their validator has left
+    /// How long coins stay staked after their validator has left
     #[arg(long, value_name = "TIME", default_value = "7d", requires = "staked_by")]
     #[arg(value_parser = humantime::parse_duration)]
     pub(crate) term: Duration,
-    /// How much of them a validator loses that lies, in percent
+    /// Percentage of its stake that a malicious validator loses
     #[arg(long, value_name = "PERCENT", default_value_t = 10, requires = "staked_by")]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) lost: u8,
 }
 
-/// For which node coins are at stake, and whose.
+/// Arguments that select a validator and the account that stakes for it.
 #[derive(Debug, Args)]
-pub(crate) struct Voter {
-    /// The node [default: the one that is asked]
+pub(crate) struct ValidatorArgs {
+    /// The validator's peer id [default: the node that receives the request]
     #[arg(long, value_name = "PEER")]
     pub(crate) node: Option<PeerId>,
     #[command(flatten)]
-    pub(crate) signed: Signed,
+    pub(crate) signed: SignArgs,
 }
 
 /// Flags of `aether ledger dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// What the keys follow from: the same seed makes the same accounts, and the same ledger
+    /// Seed for the keys: the same seed gives the same accounts and the same ledger
     #[arg(long, default_value = "dev")]
     pub(crate) seed: String,
-    /// How many accounts
+    /// Number of accounts
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=200))]
     pub(crate) accounts: u16,
-    /// What each has
+    /// Initial balance of each account
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) coins: u64,
-    /// Where the interface listens [default: 127.0.0.1:7070]
+    /// Address that the API listens on [default: 127.0.0.1:7070]
     #[arg(long, value_name = "ADDR")]
     pub(crate) api: Option<String>,
 }
@@ -77,158 +77,157 @@ pub(crate) struct Dev {
 /// Commands of `aether ledger`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ledger {
-    /// Run a ledger to play with and to write programs against, with funded accounts
+    /// Run a ledger with funded accounts, for experiments and development
     Dev(Dev),
     #[command(flatten)]
-    Teller(Box<Teller>),
+    Client(Box<LedgerCommand>),
 }
 
-/// Those that a running node answers.
+/// Commands of `aether ledger` that don't start a node.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Teller {
-    /// Found a ledger, and print the ticket with which others take part: `aether group join TICKET`
+pub(crate) enum LedgerCommand {
+    /// Found a ledger, and print the ticket that others join with: `aether group join TICKET`
     Init {
         #[command(flatten)]
-        founded: Founded,
-        /// Who has how many coins, once for each: an address or the name of a key
+        new: NewGroupArgs,
+        /// Initial balance of an account, given by address or key name; may be repeated
         #[arg(long, value_name = "WHO=COINS", value_parser = funds)]
         #[arg(required_unless_present = "accounts_of")]
         fund: Vec<(String, u64)>,
-        /// Begin with what accounts have in another ledger, as this node knows it: one whose
-        /// validators are lost
+        /// Start with this node's copy of the balances of another ledger, whose validators are lost
         #[arg(long, value_name = "LEDGER")]
         accounts_of: Option<String>,
-        /// What each transaction pays at least
+        /// Minimum fee per transaction
         #[arg(long, value_name = "COINS", default_value_t = 0)]
         fee: u64,
-        /// What it pays for each byte, beside that
+        /// Additional fee per byte
         #[arg(long, value_name = "COINS", default_value_t = 0)]
         fee_per_byte: u64,
         #[command(flatten)]
-        staking: NewStakes,
-        /// Who may have all members change to other rules, by `call '{"upgrade": ...}'`: an address
-        /// or the name of a key [default: nobody]
+        staking: StakingArgs,
+        /// Account that may upgrade the rules on all members, with `call '{"upgrade": ...}'`: an
+        /// address or key name [default: nobody]
         #[arg(long, value_name = "WHO")]
         governor: Option<String>,
     },
-    /// Show how far a ledger is, and what transactions cost
-    Status(Club),
-    /// Show who votes, and how often a turn of theirs led to a block
-    Validators(Club),
-    /// Make and show the keys of accounts, which lie in the data folder under a password
+    /// Show a ledger's progress and transaction fees
+    Status(GroupArgs),
+    /// List the validators, and how often their turns as leader produced a block
+    Validators(GroupArgs),
+    /// Create and list account keys, which are stored password-protected in the data folder
     #[command(subcommand)]
     Keys(Keys),
-    /// Pay somebody, and print the transaction's name once it is final
+    /// Send a payment, and print the transaction id once it is final
     Send {
         #[command(flatten)]
-        asked: Asked,
-        /// Whom: an address or the name of a key
+        args: GroupCallArgs,
+        /// The recipient: an address or key name
         to: String,
-        /// How much
+        /// The amount
         amount: u64,
-        /// Of which token [default: coins]
+        /// The token to send [default: coins]
         #[arg(long, value_name = "TOKEN")]
         of: Option<Symbol>,
         #[command(flatten)]
-        signed: Signed,
+        signed: SignArgs,
     },
-    /// Ask for anything that a ledger does, as JSON: {"issue": {"token": "TEA", "amount": 9}}
+    /// Submit any ledger call, as JSON: {"issue": {"token": "TEA", "amount": 9}}
     Call {
         #[command(flatten)]
-        asked: Asked,
+        args: GroupCallArgs,
         /// The call
         call: String,
         #[command(flatten)]
-        signed: Signed,
+        signed: SignArgs,
     },
-    /// Put coins at stake for a node, so that it votes: the ledger has to be founded so
+    /// Stake coins to make a node a validator; the ledger must have been founded with staking
     Stake {
         #[command(flatten)]
-        asked: Asked,
-        /// How many more
+        args: GroupCallArgs,
+        /// Number of coins to add to the stake
         coins: u64,
         #[command(flatten)]
-        voter: Voter,
+        voter: ValidatorArgs,
     },
-    /// Have a node vote no more for which one's coins are at stake
+    /// Remove a node that you have staked coins for from the validators
     Unstake {
         #[command(flatten)]
-        asked: Asked,
+        args: GroupCallArgs,
         #[command(flatten)]
-        voter: Voter,
+        voter: ValidatorArgs,
     },
-    /// Take back what was at stake for a node that has left, once its term is over
+    /// Withdraw the stake of a validator that has left, once its term is over
     Redeem {
         #[command(flatten)]
-        asked: Asked,
+        args: GroupCallArgs,
         #[command(flatten)]
-        voter: Voter,
+        voter: ValidatorArgs,
     },
-    /// Give coins to whoever asks, on a page or by a request: for ledgers to try things on
+    /// Give out coins on request, through a web page or an HTTP call; for test ledgers
     Faucet(Faucet),
-    /// Show what an account has
+    /// Show an account's balances
     Balance {
         #[command(flatten)]
-        asked: Asked,
-        /// Whose: an address or the name of a key
+        args: GroupCallArgs,
+        /// The account: an address or key name
         #[arg(default_value = "main")]
         who: String,
-        /// What this node has, without asking the others: it may be old
+        /// Read this node's state without consulting the group; it may be stale
         #[arg(long)]
         local: bool,
     },
-    /// Show what all accounts have in coins, as this node knows it
-    Accounts(Club),
-    /// Show what has changed what an account has, newest first, and what it had before
+    /// List the coin balances of all accounts, from this node's state
+    Accounts(GroupArgs),
+    /// Show an account's balance changes, newest first, and its opening balance
     History {
         #[command(flatten)]
-        club: Club,
-        /// Whose: an address or the name of a key
+        target: GroupArgs,
+        /// The account: an address or key name
         #[arg(default_value = "main")]
         who: String,
         #[command(flatten)]
         period: Period,
     },
-    /// Show what became of a transaction
+    /// Show the outcome of a transaction
     Tx {
         #[command(flatten)]
-        club: Club,
-        /// Its name
+        target: GroupArgs,
+        /// The transaction id
         #[arg(value_parser = transaction)]
         id: TransactionId,
     },
-    /// Print all final transactions, oldest first, as a line of JSON each
-    Export(Club),
-    /// Write a proof of what an account has in coins, or that a transaction took effect, which
-    /// anybody can check without a node
+    /// Print all final transactions as JSON lines, oldest first
+    Export(GroupArgs),
+    /// Write a proof of an account's coin balance, or that a transaction took effect, which anyone
+    /// can verify without a node
     Prove {
         #[command(flatten)]
-        asked: Asked,
-        /// An address, the name of a key, or the name of a transaction
+        args: GroupCallArgs,
+        /// An address, a key name, or a transaction id
         what: String,
-        /// The file to write; nothing may be there
+        /// The output file; must not exist
         file: PathBuf,
     },
-    /// Check such a proof, without a node
+    /// Verify a proof written by `prove`, without a node
     Verify {
-        /// The file with the proof
+        /// The proof file
         file: PathBuf,
-        /// The ledger's ticket, as `aether group ticket` prints it; `-` reads it from the input
+        /// The ledger's ticket, as printed by `aether group ticket`; `-` reads it from stdin
         #[arg(long)]
         ticket: String,
     },
 }
 
-/// What of a history is shown, and how.
+/// The range and format of an account history.
 #[derive(Debug, Args)]
 pub(crate) struct Period {
-    /// At most so many payments, fees and others [default: 50, or all of a month or with --csv]
+    /// Maximum number of payments, fees and other rows [default: 50, or all with --month or --csv]
     #[arg(long, value_name = "PAYMENTS")]
     pub(crate) limit: Option<usize>,
-    /// Those of a month alone, by UTC, such as 2026-12
+    /// Only this month (UTC), such as 2026-12
     #[arg(long, value_name = "MONTH", value_parser = month)]
     pub(crate) month: Option<Range<u64>>,
-    /// As a table for spreadsheets, oldest first
+    /// Print CSV for spreadsheets, oldest first
     #[arg(long)]
     pub(crate) csv: bool,
 }
@@ -237,33 +236,33 @@ pub(crate) struct Period {
 #[derive(Debug, Args)]
 pub(crate) struct Faucet {
     #[command(flatten)]
-    pub(crate) asked: Asked,
-    /// How many coins each gets
+    pub(crate) asked: GroupCallArgs,
+    /// Number of coins per request
     #[arg(long, value_name = "COINS", default_value_t = 100)]
     pub(crate) give: u64,
-    /// How long until an account, or somebody at the same network address, gets some again
+    /// Minimum time between payouts to the same account or IP address
     #[arg(long, value_name = "TIME", default_value = "1d")]
     #[arg(value_parser = humantime::parse_duration)]
     pub(crate) every: Duration,
-    /// Where it listens
+    /// Address to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7071")]
     pub(crate) listen: SocketAddr,
     #[command(flatten)]
-    pub(crate) signed: Signed,
+    pub(crate) signed: SignArgs,
 }
 
 /// Commands of `aether ledger keys`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
-    /// Make a key, and print its address; never replaces one
+    /// Generate a key and print its address; never overwrites an existing key
     New {
-        /// Its name
+        /// The key's name
         #[arg(default_value = "main")]
         name: String,
     },
-    /// Show the names of all keys, and their addresses
+    /// List all keys by name and address
     List,
-    /// Sign for a command elsewhere that has this run by its --signer
+    /// Act as the external signer that another command runs with --signer
     Sign {
         /// The key's name
         #[arg(default_value = "main")]

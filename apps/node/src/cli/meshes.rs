@@ -1,4 +1,4 @@
-//! `aether mesh`.
+//! Arguments of `aether mesh`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,69 +10,69 @@ use super::{Remote, time};
 /// Commands of `aether mesh`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mesh {
-    /// Found a closed mesh: make its genesis and its admin's key
+    /// Create a closed mesh: generate its genesis and an admin key
     New {
         /// The mesh's name
         name: String,
         #[command(flatten)]
         admin: AdminFolder,
-        /// Peer ids of further admins' keys, as `aether key new FILE` prints them
+        /// Peer ids of additional admin keys, as printed by `aether key new FILE`
         #[arg(long, value_name = "PEER", num_args = 1..)]
         also: Vec<String>,
-        /// Folder of a spare admin's key, to be kept elsewhere [default: beside the admin's folder]
+        /// Folder for a spare admin key, to be stored elsewhere [default: next to the admin folder]
         #[arg(long, value_name = "FOLDER")]
         spare: Option<PathBuf>,
     },
-    /// Print an invite: whoever has it can join until it expires
+    /// Print an invite, which lets anyone who has it join until it expires
     Invite {
         #[command(flatten)]
         admin: AdminFolder,
         #[command(flatten)]
-        granted: Granted,
-        /// Until when it can be used
+        granted: GrantArgs,
+        /// How long the invite is valid
         #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time)]
         expires: Duration,
-        /// Nodes to begin with [default: the node that runs here, and members that it knows]
+        /// Nodes to bootstrap from [default: the local node and members known to it]
         #[arg(long, value_name = "ADDR", num_args = 1..)]
         seed: Vec<String>,
-        /// Make a narrower invite out of this one, without an admin's key
+        /// Derive a more restricted invite from this one; needs no admin key
         #[arg(long, value_name = "INVITE", conflicts_with_all = ["admin", "seed"])]
         from: Option<String>,
     },
-    /// Print a membership for one node: it can join, or is renewed, without an admin's node
+    /// Print a membership for one node, which can then join or renew without an admin's node
     Admit {
-        /// The node's peer id, as `aether key show` prints it there
+        /// The node's peer id, as printed by `aether key show` on that node
         peer: String,
         #[command(flatten)]
         admin: AdminFolder,
         #[command(flatten)]
-        granted: Granted,
+        granted: GrantArgs,
     },
-    /// Renew this running node by a membership that an admin printed
+    /// Renew the running node's membership with one issued by an admin
     Accept {
         /// The membership
         membership: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Cut a node, or all who came by an invite, for ever
+    /// Permanently revoke a node, or all nodes that joined with an invite
     Revoke {
         /// A peer id, an invite or its id, or a revocation that was printed elsewhere
         what: String,
         #[command(flatten)]
         admin: AdminFolder,
-        /// Print the revocation instead of giving it to the running node
+        /// Print the revocation instead of sending it to the running node
         #[arg(long)]
         print: bool,
-        /// Revoke it though nobody knows this id
+        /// Revoke even if the id is unknown
         #[arg(long)]
         unknown: bool,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show the members that the running node is connected to, and until when they are in
+    /// List the members connected to the running node, and when their memberships expire
     Members {
-        /// Also those that it has met, and what is revoked
+        /// Include previously seen members and revocations
         #[arg(long)]
         all: bool,
         #[command(flatten)]
@@ -85,21 +85,21 @@ pub(crate) enum Mesh {
     },
 }
 
-/// Where an admin's key is.
+/// The location of an admin key.
 #[derive(Debug, Args)]
 pub(crate) struct AdminFolder {
-    /// Folder of the admin's key and the genesis [default: admin in the data folder]
+    /// Folder with the admin key and the genesis [default: admin in the data folder]
     #[arg(long = "admin", id = "admin", value_name = "FOLDER")]
     pub(crate) folder: Option<PathBuf>,
 }
 
-/// What is granted.
+/// The role and term that an invite or membership grants.
 #[derive(Debug, Args)]
-pub(crate) struct Granted {
-    /// reader, writer, validator or admin
+pub(crate) struct GrantArgs {
+    /// Role to grant: reader, writer, validator or admin
     #[arg(long, default_value = "writer")]
     pub(crate) role: Role,
-    /// How long a membership lasts, and each renewal of it
+    /// How long a membership, and each renewal of it, is valid
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = time)]
     pub(crate) term: Duration,
 }

@@ -1,4 +1,4 @@
-//! What the command line says about partitioned maps.
+//! Arguments of `aether pmap`.
 
 use std::time::Duration;
 
@@ -8,29 +8,29 @@ use clap::{Args, Subcommand};
 use super::{Remote, time};
 use crate::{api::Level, client::PmapCall};
 
-/// Which partitioned map.
+/// Arguments that select a partitioned map.
 #[derive(Debug, Args)]
-pub(crate) struct Sheet {
-    /// Its id, or its name
+pub(crate) struct PmapArgs {
+    /// The map's id or name
     pub(crate) map: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
-/// Which partitioned map, and how to use it.
+/// Arguments that select a partitioned map, a consistency level and a deadline.
 #[derive(Debug, Args)]
-pub(crate) struct Used {
+pub(crate) struct PmapCallArgs {
     #[command(flatten)]
-    pub(crate) sheet: Sheet,
-    /// How many owners of a key must answer
+    pub(crate) sheet: PmapArgs,
+    /// How many owners of a key must respond
     #[arg(long, value_enum, default_value = "quorum")]
     level: Level,
-    /// How long an operation may take; without an answer this exits with 4
+    /// Time limit for an operation; exits with 4 on timeout
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     deadline: Duration,
 }
 
-impl Used {
+impl PmapCallArgs {
     pub(crate) const fn call(&self) -> PmapCall {
         PmapCall { level: self.level, deadline: self.deadline }
     }
@@ -39,90 +39,89 @@ impl Used {
 /// Commands of `aether pmap`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Pmap {
-    /// Found a partitioned map; nodes that serve it hold it
+    /// Create a partitioned map, to be stored by the nodes that serve it
     Create {
-        /// Its name
+        /// The map's name
         name: String,
-        /// Into how many partitions it is split for good, 1 to 1,024 [default: 64]
+        /// Number of partitions, 1 to 1,024; can't be changed later [default: 64]
         #[arg(long)]
         partitions: Option<u16>,
-        /// How many members own each for good, 1 to 16 [default: 3]
+        /// Number of owners per partition, 1 to 16; can't be changed later [default: 3]
         #[arg(long)]
         replicas: Option<u8>,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take part in a map: to read and write it
+    /// Join a map, to read and write it
     Join {
-        /// The ticket; `-` reads it from the input, where nobody else on this machine sees it
+        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
         ticket: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show the partitioned maps that the node has
+    /// List the node's partitioned maps
     List(Remote),
     /// Print the ticket that lets others read, write and serve a map
-    Ticket(Sheet),
-    /// Show what this node holds, fetches and hands over of a map
-    Status(Sheet),
-    /// Show the nodes that hold a map
-    Members(Sheet),
-    /// Have this node hold its share of a map from now on
-    Serve(Sheet),
-    /// Have this node hand over what it holds of a map; wait until that is done
+    Ticket(PmapArgs),
+    /// Show the parts of a map that this node stores, is fetching and is handing off
+    Status(PmapArgs),
+    /// List the nodes that store a map
+    Members(PmapArgs),
+    /// Start storing this node's share of a map
+    Serve(PmapArgs),
+    /// Hand off this node's share of a map, and wait for the handoff to finish
     Retire {
         #[command(flatten)]
-        sheet: Sheet,
-        /// How long to wait; then it goes on by itself, and this exits with 4
+        sheet: PmapArgs,
+        /// How long to wait; on timeout, exits with 4 while the handoff continues
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
         deadline: Duration,
     },
-    /// Take a node out of the members that won't come back
+    /// Remove a permanently lost node from the members
     Expel {
         #[command(flatten)]
-        sheet: Sheet,
+        sheet: PmapArgs,
         /// The node's peer id
         peer: PeerId,
     },
     /// Print the value of a key, as JSON
     Get {
         #[command(flatten)]
-        used: Used,
+        used: PmapCallArgs,
         /// The key
         #[arg(id = "map-key", value_name = "KEY")]
         key: String,
-        /// All values that were put without knowing of each other, one a line, the latest last
+        /// Print all concurrently written values, one per line, latest last
         #[arg(long = "all")]
         all: bool,
     },
-    /// Give a key a value
+    /// Set the value of a key
     Put {
         #[command(flatten)]
-        used: Used,
+        used: PmapCallArgs,
         /// The key
         #[arg(id = "map-key", value_name = "KEY")]
         key: String,
-        /// The value as JSON; `-` reads it from the input
+        /// The value as JSON; `-` reads it from stdin
         #[arg(allow_negative_numbers = true)]
         value: String,
-        /// The value is text, and no JSON
+        /// Treat the value as plain text, not JSON
         #[arg(long)]
         text: bool,
     },
     /// Remove keys
     Remove {
         #[command(flatten)]
-        used: Used,
+        used: PmapCallArgs,
         /// The keys
         #[arg(required = true)]
         keys: Vec<String>,
     },
-    /// Show keys and their values, partition by partition and sorted in each; as JSON a line for
-    /// each
+    /// List keys and values by partition, sorted within each; JSON output has one line per key
     Scan {
         #[command(flatten)]
-        used: Used,
-        /// At most so many
+        used: PmapCallArgs,
+        /// Maximum number of keys
         #[arg(long, default_value_t = 1000, value_name = "KEYS")]
         limit: usize,
     },

@@ -1,4 +1,4 @@
-//! What the command line says about spaces and their maps.
+//! Arguments of `aether space` and `aether map`.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,118 +14,118 @@ use crate::api::{SpaceAccess, SpaceRole};
 /// Commands of `aether space`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Space {
-    /// Found a space
+    /// Create a space
     Create {
-        /// Its name
+        /// The space's name
         name: String,
-        /// Who has access without being given a role
+        /// Access for nodes that have not been granted a role
         #[arg(long, value_enum, default_value = "open")]
         access: SpaceAccess,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take part in a space
+    /// Join a space
     Join {
-        /// The ticket; `-` reads it from the input, where nobody else on this machine sees it
+        /// The ticket; `-` reads it from stdin, which hides it from other users of this machine
         ticket: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show the spaces that the node has
+    /// List the node's spaces
     List(Remote),
-    /// Show a space, with a hash that is equal on nodes that hold the same
+    /// Show a space, with a hash that matches on nodes that have the same state
     Show {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Print the ticket that lets others in
+    /// Print the ticket that others join with
     Ticket {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Show who was given a role in a space
+    /// List the nodes that were granted a role in a space
     Members {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Give a node a role in a space
+    /// Grant a node a role in a space
     Grant {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         /// The node's peer id
         peer: PeerId,
-        /// What it may do
+        /// The role to grant
         #[arg(value_enum)]
         role: SpaceRole,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Remove a node from a space: what this node holds of its entries stays, and nothing else
+    /// Remove a node from a space, keeping only those of its entries that this node already has
     Expel {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         /// The node's peer id
         peer: PeerId,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Write all of a space to a file: a backup, or a move to another node
+    /// Export a whole space to a file, as a backup or to move it to another node
     Export {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
-        /// The file, where nothing is yet; it gets its name when it is whole
+        /// The output file; must not exist, and appears under this name only once complete
         file: PathBuf,
-        /// Replace what is there
+        /// Overwrite an existing file
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take in what `export` wrote, here or on another node; to do it twice does no harm
+    /// Import a file written by `export` on any node; safe to repeat
     Import {
-        /// The file; `-` is the input
+        /// The file; `-` is stdin
         file: PathBuf,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Give back the room of what was overwritten or removed, on all nodes; for owners
+    /// Reclaim the storage of overwritten and removed data on all nodes; owners only
     ///
-    /// What can be read stays the same, and so do documents with their histories. It can't be
+    /// Readable data is unaffected, as are documents and their histories. Compaction can't be
     /// undone.
     Compact {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
-        /// Only tell what would go
+        /// Only report what would be removed
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take no part in a space any more, and keep what is stored of it
+    /// Stop participating in a space, but keep its stored data
     Close {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Take part again in a space that was closed
+    /// Reopen a closed space
     Open {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
         #[command(flatten)]
         remote: Remote,
     },
-    /// Delete what this node has of a space, open or closed; other nodes keep theirs
+    /// Delete this node's copy of a space, open or closed; other nodes keep theirs
     Delete {
-        /// Its id, or its name
+        /// The space's id or name
         space: String,
-        /// Don't ask
+        /// Don't ask for confirmation
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -133,12 +133,12 @@ pub(crate) enum Space {
     },
 }
 
-/// Which map.
+/// Arguments that select a map.
 #[derive(Debug, Args)]
-pub(crate) struct Place {
-    /// The space's id, or its name
+pub(crate) struct MapArgs {
+    /// The space's id or name
     pub(crate) space: String,
-    /// The map's name; it is there once it is written to
+    /// The map's name; the first write creates the map
     pub(crate) map: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
@@ -150,106 +150,106 @@ pub(crate) enum Map {
     /// Print the value of a key, as JSON
     Get {
         #[command(flatten)]
-        place: Place,
+        place: MapArgs,
         /// The key
         #[arg(id = "map-key", value_name = "KEY")]
         key: String,
-        /// All values that nodes put without knowing of each other, one a line, the latest last
+        /// Print all concurrently written values, one per line, latest last
         #[arg(long)]
         all: bool,
     },
-    /// Give a key a value
+    /// Set the value of a key
     Put {
         #[command(flatten)]
-        place: Place,
+        place: MapArgs,
         /// The key
         #[arg(id = "map-key", value_name = "KEY")]
         key: String,
-        /// The value as JSON; `-` reads it from the input
+        /// The value as JSON; `-` reads it from stdin
         #[arg(allow_negative_numbers = true)]
         value: String,
-        /// The value is text, and no JSON
+        /// Treat the value as plain text, not JSON
         #[arg(long)]
         text: bool,
     },
     /// Remove keys
     Remove {
         #[command(flatten)]
-        place: Place,
+        place: MapArgs,
         /// The keys
         #[arg(required = true)]
         keys: Vec<String>,
     },
-    /// Show keys and their values, sorted; as JSON a line for each
-    Scan(Scanned),
-    /// Print changes as they come; control characters are escaped
-    Watch(Watched),
-    /// Put what is in a table or in JSON lines; doing it again does no harm
+    /// List keys and their values, sorted; JSON output has one line per key
+    Scan(ScanArgs),
+    /// Print changes as they arrive; control characters are escaped
+    Watch(MapWatchArgs),
+    /// Import a CSV table or JSON lines; safe to repeat
     ///
-    /// The columns of a table are `key` and `value`, or are named by flags. All of the file is
-    /// checked before any of it is put.
-    Import(Imported),
+    /// A table's columns are `key` and `value`, unless flags name others. The whole file is
+    /// validated before anything is written.
+    Import(ImportArgs),
     /// Write all keys and values to a file
-    Export(Exported),
+    Export(ExportArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Scanned {
+pub(crate) struct ScanArgs {
     #[command(flatten)]
-    pub(crate) place: Place,
-    /// Only keys that begin so
+    pub(crate) place: MapArgs,
+    /// Only keys with this prefix
     #[arg(long, default_value = "", value_name = "TEXT", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// At most so many
+    /// Maximum number of keys
     #[arg(long, default_value_t = 1000, value_name = "KEYS")]
     pub(crate) limit: usize,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Watched {
+pub(crate) struct MapWatchArgs {
     #[command(flatten)]
-    pub(crate) place: Place,
-    /// Begin behind this position of an earlier event, and not now
+    pub(crate) place: MapArgs,
+    /// Resume after the event at this position instead of starting now
     #[arg(long, value_name = "POSITION")]
     pub(crate) after: Option<u64>,
-    /// Stop after so many changes
+    /// Stop after this many changes
     #[arg(long, value_name = "CHANGES")]
     pub(crate) count: Option<u64>,
-    /// Stop after so long; without all of --count this exits with 4
+    /// Stop after this long; exits with 4 if --count was not reached
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) timeout: Option<Duration>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Imported {
+pub(crate) struct ImportArgs {
     #[command(flatten)]
-    pub(crate) place: Place,
-    /// The file; `-` is the input
+    pub(crate) place: MapArgs,
+    /// The file; `-` is stdin
     pub(crate) file: PathBuf,
     #[command(flatten)]
-    pub(crate) table: Table,
+    pub(crate) table: FormatArgs,
     #[command(flatten)]
     pub(crate) columns: Columns,
 }
 
-/// What a table doesn't say by itself.
+/// Import options that can't be inferred from the table.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Columns {
-    /// The column that is the key; the value is the row, or --value-column [default: key]
+    /// The key column; the value is the whole row, or --value-column [default: key]
     #[arg(long, value_name = "NAME")]
     pub(crate) key_column: Option<String>,
-    /// The column that is the value [default: value, or the row if there is --key-column]
+    /// The value column [default: value, or the whole row with --key-column]
     #[arg(long, value_name = "NAME")]
     pub(crate) value_column: Option<String>,
-    /// What is before the fraction of numbers that can be read in two ways, such as 1.234
+    /// Decimal separator for ambiguous numbers, such as 1.234
     #[arg(long, value_enum, value_name = "MARK")]
     pub(crate) decimal: Option<Decimal>,
-    /// How a file is written that is neither UTF-8 nor UTF-16
+    /// Encoding of a file that is neither UTF-8 nor UTF-16
     #[arg(long, value_enum)]
     pub(crate) encoding: Option<Encoding>,
 }
 
-/// What is before a number's fraction.
+/// A decimal separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Decimal {
     /// `1.5`
@@ -258,37 +258,37 @@ pub(crate) enum Decimal {
     Comma,
 }
 
-/// An encoding that no text says of itself.
+/// A text encoding that can't be detected from the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Encoding {
-    /// What Windows calls ANSI in Western Europe and America; Latin-1 is a part of it.
+    /// The Windows "ANSI" code page of Western Europe and America; a superset of Latin-1.
     #[value(name = "windows-1252", aliases = ["latin1", "latin-1", "iso-8859-1", "cp1252"])]
     Windows1252,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Exported {
+pub(crate) struct ExportArgs {
     #[command(flatten)]
-    pub(crate) place: Place,
-    /// The file, where nothing is yet; `-` is the output
+    pub(crate) place: MapArgs,
+    /// The output file, which must not exist; `-` is stdout
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
-    pub(crate) table: Table,
+    pub(crate) table: FormatArgs,
 }
 
-/// How a file is written.
+/// File format options for import and export.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Table {
-    /// Its format [default: csv for .csv; else jsonl, unless an import finds a table]
+pub(crate) struct FormatArgs {
+    /// File format [default: csv for .csv; otherwise jsonl, unless an import detects a table]
     #[arg(long, value_enum)]
     pub(crate) format: Option<Format>,
-    /// Values in CSV are text, and no JSON
+    /// Treat CSV values as plain text, not JSON
     #[arg(long)]
     pub(crate) text: bool,
 }
 
-/// How a file with keys and values is written.
+/// The format of a file of keys and values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// `{"key": "...", "value": ...}` on each line.
@@ -297,9 +297,9 @@ pub(crate) enum Format {
     Csv,
 }
 
-impl Table {
-    /// The format of a file of this name, if that says it.
-    pub(crate) fn known(self, file: &Path) -> Option<Format> {
+impl FormatArgs {
+    /// Returns the format given by the flag or else by the file's extension, if any.
+    pub(crate) fn format_of(self, file: &Path) -> Option<Format> {
         let is = |known: &str| file.extension().is_some_and(|it| it.eq_ignore_ascii_case(known));
         let csv = is("csv").then_some(Format::Csv);
         self.format.or(csv).or(is("jsonl").then_some(Format::Jsonl))

@@ -1,4 +1,4 @@
-//! A node's documents.
+//! Client methods for documents.
 
 use reqwest::Url;
 
@@ -9,7 +9,7 @@ use crate::api::{
 };
 
 impl Client {
-    /// A document, as it is or as it was at a version.
+    /// Returns a document, at the current version or at `at`.
     pub async fn document(
         &self,
         space: &str,
@@ -23,7 +23,7 @@ impl Client {
         self.json(self.http.get(url)).await
     }
 
-    /// The text of a document, as it is or as it was at a version.
+    /// Returns a document's text, at the current version or at `at`.
     pub async fn document_text(
         &self,
         space: &str,
@@ -40,8 +40,8 @@ impl Client {
         text.map_err(|_| self.foreign("a text that is no UTF-8".to_owned()))
     }
 
-    /// Makes the text of a document another one, durably; with `base`, the version that it was made
-    /// of, it is merged with what was written since.
+    /// Durably replaces a document's text. Given `base`, the version that the new text was derived
+    /// from, the edit is merged with later changes.
     pub async fn write_document(
         &self,
         space: &str,
@@ -54,11 +54,11 @@ impl Client {
             url.query_pairs_mut().append_pair("base", &base.join(","));
         }
         let request = self.http.put(url).header("content-type", "text/plain; charset=utf-8");
-        // A large text takes its time.
+        // No timeout: a large text can take long.
         self.json(request.body(text)).await
     }
 
-    /// Inserts into the text of a document and deletes from it, all or nothing, durably.
+    /// Applies insertions and deletions to a document's text, atomically and durably.
     pub async fn splice_document(
         &self,
         space: &str,
@@ -69,7 +69,7 @@ impl Client {
         self.json(self.http.post(url).json(splices).timeout(TIMEOUT)).await
     }
 
-    /// Takes back the last edit of a document at this node.
+    /// Undoes the last edit made to a document on this node.
     pub async fn undo_document(
         &self,
         space: &str,
@@ -79,7 +79,7 @@ impl Client {
         self.json(self.http.post(url).timeout(TIMEOUT)).await
     }
 
-    /// Takes back the last undo.
+    /// Redoes the last undone edit.
     pub async fn redo_document(
         &self,
         space: &str,
@@ -89,7 +89,7 @@ impl Client {
         self.json(self.http.post(url).timeout(TIMEOUT)).await
     }
 
-    /// Copies what a document shows into a new one, without its history.
+    /// Copies a document's content into a new document, without its history.
     pub async fn copy_document(
         &self,
         space: &str,
@@ -97,11 +97,11 @@ impl Client {
         to: &str,
     ) -> Result<DocumentVersion, ClientError> {
         let url = self.document_url(space, document, Some("copy"))?;
-        // A large one takes its time.
+        // No timeout: a large document can take long.
         self.json(self.http.post(url).json(&DocumentCopy { to: to.to_owned() })).await
     }
 
-    /// All changes of a document, oldest first.
+    /// Lists a document's changes, oldest first.
     pub async fn document_history(
         &self,
         space: &str,
@@ -110,7 +110,7 @@ impl Client {
         self.json(self.http.get(self.document_url(space, document, Some("history"))?)).await
     }
 
-    /// What becomes different in a document: once this returns, nothing is missed unsaid.
+    /// Subscribes to a document's changes. Once this returns, none is lost without notice.
     pub async fn watch_document(
         &self,
         space: &str,
@@ -119,13 +119,13 @@ impl Client {
         self.events(self.http.get(self.document_url(space, document, Some("events"))?)).await
     }
 
-    /// A document's name is a part of a URL, so it can't be empty, `.` or `..`.
+    /// Builds a document's URL. The name is a path segment, so it can't be empty, `.` or `..`.
     fn document_url(
         &self,
         space: &str,
         document: &str,
-        what: Option<&str>,
+        suffix: Option<&str>,
     ) -> Result<Url, ClientError> {
-        self.path(["v1", "spaces", space, "documents", document].into_iter().chain(what))
+        self.path(["v1", "spaces", space, "documents", document].into_iter().chain(suffix))
     }
 }

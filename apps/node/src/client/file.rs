@@ -1,4 +1,4 @@
-//! What a running node tells its user's other programs.
+//! The file through which the user's other programs find a running node.
 
 use std::{
     fmt, io,
@@ -10,20 +10,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{Client, ClientError, ClientOptions};
 
-/// Where a running node says how it is reached: `api.json` in its data folder, for its owner only.
+/// A running node's connection details: the owner-only file `api.json` in its data folder.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiFile {
-    /// The interface's URL.
+    /// The API's URL.
     pub api: String,
-    /// The process.
+    /// The node's process id.
     pub pid: u32,
     /// The node's peer id.
     pub peer: String,
-    /// An admin's token of the interface, if that asks for one. A secret: [`Debug`](fmt::Debug)
-    /// doesn't show it. The node replaces it in time.
+    /// An admin token, if the API requires tokens. It is secret, so [`Debug`](fmt::Debug) hides it.
+    /// The node rotates it before it expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The certificate, in PEM, that the interface shows, if it speaks TLS.
+    /// The API's certificate in PEM, if it uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
 }
@@ -42,12 +42,12 @@ impl fmt::Debug for ApiFile {
 }
 
 impl ApiFile {
-    /// Its path in a data folder.
+    /// Returns the file's path in a data folder.
     pub fn path(data: &Path) -> PathBuf {
         data.join("api.json")
     }
 
-    /// Reads it; `None` if there is none.
+    /// Reads the file; `None` if it doesn't exist.
     pub fn read(data: &Path) -> Result<Option<Self>, io::Error> {
         match std::fs::read(Self::path(data)) {
             Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
@@ -56,30 +56,30 @@ impl ApiFile {
         }
     }
 
-    /// A client of the node.
+    /// Creates a client for the node.
     pub fn client(&self) -> Result<Client, ClientError> {
         Client::with(&self.api, &self.options())
     }
 
-    /// What a client of the node needs, as far as the file says; a certificate of its own isn't in
-    /// it.
+    /// Returns client options with the file's token and server certificate. The file contains no
+    /// client certificate.
     pub fn options(&self) -> ClientOptions {
         let mut options = ClientOptions::default();
         if let Some(token) = &self.token {
             options = options.token(token);
         }
         match &self.certificate {
-            Some(certificate) => options.exactly(certificate),
+            Some(certificate) => options.pin_certificate(certificate),
             None => options,
         }
     }
 
-    /// Writes it whole or not at all.
+    /// Writes the file atomically.
     pub(crate) fn write(&self, data: &Path) -> Result<(), io::Error> {
         replace(&Self::path(data), &serde_json::to_vec(self)?, Readers::Owner)
     }
 
-    /// Removes it, if it is still this process's.
+    /// Removes the file, if it still belongs to this process.
     pub(crate) fn remove(&self, data: &Path) {
         let is_mine = |found: Self| found.pid == self.pid && found.api == self.api;
         if Self::read(data).is_ok_and(|found| found.is_some_and(is_mine)) {

@@ -1,4 +1,4 @@
-//! Groups, whose members agree on one order of changes, through a node.
+//! Client methods for groups, whose members agree on the order of changes.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::api::{
     GroupSum, GroupSwap, GroupTicket, Groups, NewGroup,
 };
 
-/// How a group is asked.
+/// Options for a request to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupCall {
-    /// How long its members may take to agree.
+    /// Time allowed for reaching consensus.
     pub deadline: Duration,
-    /// To read what the node has, without asking the others.
+    /// Whether to read the node's own state without consulting other members.
     pub local: bool,
 }
 
-/// With all that was agreed on, within ten seconds.
+/// Linearizable reads, with a deadline of ten seconds.
 impl Default for GroupCall {
     fn default() -> Self {
         Self { deadline: Duration::from_secs(10), local: false }
@@ -29,19 +29,19 @@ impl Default for GroupCall {
 }
 
 impl GroupCall {
-    pub(super) fn read(self, url: &mut Url) {
+    pub(super) fn add_read_query(self, url: &mut Url) {
         url.query_pairs_mut().append_pair("local", &self.local.to_string());
-        self.write(url);
+        self.add_deadline(url);
     }
 
-    pub(super) fn write(self, url: &mut Url) {
+    pub(super) fn add_deadline(self, url: &mut Url) {
         let seconds = self.deadline.as_secs_f64().to_string();
         url.query_pairs_mut().append_pair("deadline_seconds", &seconds);
     }
 }
 
 impl Client {
-    /// The groups that the node takes part in.
+    /// Lists the node's groups.
     pub async fn groups(&self) -> Result<Groups, ClientError> {
         self.json(self.get("/v1/groups").timeout(TIMEOUT)).await
     }
@@ -52,7 +52,7 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Founds a group that begins with what [`group_snapshot`](Self::group_snapshot) gave.
+    /// Founds a group from the output of [`group_snapshot`](Self::group_snapshot).
     pub async fn restore_group(
         &self,
         new: &NewGroup,
@@ -68,31 +68,31 @@ impl Client {
         self.json(request.body(snapshot.into()).timeout(TIMEOUT)).await
     }
 
-    /// Takes part in the group of a ticket; to vote, unless `follow` is set or there is no room.
+    /// Joins a group by ticket, as a validator unless `follow` is set or no slot is free.
     pub async fn join_group(&self, ticket: &str, follow: bool) -> Result<Group, ClientError> {
         let body = GroupTicket { ticket: ticket.to_owned(), follow };
         let request = self.http.post(self.path(["v1", "groups", "join"])?).json(&body);
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// How it stands with a group on the node, by its id or name.
+    /// Returns a group's status on the node. `group` is an id or a name.
     pub async fn group_status(&self, group: &str) -> Result<GroupStatus, ClientError> {
         self.json(self.http.get(self.path(["v1", "groups", group])?).timeout(TIMEOUT)).await
     }
 
-    /// What lets others into a group.
+    /// Returns a ticket for joining a group.
     pub async fn group_ticket(&self, group: &str) -> Result<GroupTicket, ClientError> {
         let url = self.path(["v1", "groups", group, "ticket"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Who votes in a group, or asks to, and whom they want to vote next.
+    /// Lists a group's validators or applicants, and their pending motions.
     pub async fn group_members(&self, group: &str) -> Result<GroupMembers, ClientError> {
         let url = self.path(["v1", "groups", group, "members"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Votes for a change of who votes in a group. Gives the members as they are then.
+    /// Votes for a change to a group's validator set. Returns the members after the vote.
     pub async fn vote_group(
         &self,
         group: &str,
@@ -100,32 +100,31 @@ impl Client {
         call: GroupCall,
     ) -> Result<GroupMembers, ClientError> {
         let mut url = self.path(["v1", "groups", group, "vote"])?;
-        call.write(&mut url);
-        self.json(within(self.http.post(url).json(motion), call)).await
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.post(url).json(motion), call)).await
     }
 
-    /// Has the node take no part in a group any more; with `force` though the others count on its
-    /// vote.
+    /// Leaves a group. With `force`, leaves even if the other members depend on this node's vote.
     pub async fn leave_group(&self, group: &str, force: bool) -> Result<(), ClientError> {
         let mut url = self.path(["v1", "groups", group])?;
         url.query_pairs_mut().append_pair("force", &force.to_string());
         self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// What is at a name. The name is a part of a URL, so it can't be empty, `.` or `..`; nor in
-    /// what follows.
+    /// Returns the entry at a name. Here and in the methods below, the name is a URL path segment,
+    /// so it can't be empty, `.` or `..`.
     pub async fn group_value(
         &self,
         group: &str,
         name: &str,
         call: GroupCall,
     ) -> Result<GroupEntry, ClientError> {
-        let mut url = self.named(group, name, None)?;
-        call.read(&mut url);
-        self.json(within(self.http.get(url), call)).await
+        let mut url = self.entry_url(group, name, None)?;
+        call.add_read_query(&mut url);
+        self.json(with_timeout(self.http.get(url), call)).await
     }
 
-    /// Names that begin so and what is there, from `next` of the page before on, at most so many.
+    /// Lists up to `limit` entries with a name prefix. `after` is the previous page's `next`.
     pub async fn group_page(
         &self,
         group: &str,
@@ -141,11 +140,11 @@ impl Client {
         if let Some(after) = after {
             url.query_pairs_mut().append_pair("after", after);
         }
-        call.read(&mut url);
-        self.json(within(self.http.get(url), call)).await
+        call.add_read_query(&mut url);
+        self.json(with_timeout(self.http.get(url), call)).await
     }
 
-    /// Gives a name a value.
+    /// Sets a name to a value.
     pub async fn put_group(
         &self,
         group: &str,
@@ -153,9 +152,9 @@ impl Client {
         value: &Value,
         call: GroupCall,
     ) -> Result<GroupChange, ClientError> {
-        let mut url = self.named(group, name, None)?;
-        call.write(&mut url);
-        self.json(within(self.http.put(url).json(value), call)).await
+        let mut url = self.entry_url(group, name, None)?;
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.put(url).json(value), call)).await
     }
 
     /// Removes a name.
@@ -165,12 +164,12 @@ impl Client {
         name: &str,
         call: GroupCall,
     ) -> Result<GroupChange, ClientError> {
-        let mut url = self.named(group, name, None)?;
-        call.write(&mut url);
-        self.json(within(self.http.delete(url), call)).await
+        let mut url = self.entry_url(group, name, None)?;
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.delete(url), call)).await
     }
 
-    /// Gives a name a value, or removes it, if it is as expected.
+    /// Sets or removes a name if its entry is as expected (compare-and-swap).
     pub async fn swap_group(
         &self,
         group: &str,
@@ -178,9 +177,9 @@ impl Client {
         swap: &GroupSwap,
         call: GroupCall,
     ) -> Result<GroupChange, ClientError> {
-        let mut url = self.named(group, name, Some("swap"))?;
-        call.write(&mut url);
-        self.json(within(self.http.post(url).json(swap), call)).await
+        let mut url = self.entry_url(group, name, Some("swap"))?;
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.post(url).json(swap), call)).await
     }
 
     /// Adds to the integer at a name.
@@ -191,12 +190,12 @@ impl Client {
         add: i64,
         call: GroupCall,
     ) -> Result<GroupChange, ClientError> {
-        let mut url = self.named(group, name, Some("add"))?;
-        call.write(&mut url);
-        self.json(within(self.http.post(url).json(&GroupSum { add }), call)).await
+        let mut url = self.entry_url(group, name, Some("add"))?;
+        call.add_deadline(&mut url);
+        self.json(with_timeout(self.http.post(url).json(&GroupSum { add }), call)).await
     }
 
-    /// Changes of names that begin so, from now on.
+    /// Subscribes to future changes of the names with a prefix.
     pub async fn watch_group(
         &self,
         group: &str,
@@ -207,7 +206,7 @@ impl Client {
         self.events(self.http.get(url)).await
     }
 
-    /// A proof that what stands at a place of a block is final, for whoever has the ticket.
+    /// Returns a proof that an item of a block is final, verifiable with the group's ticket.
     pub async fn group_proof(
         &self,
         group: &str,
@@ -221,23 +220,23 @@ impl Client {
         self.bytes(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// The state that the members agree on, at most 17 MiB, with which another group can begin.
+    /// Exports the agreed state, at most 17 MiB, from which a new group can start.
     pub async fn group_snapshot(&self, group: &str, call: GroupCall) -> Result<Bytes, ClientError> {
         let mut url = self.path(["v1", "groups", group, "snapshot"])?;
-        call.read(&mut url);
-        self.bytes(within(self.http.get(url), call)).await
+        call.add_read_query(&mut url);
+        self.bytes(with_timeout(self.http.get(url), call)).await
     }
 
     pub(super) async fn bytes(&self, request: RequestBuilder) -> Result<Bytes, ClientError> {
         self.send(request).await?.bytes().await.map_err(|source| self.broken(source))
     }
 
-    fn named(&self, group: &str, name: &str, what: Option<&str>) -> Result<Url, ClientError> {
-        self.path(["v1", "groups", group, "items", name].into_iter().chain(what))
+    fn entry_url(&self, group: &str, name: &str, suffix: Option<&str>) -> Result<Url, ClientError> {
+        self.path(["v1", "groups", group, "items", name].into_iter().chain(suffix))
     }
 }
 
-/// The node answers by the deadline; whoever waits longer finds out that it is gone.
-pub(super) fn within(request: RequestBuilder, call: GroupCall) -> RequestBuilder {
+/// Sets a timeout to detect a dead node; a live one responds by the call's deadline.
+pub(super) fn with_timeout(request: RequestBuilder, call: GroupCall) -> RequestBuilder {
     request.timeout(call.deadline + TIMEOUT)
 }

@@ -1,4 +1,4 @@
-//! Ledgers, whose members keep accounts, through a node.
+//! Client methods for ledgers: groups that maintain accounts.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use aether_ledger::{Address, Transaction, TransactionId};
 use bytes::Bytes;
 use reqwest::RequestBuilder;
 
-use super::{Client, ClientError, Events, GroupCall, TIMEOUT, groups::within};
+use super::{Client, ClientError, Events, GroupCall, TIMEOUT, groups::with_timeout};
 use crate::api::{
     Group, Ledger, LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerContent,
     LedgerPayment, LedgerPayments, LedgerStatement, LedgerTransaction, Ledgers, NewLedger,
@@ -19,12 +19,12 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// What it takes to sign a transaction of a ledger, and who votes on it.
+    /// Returns a ledger's validators and the parameters for signing its transactions.
     pub async fn ledger(&self, ledger: &str) -> Result<Ledger, ClientError> {
         self.json(self.http.get(self.path(["v1", "ledgers", ledger])?).timeout(TIMEOUT)).await
     }
 
-    /// What an account has.
+    /// Returns an account's balances.
     pub async fn ledger_account(
         &self,
         ledger: &str,
@@ -33,11 +33,11 @@ impl Client {
     ) -> Result<LedgerAccount, ClientError> {
         let address = address.to_string();
         let mut url = self.path(["v1", "ledgers", ledger, "accounts", &address])?;
-        call.read(&mut url);
-        self.json(within(self.http.get(url), call)).await
+        call.add_read_query(&mut url);
+        self.json(with_timeout(self.http.get(url), call)).await
     }
 
-    /// Payments of an account, newest first, from `next` of the page before on, at most so many.
+    /// Lists up to `limit` payments, newest first. `before` is the previous page's `next`.
     pub async fn ledger_payments(
         &self,
         ledger: &str,
@@ -54,7 +54,7 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// What accounts have in coins, by their addresses, from `next` of the page before on.
+    /// Lists coin balances, ordered by address. `after` is the previous page's `next`.
     pub async fn ledger_accounts(
         &self,
         ledger: &str,
@@ -67,8 +67,8 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// All that has changed what an account has, newest first, from `next` of the page before on; a
-    /// page ends once it has so much.
+    /// Lists an account's balance changes, newest first. `before` is the previous page's `next`. A
+    /// page ends once it has at least `limit` changes.
     pub async fn ledger_statement(
         &self,
         ledger: &str,
@@ -85,13 +85,13 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// What a ledger began with, in the binary form of which its id is the hash.
+    /// Returns a ledger's binary genesis, whose hash is its id.
     pub async fn ledger_genesis(&self, ledger: &str) -> Result<Bytes, ClientError> {
         let url = self.path(["v1", "ledgers", ledger, "genesis"])?;
         self.bytes(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// A proof of what an account has in coins, as `aether ledger verify` checks it.
+    /// Returns a proof of an account's coin balance, for `aether ledger verify`.
     pub async fn ledger_proof(
         &self,
         ledger: &str,
@@ -100,12 +100,12 @@ impl Client {
     ) -> Result<Bytes, ClientError> {
         let address = address.to_string();
         let mut url = self.path(["v1", "ledgers", ledger, "accounts", &address, "proof"])?;
-        call.write(&mut url);
-        self.bytes(within(self.http.get(url), call)).await
+        call.add_deadline(&mut url);
+        self.bytes(with_timeout(self.http.get(url), call)).await
     }
 
-    /// A proof that a transaction took effect, or that it didn't yet, as `aether ledger verify`
-    /// checks it.
+    /// Returns a proof that a transaction has or hasn't yet taken effect, for `aether ledger
+    /// verify`.
     pub async fn transaction_proof(
         &self,
         ledger: &str,
@@ -114,16 +114,16 @@ impl Client {
     ) -> Result<Bytes, ClientError> {
         let id = id.to_string();
         let mut url = self.path(["v1", "ledgers", ledger, "transactions", &id, "proof"])?;
-        call.write(&mut url);
-        self.bytes(within(self.http.get(url), call)).await
+        call.add_deadline(&mut url);
+        self.bytes(with_timeout(self.http.get(url), call)).await
     }
 
-    /// The ledgers that the node takes part in.
+    /// Lists the node's ledgers.
     pub async fn ledgers(&self) -> Result<Ledgers, ClientError> {
         self.json(self.get("/v1/ledgers").timeout(TIMEOUT)).await
     }
 
-    /// Final blocks, newest first, from `next` of the page before on, at most so many.
+    /// Lists up to `limit` final blocks, newest first. `before` is the previous page's `next`.
     pub async fn ledger_blocks(
         &self,
         ledger: &str,
@@ -138,7 +138,7 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// A final block, with its transactions.
+    /// Returns a final block with its transactions.
     pub async fn ledger_block(
         &self,
         ledger: &str,
@@ -148,18 +148,18 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Final blocks after a height, or from now on.
+    /// Streams final blocks, starting after a height or from now.
     pub async fn ledger_events(
         &self,
         ledger: &str,
         after: Option<u64>,
     ) -> Result<Events<LedgerBlock>, ClientError> {
         let request = self.http.get(self.path(["v1", "ledgers", ledger, "events"])?);
-        self.events(behind(request, after)).await
+        self.events(resume_after(request, after)).await
     }
 
-    /// What an account pays and gets after a block, or from now on. After a break some may come
-    /// twice.
+    /// Streams an account's payments, starting after a block or from now. Some may be repeated
+    /// after an interruption.
     pub async fn payment_events(
         &self,
         ledger: &str,
@@ -168,10 +168,10 @@ impl Client {
     ) -> Result<Events<LedgerPayment>, ClientError> {
         let address = address.to_string();
         let url = self.path(["v1", "ledgers", ledger, "accounts", &address, "events"])?;
-        self.events(behind(self.http.get(url), after)).await
+        self.events(resume_after(self.http.get(url), after)).await
     }
 
-    /// Submits a signed transaction, and waits so long until it is final.
+    /// Submits a signed transaction, and waits up to `deadline` for it to become final.
     pub async fn submit_transaction(
         &self,
         ledger: &str,
@@ -181,8 +181,8 @@ impl Client {
         self.submit(ledger, transaction, deadline, false).await
     }
 
-    /// The same for a [request](Transaction::request), unless its account has made it before: then
-    /// that is found, though its nonce is another.
+    /// Submits a [request](Transaction::request) and waits likewise. If the account has already
+    /// made the request, even with another nonce, returns that transaction instead.
     pub async fn submit_request(
         &self,
         ledger: &str,
@@ -201,16 +201,16 @@ impl Client {
     ) -> Result<LedgerTransaction, ClientError> {
         let call = GroupCall { deadline, local: false };
         let mut url = self.path(["v1", "ledgers", ledger, "transactions"])?;
-        call.write(&mut url);
+        call.add_deadline(&mut url);
         if once {
-            // An earlier release refuses what it doesn't know, and can't promise it.
+            // Earlier releases can't guarantee this, and reject the unknown parameter.
             url.query_pairs_mut().append_pair("once", "true");
         }
         let request = self.http.post(url).header("content-type", "application/octet-stream");
-        self.json(within(request.body(transaction.encode()), call)).await
+        self.json(with_timeout(request.body(transaction.encode()), call)).await
     }
 
-    /// What became of a transaction.
+    /// Returns a transaction's status.
     pub async fn ledger_transaction(
         &self,
         ledger: &str,
@@ -221,7 +221,7 @@ impl Client {
     }
 }
 
-fn behind(request: RequestBuilder, after: Option<u64>) -> RequestBuilder {
+fn resume_after(request: RequestBuilder, after: Option<u64>) -> RequestBuilder {
     match after {
         Some(after) => request.header("last-event-id", after),
         None => request,

@@ -1,4 +1,4 @@
-//! How a client proves who it is, and whom it trusts.
+//! Client credentials and TLS trust.
 
 use std::{
     error::Error,
@@ -27,10 +27,10 @@ use tokio_rustls::TlsConnector;
 use super::ClientError;
 use crate::tls::{self, Identity, unusable};
 
-/// How long a server may take to say what is wrong with a handshake.
-const SAID: Duration = Duration::from_secs(5);
+/// Time to wait for the server to report a handshake failure.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a [`Client`](super::Client) proves who it is, and whom it trusts.
+/// The credentials and trust roots of a [`Client`](super::Client).
 #[derive(Clone, Default)]
 pub struct ClientOptions {
     token: Option<String>,
@@ -42,10 +42,10 @@ pub struct ClientOptions {
 enum Trust {
     #[default]
     System,
-    /// What the certificates of a file vouch for.
+    /// The root certificates in a file.
     File(PathBuf),
-    /// One certificate in PEM, whatever it says of itself.
-    Exactly(String),
+    /// A single pinned certificate in PEM, regardless of its contents.
+    Pinned(String),
 }
 
 impl fmt::Debug for ClientOptions {
@@ -59,21 +59,21 @@ impl fmt::Debug for ClientOptions {
 }
 
 impl ClientOptions {
-    /// Sends this token, which `aether api token` printed, or an invite to the node's closed mesh.
+    /// Sets the bearer token: one from `aether api token`, or an invite to the node's closed mesh.
     #[must_use]
     pub fn token(mut self, token: &str) -> Self {
         self.token = Some(token.to_owned());
         self
     }
 
-    /// Trusts what the certificates of this PEM file vouch for, and nothing else.
+    /// Trusts only the root certificates in this PEM file.
     #[must_use]
     pub fn ca(mut self, file: impl AsRef<Path>) -> Self {
         self.trust = Trust::File(file.as_ref().to_path_buf());
         self
     }
 
-    /// Shows this certificate to a node that asks for one. Both are PEM files.
+    /// Sets the client certificate, for nodes that require one. Both files are PEM.
     #[must_use]
     pub fn identity(mut self, certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Self {
         let (certificate, key) = (certificate.as_ref(), key.as_ref());
@@ -81,19 +81,18 @@ impl ClientOptions {
         self
     }
 
-    /// Trusts this very certificate, and no other, whatever names or times stand in it: it came
-    /// from the node itself, by a file that the node alone can write.
-    pub(super) fn exactly(mut self, certificate: &str) -> Self {
-        self.trust = Trust::Exactly(certificate.to_owned());
+    /// Trusts only this certificate, ignoring its names and validity period. That is safe because
+    /// it comes from a file that only the node can write.
+    pub(super) fn pin_certificate(mut self, certificate: &str) -> Self {
+        self.trust = Trust::Pinned(certificate.to_owned());
         self
     }
 
-    /// The headers of each request.
+    /// Returns the headers to send with every request.
     pub(super) fn headers(&self) -> Result<HeaderMap, ClientError> {
         let mut headers = HeaderMap::new();
         if let Some(token) = &self.token {
-            // Read here, so that a torn one is found without a node; and as it was meant, white
-            // space aside.
+            // Parse the token, to detect a truncated one without a node and to strip whitespace.
             let bearer = format!("Bearer {}", Invite::parse(token)?.to_text());
             let mut bearer = HeaderValue::from_str(&bearer).expect("base64 is visible ASCII");
             bearer.set_sensitive(true);
@@ -102,7 +101,7 @@ impl ClientOptions {
         Ok(headers)
     }
 
-    /// The client's side of TLS; without TLS one that trusts nobody, so that nothing is read.
+    /// Builds the TLS configuration. If TLS is unused, it trusts nothing and no files are read.
     pub(super) fn tls(&self, is_used: bool) -> Result<ClientConfig, ClientError> {
         let provider = tls::provider();
         let config = ClientConfig::builder_with_provider(provider.clone())
@@ -121,10 +120,10 @@ impl ClientOptions {
                 let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider);
                 verifier.build().map_err(|error| unusable(file, error))?
             }
-            Trust::Exactly(certificate) => Arc::new(Exactly(tls::from_pem(certificate))),
+            Trust::Pinned(certificate) => Arc::new(PinnedCert(tls::from_pem(certificate))),
         };
-        // Not the library's own roots and nothing else: the verifiers above are as strict, but for
-        // the last, which knows the one certificate that is right.
+        // Despite `dangerous()`, the verifiers above are as strict as rustls's default, except for
+        // the last, which accepts only the pinned certificate.
         let config = config.dangerous().with_custom_certificate_verifier(verifier);
         let Some((certificate, key)) = &self.identity else {
             return Ok(config.with_no_client_auth());
@@ -135,11 +134,11 @@ impl ClientOptions {
     }
 }
 
-/// Trusts one certificate; that the other holds its key is checked as ever.
+/// A verifier that trusts one certificate. The server must still prove possession of its key.
 #[derive(Debug)]
-struct Exactly(Option<CertificateDer<'static>>);
+struct PinnedCert(Option<CertificateDer<'static>>);
 
-impl ServerCertVerifier for Exactly {
+impl ServerCertVerifier for PinnedCert {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -179,58 +178,58 @@ impl ServerCertVerifier for Exactly {
     }
 }
 
-/// How TLS came to nothing.
+/// The cause of a TLS failure.
 pub(super) enum TlsFailure {
     /// The node's certificate isn't trusted.
     Untrusted(String),
     /// The client's own certificate is missing or isn't trusted.
     Certificate(&'static str),
-    /// The other speaks something else.
-    Foreign,
+    /// The server doesn't use TLS.
+    NotTls,
 }
 
 impl TlsFailure {
-    /// Tries once more, without HTTP: a server says only after the handshake that it doesn't take
-    /// the client's certificate (RFC 8446, section 4.4.2.4), and HTTP's client may find the
-    /// connection closed and ask no further.
-    pub(super) async fn found(url: &str, tls: &Arc<ClientConfig>) -> Option<Self> {
+    /// Reconnects without HTTP to find the cause. A server rejects a client certificate only after
+    /// the handshake (RFC 8446, section 4.4.2.4), and the HTTP client may merely report a closed
+    /// connection.
+    pub(super) async fn probe(url: &str, tls: &Arc<ClientConfig>) -> Option<Self> {
         let url = reqwest::Url::parse(url).ok()?;
         let host = url.host_str()?.trim_matches(['[', ']']).to_owned();
         let port = url.port_or_known_default()?;
         let name = ServerName::try_from(host.clone()).ok()?;
-        let said = async {
+        let attempt = async {
             let stream = TcpStream::connect((host.as_str(), port)).await?;
             let mut stream = TlsConnector::from(tls.clone()).connect(name, stream).await?;
             stream.read_u8().await
         };
-        match tokio::time::timeout(SAID, said).await {
-            Ok(Err(error)) => Self::of(&error),
+        match tokio::time::timeout(PROBE_TIMEOUT, attempt).await {
+            Ok(Err(error)) => Self::from_error(&error),
             _ => None,
         }
     }
 
-    /// What an error tells of it.
-    pub(super) fn of(error: &(dyn Error + 'static)) -> Option<Self> {
+    /// Finds a TLS failure in an error's source chain.
+    pub(super) fn from_error(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut cause: Option<&(dyn Error + 'static)> = Some(error);
         while let Some(error) = cause {
-            // An I/O error shows what it holds as itself, and not as its source.
-            let held = error.downcast_ref::<std::io::Error>().and_then(|error| error.get_ref());
-            let found = match held {
-                Some(held) => held.downcast_ref::<rustls::Error>(),
+            // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
+            let inner = error.downcast_ref::<std::io::Error>().and_then(|error| error.get_ref());
+            let found = match inner {
+                Some(inner) => inner.downcast_ref::<rustls::Error>(),
                 None => error.downcast_ref::<rustls::Error>(),
             };
-            if let Some(failure) = found.and_then(Self::of_tls) {
+            if let Some(failure) = found.and_then(Self::from_rustls) {
                 return Some(failure);
             }
-            cause = match held {
-                Some(held) => Some(held as &(dyn Error + 'static)),
+            cause = match inner {
+                Some(inner) => Some(inner as &(dyn Error + 'static)),
                 None => error.source(),
             };
         }
         None
     }
 
-    fn of_tls(error: &rustls::Error) -> Option<Self> {
+    fn from_rustls(error: &rustls::Error) -> Option<Self> {
         use AlertDescription as Alert;
         match error {
             rustls::Error::InvalidCertificate(why) => Some(Self::Untrusted(why.to_string())),
@@ -247,7 +246,7 @@ impl TlsFailure {
                 | Alert::DecryptError
                 | Alert::AccessDenied,
             ) => Some(Self::Certificate("the one that was shown is not trusted there")),
-            rustls::Error::InvalidMessage(_) => Some(Self::Foreign),
+            rustls::Error::InvalidMessage(_) => Some(Self::NotTls),
             _ => None,
         }
     }
@@ -265,7 +264,7 @@ mod tests {
         let now = aether_mesh::access::wall_now();
         let until = now + Duration::from_secs(60);
         let role = aether_mesh::access::Role::Reader;
-        let token = crate::interface::token(&key, role, now, until).unwrap().to_text();
+        let token = crate::api_tokens::token(&key, role, now, until).unwrap().to_text();
         let folded = format!(" {}\n{}\n", &token[..50], &token[50..]);
         let options = ClientOptions::default().token(&folded);
         let headers = options.headers().unwrap();

@@ -1,4 +1,4 @@
-//! Partitioned maps, through a node.
+//! Client methods for partitioned maps.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use serde_json::Value;
 use super::{Client, ClientError, TIMEOUT};
 use crate::api::{Level, NewPmap, Pmap, PmapMembers, PmapPage, PmapStatus, Pmaps, SpaceTicket};
 
-/// How an operation on a partitioned map is done.
+/// Options for an operation on a partitioned map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PmapCall {
-    /// How many owners of a key must have answered.
+    /// The consistency level: how many of a key's owners must respond.
     pub level: Level,
-    /// How long it may take.
+    /// Time allowed for the operation.
     pub deadline: Duration,
 }
 
-/// At quorum, for ten seconds.
+/// Quorum level, with a deadline of ten seconds.
 impl Default for PmapCall {
     fn default() -> Self {
         Self { level: Level::Quorum, deadline: Duration::from_secs(10) }
@@ -26,47 +26,47 @@ impl Default for PmapCall {
 }
 
 impl PmapCall {
-    fn write(self, url: &mut Url) {
+    fn add_query(self, url: &mut Url) {
         url.query_pairs_mut().append_pair("level", self.level.name());
-        within(self.deadline, url);
+        add_deadline(self.deadline, url);
     }
 }
 
-fn within(deadline: Duration, url: &mut Url) {
+fn add_deadline(deadline: Duration, url: &mut Url) {
     url.query_pairs_mut().append_pair("deadline_seconds", &deadline.as_secs_f64().to_string());
 }
 
 impl Client {
-    /// The partitioned maps that the node has.
+    /// Lists the node's partitioned maps.
     pub async fn pmaps(&self) -> Result<Pmaps, ClientError> {
         self.json(self.get("/v1/pmaps").timeout(TIMEOUT)).await
     }
 
-    /// Founds a partitioned map.
+    /// Creates a partitioned map.
     pub async fn create_pmap(&self, new: &NewPmap) -> Result<Pmap, ClientError> {
         let request = self.http.post(self.path(["v1", "pmaps"])?).json(new);
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Takes part in the partitioned map of a ticket.
+    /// Joins a partitioned map by ticket.
     pub async fn join_pmap(&self, ticket: &str) -> Result<Pmap, ClientError> {
         let body = SpaceTicket { ticket: ticket.to_owned() };
         let request = self.http.post(self.path(["v1", "pmaps", "join"])?).json(&body);
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// How it stands with a partitioned map on the node, by its id or name.
+    /// Returns a partitioned map's status on the node. `map` is an id or a name.
     pub async fn pmap_status(&self, map: &str) -> Result<PmapStatus, ClientError> {
         self.json(self.http.get(self.path(["v1", "pmaps", map])?).timeout(TIMEOUT)).await
     }
 
-    /// What lets others into a partitioned map.
+    /// Returns a ticket for joining a partitioned map.
     pub async fn pmap_ticket(&self, map: &str) -> Result<SpaceTicket, ClientError> {
         let url = self.path(["v1", "pmaps", map, "ticket"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// The members of a partitioned map.
+    /// Lists the members of a partitioned map.
     pub async fn pmap_members(&self, map: &str) -> Result<PmapMembers, ClientError> {
         let url = self.path(["v1", "pmaps", map, "members"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
@@ -78,21 +78,21 @@ impl Client {
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Takes the node out of the members, once all that it holds is handed over.
+    /// Hands over the node's partitions, then removes it from the members.
     pub async fn retire_pmap(&self, map: &str, deadline: Duration) -> Result<(), ClientError> {
         let mut url = self.path(["v1", "pmaps", map, "retire"])?;
-        within(deadline, &mut url);
+        add_deadline(deadline, &mut url);
         self.send(self.http.post(url).timeout(deadline + TIMEOUT)).await.map(drop)
     }
 
-    /// Takes another node out of the members that won't come back.
+    /// Removes a member that is permanently gone.
     pub async fn expel_pmap(&self, map: &str, peer: &PeerId) -> Result<(), ClientError> {
         let url = self.path(["v1", "pmaps", map, "members", &peer.to_string()])?;
         self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// The value of a key; with `all` an array of all values that were put at the same time. The
-    /// key is a part of a URL, so it can't be empty, `.` or `..`; nor in what follows.
+    /// Returns a key's value or, with `all`, an array of all concurrent values. Here and in the
+    /// methods below, the key is a URL path segment, so it can't be empty, `.` or `..`.
     pub async fn pmap_value(
         &self,
         map: &str,
@@ -100,12 +100,12 @@ impl Client {
         all: bool,
         call: PmapCall,
     ) -> Result<Value, ClientError> {
-        let mut url = self.item(map, key)?;
+        let mut url = self.item_url(map, key)?;
         url.query_pairs_mut().append_pair("all", &all.to_string());
-        self.json(self.calling_pmap(url, call, |http, url| http.get(url))).await
+        self.json(self.pmap_request(url, call, |http, url| http.get(url))).await
     }
 
-    /// Gives a key a value.
+    /// Sets a key to a value.
     pub async fn put_pmap(
         &self,
         map: &str,
@@ -113,22 +113,23 @@ impl Client {
         value: &Value,
         call: PmapCall,
     ) -> Result<(), ClientError> {
-        let put = self.calling_pmap(self.item(map, key)?, call, |http, url| http.put(url));
+        let put = self.pmap_request(self.item_url(map, key)?, call, |http, url| http.put(url));
         self.send(put.json(value)).await.map(drop)
     }
 
-    /// Removes what is at a key.
+    /// Removes a key.
     pub async fn remove_pmap(
         &self,
         map: &str,
         key: &str,
         call: PmapCall,
     ) -> Result<(), ClientError> {
-        let delete = self.calling_pmap(self.item(map, key)?, call, |http, url| http.delete(url));
+        let delete =
+            self.pmap_request(self.item_url(map, key)?, call, |http, url| http.delete(url));
         self.send(delete).await.map(drop)
     }
 
-    /// Some keys of one partition, from `next` of the page before on, at most so many.
+    /// Lists up to `limit` entries of one partition. `from` is the previous page's `next`.
     pub async fn pmap_page(
         &self,
         map: &str,
@@ -141,21 +142,21 @@ impl Client {
         if let Some(from) = from {
             url.query_pairs_mut().append_pair("from", from);
         }
-        self.json(self.calling_pmap(url, call, |http, url| http.get(url))).await
+        self.json(self.pmap_request(url, call, |http, url| http.get(url))).await
     }
 
-    fn item(&self, map: &str, key: &str) -> Result<Url, ClientError> {
+    fn item_url(&self, map: &str, key: &str) -> Result<Url, ClientError> {
         self.path(["v1", "pmaps", map, "items", key])
     }
 
-    /// The node answers by the deadline; whoever waits longer finds out that it is gone.
-    fn calling_pmap(
+    /// Builds a request whose timeout detects a dead node; a live one responds by the deadline.
+    fn pmap_request(
         &self,
         mut url: Url,
         call: PmapCall,
         request: impl FnOnce(&reqwest::Client, Url) -> RequestBuilder,
     ) -> RequestBuilder {
-        call.write(&mut url);
+        call.add_query(&mut url);
         request(&self.http, url).timeout(call.deadline + TIMEOUT)
     }
 }

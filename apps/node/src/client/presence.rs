@@ -1,4 +1,4 @@
-//! What nodes say of themselves in a space.
+//! Client methods for presence in a space.
 
 use reqwest::Url;
 use serde_json::Value;
@@ -7,13 +7,13 @@ use super::{Client, ClientError, Events, TIMEOUT};
 use crate::api::{PresenceEvent, Present};
 
 impl Client {
-    /// What other nodes say under a name. The first request for a name begins to listen.
+    /// Lists other nodes' presence values under a name. The first request subscribes to the name.
     pub async fn presence(&self, space: &str, name: &str) -> Result<Vec<Present>, ClientError> {
         let url = self.presence_url(space, name, None)?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Says something under a name in the node's name, for 45 seconds.
+    /// Sets the node's presence value under a name, for 45 seconds.
     pub async fn say_presence(
         &self,
         space: &str,
@@ -24,13 +24,13 @@ impl Client {
         self.send(self.http.put(url).json(value).timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Says nothing under a name any more.
+    /// Clears the node's presence value under a name.
     pub async fn clear_presence(&self, space: &str, name: &str) -> Result<(), ClientError> {
         let url = self.presence_url(space, name, None)?;
         self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// What other nodes say under a name, and what becomes of it.
+    /// Streams other nodes' current presence values under a name, followed by changes.
     pub async fn watch_presence(
         &self,
         space: &str,
@@ -43,8 +43,8 @@ impl Client {
         &self,
         space: &str,
         name: &str,
-        what: Option<&str>,
+        suffix: Option<&str>,
     ) -> Result<Url, ClientError> {
-        self.path(["v1", "spaces", space, "presence", name].into_iter().chain(what))
+        self.path(["v1", "spaces", space, "presence", name].into_iter().chain(suffix))
     }
 }

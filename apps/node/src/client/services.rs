@@ -1,4 +1,4 @@
-//! Services, called through a node.
+//! Client methods for services.
 
 use std::time::Duration;
 
@@ -7,51 +7,51 @@ use reqwest::RequestBuilder;
 use super::{Client, ClientError, Events, TIMEOUT};
 use crate::api::{Item, NodeReply, Services};
 
-/// A call of a service through a node.
+/// A service call made through a node.
 #[derive(Clone, Debug)]
 pub struct ServiceCall {
     /// The service's name.
     pub service: String,
-    /// What is asked of it.
+    /// The endpoint to call.
     pub endpoint: String,
-    /// With what.
+    /// The call's arguments.
     pub arguments: serde_json::Value,
-    /// How long it may take.
+    /// Time allowed for the call.
     pub deadline: Duration,
-    /// Whether it may be made twice with the effect of once.
+    /// Whether making the call twice has the same effect as making it once.
     pub idempotent: bool,
-    /// The key whose owner is asked, if not any one.
+    /// A key whose owner should receive the call; `None` for any instance.
     pub owner: Option<String>,
 }
 
 impl Client {
-    /// Instances of services that the node knows.
+    /// Lists the service instances known to the node.
     pub async fn services(&self) -> Result<Services, ClientError> {
         self.json(self.get("/v1/services").timeout(TIMEOUT)).await
     }
 
     /// Calls a service.
     pub async fn call(&self, call: &ServiceCall) -> Result<serde_json::Value, ClientError> {
-        self.json(self.calling(call, None)?).await
+        self.json(self.call_request(call, None)?).await
     }
 
     /// Calls every instance of a service.
     pub async fn call_every(&self, call: &ServiceCall) -> Result<Vec<NodeReply>, ClientError> {
-        self.json(self.calling(call, Some("every"))?).await
+        self.json(self.call_request(call, Some("every"))?).await
     }
 
-    /// Calls an endpoint that answers with a stream.
+    /// Calls a streaming endpoint.
     pub async fn call_items(&self, call: &ServiceCall) -> Result<Events<Item>, ClientError> {
-        self.events(self.calling(call, Some("items"))?).await
+        self.events(self.call_request(call, Some("items"))?).await
     }
 
-    fn calling(
+    fn call_request(
         &self,
         call: &ServiceCall,
-        how: Option<&str>,
+        suffix: Option<&str>,
     ) -> Result<RequestBuilder, ClientError> {
         let segments = ["v1", "services", &call.service, &call.endpoint];
-        let mut url = self.path(segments.into_iter().chain(how))?;
+        let mut url = self.path(segments.into_iter().chain(suffix))?;
         let mut query = url.query_pairs_mut();
         query.append_pair("deadline_seconds", &call.deadline.as_secs_f64().to_string());
         if call.idempotent {
@@ -61,7 +61,7 @@ impl Client {
             query.append_pair("owner", owner);
         }
         drop(query);
-        // The node answers by the deadline; whoever waits longer finds out that it is gone.
+        // The timeout detects a dead node; a live one responds by the deadline.
         let request = self.http.post(url).json(&call.arguments);
         Ok(request.timeout(call.deadline + TIMEOUT))
     }

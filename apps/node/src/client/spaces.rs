@@ -1,4 +1,4 @@
-//! A node's spaces and their maps.
+//! Client methods for spaces and their maps.
 
 use std::io;
 
@@ -15,17 +15,17 @@ use crate::api::{
 };
 
 impl Client {
-    /// The spaces that the node has.
+    /// Lists the node's spaces.
     pub async fn spaces(&self) -> Result<Spaces, ClientError> {
         self.json(self.get("/v1/spaces").timeout(TIMEOUT)).await
     }
 
-    /// Founds a space.
+    /// Creates a space.
     pub async fn create_space(&self, name: &str) -> Result<Space, ClientError> {
         self.create_space_as(name, SpaceAccess::Open).await
     }
 
-    /// Founds a space to which not everyone has access.
+    /// Creates a space with the given access mode.
     pub async fn create_space_as(
         &self,
         name: &str,
@@ -36,14 +36,14 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Takes part in the space of a ticket.
+    /// Joins a space by ticket.
     pub async fn join_space(&self, ticket: &str) -> Result<Space, ClientError> {
         let body = SpaceTicket { ticket: ticket.to_owned() };
         let request = self.http.post(self.path(["v1", "spaces", "join"])?).json(&body);
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// A space, by its id or name; with a hash of what it shows, which reads all of it.
+    /// Returns a space by id or name. `state` adds a state hash, which reads the whole space.
     pub async fn space(&self, space: &str, state: bool) -> Result<Space, ClientError> {
         let mut url = self.path(["v1", "spaces", space])?;
         url.query_pairs_mut().append_pair("state", &state.to_string());
@@ -51,13 +51,13 @@ impl Client {
         self.json(if state { request } else { request.timeout(TIMEOUT) }).await
     }
 
-    /// What lets others into a space.
+    /// Returns a ticket for joining a space.
     pub async fn space_ticket(&self, space: &str) -> Result<SpaceTicket, ClientError> {
         let url = self.path(["v1", "spaces", space, "ticket"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// An archive of a space, as it comes. It is whole if its last record says so.
+    /// Streams an archive of a space. The archive is complete only if it has its end record.
     pub async fn export_space(&self, space: &str) -> Result<Events<Bytes>, ClientError> {
         let url = self.path(["v1", "spaces", space, "archive"])?;
         let response = self.send(self.http.get(url)).await?;
@@ -66,7 +66,7 @@ impl Client {
         Ok(Box::pin(bytes.map(move |piece| piece.map_err(|source| client.broken(source)))))
     }
 
-    /// Takes in an archive, which is read as it is sent.
+    /// Imports an archive, which is streamed to the node.
     pub async fn import_space<S>(&self, archive: S) -> Result<SpaceImported, ClientError>
     where
         S: Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -76,7 +76,7 @@ impl Client {
         self.json(request.body(Body::wrap_stream(archive))).await
     }
 
-    /// Discards what no longer does anything in a space; with `dry_run` tells what that is.
+    /// Discards a space's obsolete payloads. With `dry_run`, only reports them.
     pub async fn compact_space(
         &self,
         space: &str,
@@ -87,13 +87,13 @@ impl Client {
         self.json(self.http.post(url)).await
     }
 
-    /// The members of a space.
+    /// Lists the members of a space.
     pub async fn space_members(&self, space: &str) -> Result<SpaceMembers, ClientError> {
         let url = self.path(["v1", "spaces", space, "members"])?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Gives a node a role in a space.
+    /// Grants a node a role in a space.
     pub async fn grant_space(
         &self,
         space: &str,
@@ -110,26 +110,26 @@ impl Client {
         self.send(self.http.delete(url).timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Has the node take no part in a space any more.
+    /// Closes a space, so that the node stops participating in it.
     pub async fn close_space(&self, space: &str) -> Result<(), ClientError> {
         let request = self.http.post(self.path(["v1", "spaces", space, "close"])?);
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// Has the node take part again in a space that was closed.
+    /// Reopens a closed space.
     pub async fn open_space(&self, space: &str) -> Result<Space, ClientError> {
         let request = self.http.post(self.path(["v1", "spaces", space, "open"])?);
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Deletes what the node has of a space.
+    /// Deletes the node's copy of a space.
     pub async fn delete_space(&self, space: &str) -> Result<(), ClientError> {
         let request = self.http.delete(self.path(["v1", "spaces", space])?);
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// The value of a key; with `all` an array of all values that were put at the same time. The
-    /// key is a part of a URL, so it can't be empty, `.` or `..`.
+    /// Returns a key's value or, with `all`, an array of all concurrent values. The key is a URL
+    /// path segment, so it can't be empty, `.` or `..`.
     pub async fn map_value(
         &self,
         space: &str,
@@ -142,18 +142,18 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Changes a map, all at once and durably.
+    /// Applies a batch of changes to a map, atomically and durably.
     pub async fn write_map(
         &self,
         space: &str,
         map: &str,
         batch: &MapBatch,
     ) -> Result<(), ClientError> {
-        let request = self.http.post(self.map(space, map)?).json(batch);
+        let request = self.http.post(self.map_url(space, map)?).json(batch);
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 
-    /// A part of a map: keys that begin so, behind `after`, at most so many.
+    /// Lists up to `limit` entries whose keys have `prefix` and follow `after`.
     pub async fn map_page(
         &self,
         space: &str,
@@ -162,7 +162,7 @@ impl Client {
         after: Option<&str>,
         limit: usize,
     ) -> Result<MapPage, ClientError> {
-        let mut url = self.map(space, map)?;
+        let mut url = self.map_url(space, map)?;
         let mut query = url.query_pairs_mut();
         query.append_pair("prefix", prefix).append_pair("limit", &limit.to_string());
         if let Some(after) = after {
@@ -172,7 +172,7 @@ impl Client {
         self.json(self.http.get(url).timeout(TIMEOUT)).await
     }
 
-    /// Changes of a map from now on, or behind a position that an earlier event named.
+    /// Streams a map's changes, starting now or after the position of an earlier event.
     pub async fn watch_map(
         &self,
         space: &str,
@@ -187,7 +187,7 @@ impl Client {
         .await
     }
 
-    fn map(&self, space: &str, map: &str) -> Result<Url, ClientError> {
+    fn map_url(&self, space: &str, map: &str) -> Result<Url, ClientError> {
         self.path(["v1", "spaces", space, "maps", map])
     }
 }

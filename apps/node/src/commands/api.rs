@@ -1,4 +1,4 @@
-//! `aether api`: who may use the interface of this node.
+//! `aether api`: access to this node's HTTP API.
 
 use std::{
     fs::{self, File},
@@ -15,13 +15,13 @@ use serde::Serialize;
 
 use super::Connected;
 use crate::{
+    api_tokens::{self, ApiTokens},
     cli::{Api, Common, NoNode, Output, Remote, Secret},
     client::ClientError,
-    interface::{self, Interface},
     output,
 };
 
-/// The file in the data folder with the id, role and end of each token that was printed.
+/// The file in the data folder that lists the id, role and expiry of each issued token.
 const ISSUED: &str = "api-tokens";
 
 pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
@@ -31,14 +31,14 @@ pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
     }
 }
 
-/// The node's key: whoever can read it decides who may use the interface.
+/// Loads the node's key. Anyone who can read this key controls access to the API.
 fn key(data: &Path) -> anyhow::Result<SecretKey> {
     let key = identity::load(&data.join("identity.key"));
     key.context("tokens are signed with the node's key, where the node runs")
 }
 
 #[derive(Serialize)]
-struct Made {
+struct IssuedToken {
     token: String,
     id: String,
     role: String,
@@ -49,7 +49,7 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     let data = common.settings()?.settings.data;
     let key = key(&data)?;
     let now = wall_now();
-    let made = interface::token(&key, role, now, now + expires)?;
+    let made = api_tokens::token(&key, role, now, now + expires)?;
     let (token, id) = (made.to_text(), peer_id(&made.id()).to_string());
     let expires = made.grant().expires;
     let list = File::options().append(true).create(true).open(data.join(ISSUED));
@@ -59,7 +59,7 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     }
     if common.output == Output::Json {
         let (role, expires) = (role.to_string(), expires.as_secs());
-        return Ok(output::json(&Made { token, id, role, expires })?);
+        return Ok(output::json(&IssuedToken { token, id, role, expires })?);
     }
     output::line(&token)?;
     output::note(&format!(
@@ -71,12 +71,12 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     Ok(())
 }
 
-/// The key of a token that a person gave, whole or by its id.
+/// Returns the key of a token, given either the whole token or its id.
 fn key_of(what: &str, node: PublicKey) -> anyhow::Result<PublicKey> {
     let key = match Invite::parse(what) {
         Ok(token) => {
             anyhow::ensure!(
-                token.genesis() == &interface::genesis(node),
+                token.genesis() == &api_tokens::genesis(node),
                 "this is no token of this node's interface, but of another node's or of a mesh; \
                  an admin takes a mesh's invite back with `aether mesh revoke`"
             );
@@ -103,14 +103,14 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     let data = common.settings()?.settings.data;
     let key = key(&data)?;
     let revoked = key_of(&what.0, key.public())?;
-    let issuer = Issuer::root(&interface::genesis(key.public()), key.clone())?;
+    let issuer = Issuer::root(&api_tokens::genesis(key.public()), key.clone())?;
     let revocation = Revocation::sign(&issuer, revoked, wall_now())?;
-    if !give(common, remote, &revocation).await? {
-        let file = Interface::open(&data, key.public(), wall_now())?;
+    if !send_revocation(common, remote, &revocation).await? {
+        let file = ApiTokens::open(&data, key.public(), wall_now())?;
         file.revoke(revocation, wall_now())?;
     }
     let revoked = peer_id(&revoked).to_string();
-    // Not refused: the first release kept no list.
+    // Only warn about an unknown id: the first release didn't record issued tokens.
     let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
     if Invite::parse(&what.0).is_err() && !issued.lines().any(|line| line.starts_with(&revoked)) {
         output::note(&format!(
@@ -126,15 +126,19 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     Ok(())
 }
 
-/// Gives a revocation to the running node; whether there is one.
-async fn give(common: &Common, remote: &Remote, revocation: &Revocation) -> anyhow::Result<bool> {
+/// Sends a revocation to the running node. Returns `false` if no node is running.
+async fn send_revocation(
+    common: &Common,
+    remote: &Remote,
+    revocation: &Revocation,
+) -> anyhow::Result<bool> {
     let node = match Connected::new(common, remote) {
         Ok(node) => node,
         Err(error) if error.is::<NoNode>() => return Ok(false),
         Err(error) => return Err(error),
     };
     match node.client.revoke(&revocation.to_text()).await {
-        // Nobody was there to remove the file that says where the node ran.
+        // The node died and left a stale API file behind.
         Err(ClientError::Unreachable { .. }) if remote.api.is_none() => Ok(false),
         result => node.explain(result).map(|()| true),
     }

@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::{Connected, until_stopped};
 use crate::{
-    api::{Blob as Held, BlobAdded, BlobEvent},
+    api::{Blob as BlobInfo, BlobAdded, BlobEvent},
     cli::{Blob, Common, NoNode, Output, Remote},
     client::Events,
     output,
@@ -64,7 +64,7 @@ async fn add(
     Ok(output::line(&added.id)?)
 }
 
-/// The node, which looks so long for a blob.
+/// Connects to the node, with `timeout` as the time limit for finding a blob.
 fn connect(
     common: &Common,
     remote: &Remote,
@@ -84,7 +84,7 @@ async fn get(
     path: Option<&Path>,
     from: Option<&str>,
 ) -> anyhow::Result<()> {
-    // Said before the work, not after it.
+    // Reject a bad path before the download rather than after it.
     let path: Option<PathBuf> = path.map(std::path::absolute).transpose()?;
     if let Some(path) = path.as_ref().filter(|path| path.exists()) {
         bail!("{} is there already; choose a new name", path.display());
@@ -110,7 +110,7 @@ async fn cat(node: &Connected, id: &str) -> anyhow::Result<()> {
     Ok(out.flush().await?)
 }
 
-/// Shows how far it is, until it is done.
+/// Shows a progress bar until the operation completes.
 pub(super) async fn follow(
     mut events: Events<BlobEvent>,
     what: &'static str,
@@ -137,7 +137,7 @@ pub(super) async fn follow(
     Err(NoNode("the node has stopped".to_owned()).into())
 }
 
-/// A bar on a terminal, and nothing elsewhere.
+/// Returns a progress bar, which is hidden unless stderr is a terminal.
 fn bar(what: &'static str) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -167,7 +167,7 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn row(blob: &Held) -> Vec<Cell> {
+fn row(blob: &BlobInfo) -> Vec<Cell> {
     let held = match blob.is_whole {
         true => Cell::new("all").fg(Color::Green),
         false => {
@@ -181,5 +181,5 @@ fn row(blob: &Held) -> Vec<Cell> {
         (true, false) => "-".to_owned(),
     };
     let size = indicatif::HumanBytes(blob.size).to_string();
-    vec![Cell::new(&blob.id), Cell::new(size), held, Cell::new(output::plain(&pins))]
+    vec![Cell::new(&blob.id), Cell::new(size), held, Cell::new(output::sanitize(&pins))]
 }

@@ -1,4 +1,4 @@
-//! `aether cdn`, but for `run`.
+//! `aether cdn`, except for `run`.
 
 use std::{
     collections::BTreeSet,
@@ -12,40 +12,42 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::{Connected, blob::follow};
 use crate::{
     api::{Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed},
-    cli::{Common, Curator, Meant, Output, Which},
+    cli::{Common, Output, PurgeArgs, SiteArgs, SiteCommand},
     output,
 };
 
-/// The pin of the files that are published now.
+/// The name of the pin on the currently published files.
 const PIN: &str = "site";
-/// Paths that the edges are given to fetch at a time.
-const PATHS: usize = 100;
+/// The number of paths per prefetch request.
+const WARM_BATCH: usize = 100;
 
-pub(crate) async fn cdn(common: &Common, command: Curator) -> anyhow::Result<()> {
+pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
     match command {
-        Curator::Status(place) => status(common, &place).await,
-        Curator::Publish { folder, place } => publish(common, &place, &folder).await,
-        Curator::Origin { urls, health, place: Which { host, remote } } => {
+        SiteCommand::Status(place) => status(common, &place).await,
+        SiteCommand::Publish { folder, place } => publish(common, &place, &folder).await,
+        SiteCommand::Origin { urls, health, place: SiteArgs { host, remote } } => {
             let (node, source) =
                 (Connected::new(common, &remote)?, SiteSource::Servers { urls, health });
             let receipt = node.client.set_source(host.as_deref(), &source).await;
-            told(common.output, &node.explain(receipt)?)
+            print_receipt(common.output, &node.explain(receipt)?)
         }
-        Curator::Rule { prefix, control, place: Which { host, remote } } => {
+        SiteCommand::Rule { prefix, control, place: SiteArgs { host, remote } } => {
             let (node, rule) = (Connected::new(common, &remote)?, SiteRule { prefix, control });
             let receipt = node.client.set_rule(host.as_deref(), &rule).await;
-            told(common.output, &node.explain(receipt)?)
+            print_receipt(common.output, &node.explain(receipt)?)
         }
-        Curator::Warm { paths, from, place } => warm(common, &place, paths, from.as_deref()).await,
-        Curator::Purge { meant, soft, place: Which { host, remote } } => {
-            let Meant { path, prefix, tag, all } = meant;
+        SiteCommand::Warm { paths, from, place } => {
+            warm(common, &place, paths, from.as_deref()).await
+        }
+        SiteCommand::Purge { meant: target, soft, place: SiteArgs { host, remote } } => {
+            let PurgeArgs { path, prefix, tag, all } = target;
             let (node, purge) =
                 (Connected::new(common, &remote)?, SitePurge { path, prefix, tag, all, soft });
             let receipt = node.client.purge(host.as_deref(), &purge).await;
             let receipt = node.explain(receipt)?;
-            told(common.output, &receipt)?;
+            print_receipt(common.output, &receipt)?;
             if let (Some(path), 0) = (&purge.path, receipt.responses) {
-                let path = output::plain(path);
+                let path = output::sanitize(path);
                 let others = format!("; {path}?a would be another address: see --prefix");
                 let others = if path.contains('?') { "" } else { &others };
                 output::note(&format!("nothing was stored of {path}{others}"));
@@ -55,7 +57,7 @@ pub(crate) async fn cdn(common: &Common, command: Curator) -> anyhow::Result<()>
     }
 }
 
-async fn status(common: &Common, place: &Which) -> anyhow::Result<()> {
+async fn status(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     let site = node.explain(node.client.site(place.host.as_deref()).await)?;
     if common.output == Output::Json {
@@ -75,9 +77,9 @@ async fn status(common: &Common, place: &Which) -> anyhow::Result<()> {
     };
     let stored = format!("{addresses} addresses, {:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let rules = rules.into_iter().map(|SiteRule { prefix, control }| {
-        ("rule", output::plain(&format!("{prefix} {}", control.unwrap_or_default())))
+        ("rule", output::sanitize(&format!("{prefix} {}", control.unwrap_or_default())))
     });
-    let hosts = hosts.into_iter().map(|host| ("also", output::plain(&host)));
+    let hosts = hosts.into_iter().map(|host| ("also", output::sanitize(&host)));
     let lines = [("served at", url)].into_iter().chain(source).chain(rules).chain(hosts);
     let lines = lines.chain([
         ("edges", edges.to_string()),
@@ -90,7 +92,7 @@ async fn status(common: &Common, place: &Which) -> anyhow::Result<()> {
 }
 
 fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
-    let url = output::plain(url);
+    let url = output::sanitize(url);
     match (asked, latency_ms) {
         (false, _) => format!("{url}, which fails, and is left alone"),
         (true, Some(millis)) => format!("{url}, {millis} ms"),
@@ -98,7 +100,7 @@ fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
     }
 }
 
-async fn publish(common: &Common, place: &Which, folder: &Path) -> anyhow::Result<()> {
+async fn publish(common: &Common, place: &SiteArgs, folder: &Path) -> anyhow::Result<()> {
     let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
     let before = node.explain(node.client.site(host).await)?.source;
     let folder = folder.canonicalize();
@@ -110,15 +112,15 @@ async fn publish(common: &Common, place: &Which, folder: &Path) -> anyhow::Resul
     let source = SiteSource::Files(added.id.clone());
     let receipt = node.explain(node.client.set_source(host, &source).await)?;
     if let Some(SiteSource::Files(old)) = before.filter(|before| *before != source) {
-        // Another node may have published it, and keep it.
+        // The old folder may have been published, and pinned, by another node.
         let _ = node.client.unpin_blob(&old, &pin).await;
     }
-    told(common.output, &receipt)
+    print_receipt(common.output, &receipt)
 }
 
 async fn warm(
     common: &Common,
-    place: &Which,
+    place: &SiteArgs,
     mut paths: Vec<String>,
     from: Option<&Path>,
 ) -> anyhow::Result<()> {
@@ -141,7 +143,7 @@ async fn warm(
     const STYLE: &str = "fetching {wide_bar} {pos} of {len} pages, {eta} left";
     bar.set_style(ProgressStyle::with_template(STYLE).expect("the template is sound"));
     let (mut edges, mut done, mut missing) = (0, usize::MAX, BTreeSet::new());
-    for some in paths.chunks(PATHS) {
+    for some in paths.chunks(WARM_BATCH) {
         let warmed = node.explain(node.client.warm(place.host.as_deref(), some).await)?;
         (edges, done) = (warmed.edges.max(edges), warmed.done.min(done));
         missing.extend(warmed.missing);
@@ -155,13 +157,13 @@ async fn warm(
     let there = paths.len() - missing.len();
     output::line(&format!("{there} pages are stored by {} of {edges} edges", done.min(edges)))?;
     for path in missing {
-        output::note(&format!("nothing can be stored of {}", output::plain(&path)));
+        output::note(&format!("nothing can be stored of {}", output::sanitize(&path)));
     }
     Ok(())
 }
 
-/// Says who has heard of it.
-fn told(output: Output, receipt: &SiteReceipt) -> anyhow::Result<()> {
+/// Prints how many edges applied a change.
+fn print_receipt(output: Output, receipt: &SiteReceipt) -> anyhow::Result<()> {
     if output == Output::Json {
         return Ok(output::json(receipt)?);
     }

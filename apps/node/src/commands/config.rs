@@ -47,9 +47,9 @@ fn show(common: &Common, loaded: &Loaded) -> anyhow::Result<()> {
     for row in rows {
         let value = match row.value {
             Value::Null => "-".to_owned(),
-            value => output::plain(&value.to_string()),
+            value => output::sanitize(&value.to_string()),
         };
-        table.add_row([row.key.to_owned(), value, output::plain(&row.origin)]);
+        table.add_row([row.key.to_owned(), value, output::sanitize(&row.origin)]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }

@@ -3,35 +3,35 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use aether_mesh::{Config, Multiaddr, Node, SpawnError};
-use aether_store::Ending;
+use aether_store::CloseWaiter;
 use anyhow::Context as _;
 use tokio::runtime::Runtime;
 
 use super::{Connected, run};
 use crate::{
     api::{Diagnosis, Finding},
-    cli::{Common, Doctor, Hindered, NoNode, Output},
+    cli::{Common, Doctor, NetworkProblem, NoNode, Output},
     config::Loaded,
     doctor::{self, Facts},
     output,
 };
 
-/// How often it is looked whether anything is left to find out.
-const LOOK: Duration = Duration::from_millis(250);
+/// The interval for checking whether the probe is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Says what the network allows: as the node that runs has seen it, or else as a node that runs for
-/// some seconds does.
-pub(crate) fn doctor(runtime: Runtime, common: &Common, asks: &Doctor) -> anyhow::Result<()> {
-    let diagnosis = match runtime.block_on(ask(common, asks)) {
-        Err(error) if asks.remote.api.is_none() && error.is::<NoNode>() => {
-            let loaded = common.settings_with(asks.given())?;
+/// Prints a network diagnosis from the running node, or else from a temporary node that runs for a
+/// few seconds.
+pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow::Result<()> {
+    let diagnosis = match runtime.block_on(query_node(common, args)) {
+        Err(error) if args.remote.api.is_none() && error.is::<NoNode>() => {
+            let loaded = common.settings_with(args.overrides())?;
             if common.output == Output::Table {
-                output::note(&format!("no node runs here, so one looks around: {:?}", asks.time));
+                output::note(&format!("no node runs here, so one looks around: {:?}", args.time));
             }
-            let (diagnosis, ending) = runtime.block_on(look(&loaded, asks.time))?;
-            // What still runs, and is cut here, may have the store open.
+            let (diagnosis, ending) = runtime.block_on(probe(&loaded, args.time))?;
+            // Cancel the remaining tasks, which may hold the store open.
             drop(runtime);
-            if !ending.wait(run::ENDING) {
+            if !ending.wait(run::STORE_CLOSE_TIMEOUT) {
                 output::note("the store did not end in time");
             }
             diagnosis
@@ -42,43 +42,43 @@ pub(crate) fn doctor(runtime: Runtime, common: &Common, asks: &Doctor) -> anyhow
         Output::Json => output::json(&diagnosis)?,
         Output::Table => table(&diagnosis)?,
     }
-    if diagnosis.ok { Ok(()) } else { Err(Hindered.into()) }
+    if diagnosis.ok { Ok(()) } else { Err(NetworkProblem.into()) }
 }
 
-async fn ask(common: &Common, asks: &Doctor) -> anyhow::Result<Diagnosis> {
-    let node = Connected::new(common, &asks.remote)?;
+async fn query_node(common: &Common, args: &Doctor) -> anyhow::Result<Diagnosis> {
+    let node = Connected::new(common, &args.remote)?;
     let diagnosis = node.explain(node.client.doctor().await)?;
     anyhow::ensure!(
-        asks.given().is_empty(),
+        args.overrides().is_empty(),
         "a node runs on this data folder, with settings of its own: leave out --preset, --mesh and \
          --seed, or choose another folder with --data"
     );
     Ok(diagnosis)
 }
 
-/// Runs a node for so long, and says what it has seen.
-async fn look(loaded: &Loaded, time: Duration) -> anyhow::Result<(Diagnosis, Ending)> {
-    let (node, taken) = spawn(loaded).await?;
+/// Runs a node for at most `time` and returns its diagnosis.
+async fn probe(loaded: &Loaded, time: Duration) -> anyhow::Result<(Diagnosis, CloseWaiter)> {
+    let (node, in_use) = spawn(loaded).await?;
     let facts = async {
         let is_internet = node.status().await?.reachability.is_some();
-        let looking = async {
-            // Where no NAT is to be expected, a peer says it all.
+        let probing = async {
+            // Where no NAT is expected, one connected peer is conclusive.
             while is_internet || node.status().await?.connections.is_empty() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok::<_, aether_mesh::Closed>(())
         };
-        let _ = tokio::time::timeout(time, looking).await;
-        Facts::of(&node, None).await
+        let _ = tokio::time::timeout(time, probing).await;
+        Facts::collect(&node, None).await
     };
-    let facts = Facts { taken, ..facts.await? };
+    let facts = Facts { in_use, ..facts.await? };
     let ending = node.store().ending();
     node.shutdown().await;
-    Ok((doctor::judge(&facts), ending))
+    Ok((doctor::diagnose(&facts), ending))
 }
 
-/// Starts a node as `aether run` does, but on other ports where those that it should have are
-/// taken; these are returned. Where none has run yet, nothing is left behind.
+/// Starts a node like `aether run`, but on other ports if the configured ones are in use, and
+/// returns the addresses that were in use. Leaves no files if no node has run here before.
 async fn spawn(loaded: &Loaded) -> anyhow::Result<(Node, Vec<Multiaddr>)> {
     let settings = &loaded.settings;
     let data: Option<PathBuf> =
@@ -107,9 +107,9 @@ async fn spawn(loaded: &Loaded) -> anyhow::Result<(Node, Vec<Multiaddr>)> {
 fn table(diagnosis: &Diagnosis) -> io::Result<()> {
     for Finding { about, hinders, says, advice } in &diagnosis.findings {
         let mark = if *hinders { "!!" } else { "ok" };
-        output::line(&format!("{mark}  {about:<9} {}", output::plain(says)))?;
+        output::line(&format!("{mark}  {about:<9} {}", output::sanitize(says)))?;
         if let Some(advice) = advice {
-            output::line(&format!("    {:<9} -> {}", "", output::plain(advice)))?;
+            output::line(&format!("    {:<9} -> {}", "", output::sanitize(advice)))?;
         }
     }
     Ok(())

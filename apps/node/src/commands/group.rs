@@ -12,11 +12,11 @@ pub(super) use self::members::motions;
 use super::{Connected, space::ticket_of, until_stopped};
 use crate::{
     api::{self, GroupAgreed, GroupMotion, GroupStatus},
-    cli::{Club, Common, Group, Output, TimedOut},
+    cli::{Common, Group, GroupArgs, Output, TimedOut},
     output,
 };
 
-/// How often a node is asked whether a group has begun.
+/// The interval for polling whether a group has started.
 const POLL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn group(common: &Common, command: Group) -> anyhow::Result<()> {
@@ -29,12 +29,12 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
         Group::Create(new) => {
             let node = Connected::new(common, &new.remote)?;
             let group = node.explain(node.client.create_group(&new.group()).await)?;
-            founded(common, &node, &group).await
+            print_ticket(common, &node, &group).await
         }
         Group::Restore { file, founded: new } => {
             let node = Connected::new(common, &new.remote)?;
             let restored = node.client.restore_group(&new.group(), file::read(&file)?).await;
-            founded(common, &node, &node.explain(restored)?).await
+            print_ticket(common, &node, &node.explain(restored)?).await
         }
         Group::Join { ticket, follow, remote } => {
             let node = Connected::new(common, &remote)?;
@@ -43,7 +43,7 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             match common.output {
                 Output::Json => Ok(output::json(&group)?),
                 Output::Table => {
-                    tell_next(&group);
+                    print_next_step(&group);
                     Ok(output::line(&group.id)?)
                 }
             }
@@ -52,7 +52,7 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let node = Connected::new(common, &remote)?;
             list(common, &node.explain(node.client.groups().await)?)
         }
-        Group::Ticket(Club { group, remote }) => {
+        Group::Ticket(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
             let ticket = node.explain(node.client.group_ticket(&group).await)?;
             match common.output {
@@ -60,49 +60,49 @@ async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
                 Output::Table => Ok(output::line(&ticket.ticket)?),
             }
         }
-        Group::Members(Club { group, remote }) => {
+        Group::Members(GroupArgs { group, remote }) => {
             let node = Connected::new(common, &remote)?;
             members::show(common, &node.explain(node.client.group_members(&group).await)?)
         }
-        Group::Elect { asked, peer, stake, replace } => {
+        Group::Elect { asked: args, peer, stake, replace } => {
             let motion = GroupMotion { elect: Some(peer), stake, expel: replace };
-            members::vote(common, &asked, &motion).await
+            members::vote(common, &args, &motion).await
         }
-        Group::Expel { asked, peer } => {
+        Group::Expel { asked: args, peer } => {
             let motion = GroupMotion { elect: None, stake: 1, expel: Some(peer) };
-            members::vote(common, &asked, &motion).await
+            members::vote(common, &args, &motion).await
         }
-        Group::Status { club, wait } => status(common, &club, wait).await,
-        Group::Leave { club: Club { group, remote }, force } => {
+        Group::Status { target, wait } => status(common, &target, wait).await,
+        Group::Leave { target: GroupArgs { group, remote }, force } => {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.leave_group(&group, force).await)
         }
-        Group::Prove { club, place, file } => file::prove(common, &club, place, &file).await,
+        Group::Prove { target, place, file } => file::prove(common, &target, place, &file).await,
         Group::Verify { file, ticket } => file::verify(common, &file, ticket),
-        Group::Snapshot { asked, file, local } => {
-            file::snapshot(common, &asked, &file, local).await
+        Group::Snapshot { asked: args, file, local } => {
+            file::snapshot(common, &args, &file, local).await
         }
         command => items::run(common, command).await,
     }
 }
 
 /// Prints the ticket of a group that this node has founded.
-pub(super) async fn founded(
+pub(super) async fn print_ticket(
     common: &Common,
     node: &Connected,
     group: &api::Group,
 ) -> anyhow::Result<()> {
     let ticket = node.explain(node.client.group_ticket(&group.id).await)?;
-    tell_next(group);
+    print_next_step(group);
     match common.output {
         Output::Json => Ok(output::json(&ticket)?),
         Output::Table => Ok(output::line(&ticket.ticket)?),
     }
 }
 
-fn tell_next(group: &api::Group) {
+fn print_next_step(group: &api::Group) {
     match &group.next {
-        Some(next) => output::note(&output::plain(next)),
+        Some(next) => output::note(&output::sanitize(next)),
         None => output::note("the group has begun"),
     }
 }
@@ -117,26 +117,31 @@ fn list(common: &Common, groups: &api::Groups) -> anyhow::Result<()> {
     }
     let mut table = output::table(&["NAME", "ID", "VALIDATORS", "STANDING"]);
     for group in &groups.groups {
-        let name = Cell::new(output::plain(&group.name));
-        table.add_row([name, Cell::new(&group.id), Cell::new(group.validators), standing(group)]);
+        let name = Cell::new(output::sanitize(&group.name));
+        table.add_row([
+            name,
+            Cell::new(&group.id),
+            Cell::new(group.validators),
+            status_cell(group),
+        ]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }
 
-fn standing(group: &api::Group) -> Cell {
+fn status_cell(group: &api::Group) -> Cell {
     match &group.next {
         None => Cell::new("has begun").fg(Color::Green),
-        Some(next) => Cell::new(output::plain(next)).fg(Color::Yellow),
+        Some(next) => Cell::new(output::sanitize(next)).fg(Color::Yellow),
     }
 }
 
-async fn status(common: &Common, club: &Club, wait: Option<Duration>) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let ask = async || node.explain(node.client.group_status(&club.group).await);
+async fn status(common: &Common, target: &GroupArgs, wait: Option<Duration>) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ask = async || node.explain(node.client.group_status(&target.group).await);
     let status = match wait {
         None => ask().await?,
         Some(wait) => {
-            let begun = async {
+            let started = async {
                 loop {
                     let status = ask().await?;
                     if status.agreed.is_some() {
@@ -145,7 +150,7 @@ async fn status(common: &Common, club: &Club, wait: Option<Duration>) -> anyhow:
                     tokio::time::sleep(POLL).await;
                 }
             };
-            match tokio::time::timeout(wait, begun).await {
+            match tokio::time::timeout(wait, started).await {
                 Ok(status) => status?,
                 Err(_) => {
                     let next = ask().await?.group.next.unwrap_or_default();
@@ -158,9 +163,9 @@ async fn status(common: &Common, club: &Club, wait: Option<Duration>) -> anyhow:
         return Ok(output::json(&status)?);
     }
     let GroupStatus { group, agreed } = status;
-    let mut table = output::table(&["GROUP", &output::plain(&group.name)]);
+    let mut table = output::table(&["GROUP", &output::sanitize(&group.name)]);
     table.add_row([Cell::new("id"), Cell::new(&group.id)]);
-    table.add_row([Cell::new("standing"), standing(&group)]);
+    table.add_row([Cell::new("standing"), status_cell(&group)]);
     if let Some(agreed) = agreed {
         for (name, value) in rows(&agreed, group.validators) {
             table.add_row([Cell::new(name), value]);

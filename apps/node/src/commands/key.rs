@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[derive(Serialize)]
-struct Shown {
+struct KeyInfo {
     peer: String,
     file: PathBuf,
 }
@@ -36,7 +36,7 @@ pub(crate) fn key(common: &Common, key: Key) -> anyhow::Result<()> {
     };
     let peer = identity::peer_id(&key.public()).to_string();
     match common.output {
-        Output::Json => output::json(&Shown { peer, file })?,
+        Output::Json => output::json(&KeyInfo { peer, file })?,
         Output::Table => output::line(&peer)?,
     }
     Ok(())

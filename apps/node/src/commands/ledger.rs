@@ -24,48 +24,51 @@ use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 pub(crate) use self::history::month;
-use self::request::{Request, ask};
+use self::request::{Request, transact};
 use super::{
     Connected,
-    group::{self, file, founded},
+    group::{self, file, print_ticket},
     space::ticket_of,
     until_stopped,
 };
 use crate::{
     api::{GroupMembers, LedgerStanding, LedgerTransaction, NewLedger, NewStaking},
-    cli::{Asked, Club, Common, Keys, NewStakes, Output, Signed, Stopped, Teller, Voter},
-    groups::{ProofFile, Proved, Ticket, Topic},
+    cli::{
+        Common, GroupArgs, GroupCallArgs, Interrupted, Keys, LedgerCommand, Output, SignArgs,
+        StakingArgs, ValidatorArgs,
+    },
+    groups::{ProofFile, Proved, Ticket, TicketTarget},
     output,
     wallet::Wallet,
 };
 
-/// Times of this century in seconds. As milliseconds they are of the 1970s: money that is held
-/// until then is held for nobody.
+/// Unix times of this century, in seconds. Read as milliseconds they fall in the 1970s, so an
+/// escrow with such a deadline would already have expired.
 const SECONDS: Range<u64> = 946_684_800..4_102_444_800;
-/// Blocks by which validators are judged.
-const LOOKED_AT: u64 = 100;
+/// The number of recent blocks over which validator uptime is computed.
+const UPTIME_WINDOW: u64 = 100;
 
-pub(crate) async fn ledger(common: &Common, command: Teller) -> anyhow::Result<()> {
-    // Who stops what is done in an account's name is told there how to go on.
-    let is_done_for_one = matches!(
+pub(crate) async fn ledger(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
+    // Transaction commands handle Ctrl-C themselves, to explain how to retry.
+    let is_transaction = matches!(
         command,
-        Teller::Send { .. }
-            | Teller::Call { .. }
-            | Teller::Stake { .. }
-            | Teller::Unstake { .. }
-            | Teller::Redeem { .. }
+        LedgerCommand::Send { .. }
+            | LedgerCommand::Call { .. }
+            | LedgerCommand::Stake { .. }
+            | LedgerCommand::Unstake { .. }
+            | LedgerCommand::Redeem { .. }
     );
     let work = Box::pin(run(common, command));
-    if is_done_for_one { work.await } else { until_stopped(false, work).await }
+    if is_transaction { work.await } else { until_stopped(false, work).await }
 }
 
-async fn run(common: &Common, command: Teller) -> anyhow::Result<()> {
-    let wallet = || anyhow::Ok(Wallet::of(&common.settings()?.settings.data));
+async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
+    let wallet = || anyhow::Ok(Wallet::new(&common.settings()?.settings.data));
     match command {
-        Teller::Init { founded: new, fund, accounts_of, fee, fee_per_byte, staking, governor } => {
+        LedgerCommand::Init { new, fund, accounts_of, fee, fee_per_byte, staking, governor } => {
             let (wallet, node) = (wallet()?, Connected::new(common, &new.remote)?);
             let mut accounts = match accounts_of {
-                Some(other) => accounts::of(&node, &other).await?,
+                Some(other) => accounts::spendable(&node, &other).await?,
                 None => BTreeMap::new(),
             };
             let staking = staking_of(&wallet, &staking)?;
@@ -79,58 +82,58 @@ async fn run(common: &Common, command: Teller) -> anyhow::Result<()> {
                 group.validators = 1;
             }
             let new = NewLedger { group, accounts, fee, fee_per_byte, staking, governor };
-            founded(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
+            print_ticket(common, &node, &node.explain(node.client.create_ledger(&new).await)?).await
         }
-        Teller::Status(club) => status(common, &club).await,
-        Teller::Validators(club) => validators(common, &club).await,
-        Teller::Keys(keys) => self::keys(common, &wallet()?, &keys).await,
-        Teller::Faucet(faucet) => faucet::run(common, &wallet()?, faucet).await,
-        Teller::Send { asked, to, amount, of: token, signed } => {
+        LedgerCommand::Status(target) => status(common, &target).await,
+        LedgerCommand::Validators(target) => validators(common, &target).await,
+        LedgerCommand::Keys(keys) => self::keys(common, &wallet()?, &keys).await,
+        LedgerCommand::Faucet(faucet) => faucet::run(common, &wallet()?, faucet).await,
+        LedgerCommand::Send { args, to, amount, of: token, signed } => {
             let wallet = wallet()?;
             let call = Call::Pay { token, to: vec![(wallet.address(&to)?, amount)] };
-            submit(common, &asked, &wallet, &signed, &call).await
+            submit(common, &args, &wallet, &signed, &call).await
         }
-        Teller::Call { asked, call, signed } => {
-            submit(common, &asked, &wallet()?, &signed, &read(&call)?).await
+        LedgerCommand::Call { args, call, signed } => {
+            submit(common, &args, &wallet()?, &signed, &parse_call(&call)?).await
         }
-        Teller::Stake { asked, coins, voter } => {
+        LedgerCommand::Stake { args, coins, voter } => {
             let call = |validator| Call::Stake { validator, coins };
-            stake(common, &asked, &wallet()?, &voter, call).await
+            stake(common, &args, &wallet()?, &voter, call).await
         }
-        Teller::Unstake { asked, voter } => {
+        LedgerCommand::Unstake { args, voter } => {
             let call = |validator| Call::Unstake { validator };
-            stake(common, &asked, &wallet()?, &voter, call).await
+            stake(common, &args, &wallet()?, &voter, call).await
         }
-        Teller::Redeem { asked, voter } => {
+        LedgerCommand::Redeem { args, voter } => {
             let call = |validator| Call::Redeem { validator };
-            stake(common, &asked, &wallet()?, &voter, call).await
+            stake(common, &args, &wallet()?, &voter, call).await
         }
-        Teller::Accounts(club) => accounts::show(common, &club, &wallet()?).await,
-        Teller::Export(club) => export::run(common, &club).await,
-        Teller::Balance { asked, who, local } => {
-            balance(common, &asked, &wallet()?.address(&who)?, local).await
+        LedgerCommand::Accounts(target) => accounts::show(common, &target, &wallet()?).await,
+        LedgerCommand::Export(target) => export::run(common, &target).await,
+        LedgerCommand::Balance { args, who, local } => {
+            balance(common, &args, &wallet()?.address(&who)?, local).await
         }
-        Teller::History { club, who, period } => {
+        LedgerCommand::History { target, who, period } => {
             let wallet = wallet()?;
             let who = wallet.address(&who)?;
-            history::show(common, &club, &wallet, (&who, &period)).await
+            history::show(common, &target, &wallet, (&who, &period)).await
         }
-        Teller::Tx { club, id } => {
-            let node = Connected::new(common, &club.remote)?;
-            let found = node.client.ledger_transaction(&club.group, &id).await;
-            shown(common, &node.explain(found)?)
+        LedgerCommand::Tx { target, id } => {
+            let node = Connected::new(common, &target.remote)?;
+            let found = node.client.ledger_transaction(&target.group, &id).await;
+            print_transaction(common, &node.explain(found)?)
         }
-        Teller::Prove { asked, what, file } => {
-            prove(common, &asked, &wallet()?, &what, &file).await
+        LedgerCommand::Prove { args, what, file } => {
+            prove(common, &args, &wallet()?, &what, &file).await
         }
-        Teller::Verify { file, ticket } => verify(common, &file, ticket),
+        LedgerCommand::Verify { file, ticket } => verify(common, &file, ticket),
     }
 }
 
 async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Result<()> {
     let keys = match command {
         Keys::New { name } => {
-            let address = wallet.make(name)?;
+            let address = wallet.generate(name)?;
             return match common.output {
                 Output::Json => Ok(output::json(&json!({ "name": name, "address": address }))?),
                 Output::Table => Ok(output::line(&address.to_string())?),
@@ -156,17 +159,17 @@ async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Resul
     Ok(output::line(&table.trim_fmt())?)
 }
 
-async fn status(common: &Common, club: &Club) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let ledger = node.explain(node.client.ledger(&club.group).await)?;
+async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ledger = node.explain(node.client.ledger(&target.group).await)?;
     if common.output == Output::Json {
         return Ok(output::json(&ledger)?);
     }
-    let mut table = output::table(&["LEDGER", &output::plain(&ledger.name)]);
+    let mut table = output::table(&["LEDGER", &output::sanitize(&ledger.name)]);
     let validators: Vec<_> = ledger.validators.iter().map(ToString::to_string).collect();
     let (fee, byte) = (ledger.fee, ledger.fee_per_byte);
-    let members = node.client.group_members(&club.group).await.ok();
-    let lost: Vec<_> = members.iter().flat_map(lost).map(ToString::to_string).collect();
+    let members = node.client.group_members(&target.group).await.ok();
+    let lost: Vec<_> = members.iter().flat_map(unlinked).map(ToString::to_string).collect();
     let lost = if lost.is_empty() { "-".to_owned() } else { lost.join("\n") };
     for (name, value) in [
         ("id", ledger.id),
@@ -181,18 +184,18 @@ async fn status(common: &Common, club: &Club) -> anyhow::Result<()> {
     Ok(output::line(&table.trim_fmt())?)
 }
 
-async fn validators(common: &Common, club: &Club) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let ledger = node.explain(node.client.ledger(&club.group).await)?;
+async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let ledger = node.explain(node.client.ledger(&target.group).await)?;
     let blocks =
-        node.explain(node.client.ledger_blocks(&club.group, None, LOOKED_AT).await)?.blocks;
+        node.explain(node.client.ledger_blocks(&target.group, None, UPTIME_WINDOW).await)?.blocks;
     let turns = ledger.validators.iter().map(|peer| {
         let led = blocks.iter().filter(|it| it.proposer == *peer).count();
         (peer, led, blocks.iter().filter(|it| it.missed.contains(peer)).count())
     });
-    // A node of an earlier release doesn't tell them.
-    let members = node.client.group_members(&club.group).await.ok();
-    let lost: Vec<&PeerId> = members.iter().flat_map(lost).collect();
+    // Nodes of earlier releases don't report the members.
+    let members = node.client.group_members(&target.group).await.ok();
+    let lost: Vec<&PeerId> = members.iter().flat_map(unlinked).collect();
     if common.output == Output::Json {
         let turn = |(peer, led, missed): (&PeerId, usize, usize)| {
             let (is_linked, peer) = (!lost.contains(&peer), peer.to_string());
@@ -214,7 +217,7 @@ async fn validators(common: &Common, club: &Club) -> anyhow::Result<()> {
     output::note(&format!("of the last {} blocks", blocks.len()));
     output::line(&table.trim_fmt())?;
     if !lost.is_empty() {
-        let ledger = output::plain(&club.group);
+        let ledger = output::sanitize(&target.group);
         output::note(&format!(
             "for one that is lost for good, have the others vote: `aether group elect {ledger} NEW \
              --replace LOST`"
@@ -223,42 +226,42 @@ async fn validators(common: &Common, club: &Club) -> anyhow::Result<()> {
     members.map_or(Ok(()), |members| group::motions(&members))
 }
 
-/// The validators to which the node that was asked isn't linked.
-fn lost(members: &GroupMembers) -> impl Iterator<Item = &PeerId> {
+/// Returns the validators that the queried node has no link to.
+fn unlinked(members: &GroupMembers) -> impl Iterator<Item = &PeerId> {
     let lost = members.members.iter().filter(|it| !it.is_linked && !it.is_self);
     lost.map(|it| &it.peer)
 }
 
-/// How a new ledger's validators are chosen, if by what is at stake for them.
-fn staking_of(wallet: &Wallet, stakes: &NewStakes) -> anyhow::Result<Option<NewStaking>> {
-    let NewStakes { staked_by, least_stake: least, term, lost } = stakes;
+/// Returns a new ledger's staking parameters, if its validators are selected by stake.
+fn staking_of(wallet: &Wallet, stakes: &StakingArgs) -> anyhow::Result<Option<NewStaking>> {
+    let StakingArgs { staked_by, least_stake: least, term, lost } = stakes;
     let Some(founder) = staked_by else { return Ok(None) };
     let (founder, term_seconds) = (wallet.address(founder)?, term.as_secs());
     Ok(Some(NewStaking { founder, least: *least, term_seconds, lost_percent: *lost }))
 }
 
-/// Asks for something about the coins at stake for a node.
+/// Submits a call that changes a node's stake.
 async fn stake(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     wallet: &Wallet,
-    voter: &Voter,
+    voter: &ValidatorArgs,
     call: impl FnOnce(NodeKey) -> Call,
 ) -> anyhow::Result<()> {
     let peer = match voter.node {
         Some(peer) => peer,
         None => {
-            let node = Connected::new(common, &asked.club.remote)?;
+            let node = Connected::new(common, &args.target.remote)?;
             node.explain(node.client.status().await)?.peer
         }
     };
     let key = public_key(&peer).with_context(|| format!("{peer} isn't the id of a node"))?;
-    submit(common, asked, wallet, &voter.signed, &call(key.into())).await
+    submit(common, args, wallet, &voter.signed, &call(key.into())).await
 }
 
-/// Reads a call. What it has beside that would be left out, such as a token whose key is mistyped:
-/// so it is refused.
-fn read(text: &str) -> anyhow::Result<Call> {
+/// Parses a call. Rejects unknown keys, such as a misspelled `token`, which would otherwise be
+/// silently ignored.
+fn parse_call(text: &str) -> anyhow::Result<Call> {
     let call: Call = serde_json::from_str(text).context("that is no call of a ledger")?;
     if let Call::Hold(Escrow { until, .. }) = &call
         && SECONDS.contains(until)
@@ -271,62 +274,62 @@ fn read(text: &str) -> anyhow::Result<Call> {
         bail!("the escrow would be over before it begins: {}", Wall::from_secs(until / 1000));
     }
     let (given, read) = (serde_json::from_str(text)?, serde_json::to_value(&call)?);
-    match left_out(&given, &read) {
+    match unknown_key(&given, &read) {
         Some(key) => bail!("{key:?} isn't known in such a call: leave it out, or look for a typo"),
         None => Ok(call),
     }
 }
 
-/// A key that isn't there any more.
-fn left_out<'a>(given: &'a Value, read: &Value) -> Option<&'a str> {
+/// Returns a key of `given` that is missing from the re-serialized call `read`.
+fn unknown_key<'a>(given: &'a Value, read: &Value) -> Option<&'a str> {
     match (given, read) {
         (Value::Object(given), Value::Object(read)) => {
             given.iter().find_map(|(key, value)| match read.get(key) {
-                Some(read) => left_out(value, read),
+                Some(read) => unknown_key(value, read),
                 None => Some(&key[..]),
             })
         }
         (Value::Array(given), Value::Array(read)) => {
-            given.iter().zip(read).find_map(|(given, read)| left_out(given, read))
+            given.iter().zip(read).find_map(|(given, read)| unknown_key(given, read))
         }
         _ => None,
     }
 }
 
-/// Has an account ask for something, and tells where it is final.
+/// Signs and submits a call, and prints the transaction once it is final.
 async fn submit(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     wallet: &Wallet,
-    Signed { from, signer, fee, id }: &Signed,
+    SignArgs { from, signer, fee, id }: &SignArgs,
     call: &Call,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &asked.club.remote)?;
+    let node = Connected::new(common, &args.target.remote)?;
     let (once, id) = (id.is_some(), id.clone().unwrap_or_else(RequestId::random));
     let request = Request { call, id: &id, once, fee: *fee };
-    let asking = async {
+    let work = async {
         let done = match signer {
             Some(command) => {
-                let mut signer = signing::Away::start(command).await?;
-                ask(&node, asked, &mut signer, &request).await?
+                let mut signer = signing::ExternalSigner::start(command).await?;
+                transact(&node, args, &mut signer, &request).await?
             }
-            None => ask(&node, asked, &mut wallet.open(from)?, &request).await?,
+            None => transact(&node, args, &mut wallet.open(from)?, &request).await?,
         };
         match common.output {
             Output::Json => Ok(output::json(&done)?),
             Output::Table => Ok(output::line(&done.id.0.to_string())?),
         }
     };
-    let asked_for = until_stopped(false, asking).await;
-    if let (Err(error), Some(again)) = (&asked_for, request.again())
-        && error.is::<Stopped>()
+    let result = until_stopped(false, work).await;
+    if let (Err(error), Some(again)) = (&result, request.retry_hint())
+        && error.is::<Interrupted>()
     {
         output::note(&again);
     }
-    asked_for
+    result
 }
 
-fn shown(common: &Common, transaction: &LedgerTransaction) -> anyhow::Result<()> {
+fn print_transaction(common: &Common, transaction: &LedgerTransaction) -> anyhow::Result<()> {
     if common.output == Output::Json {
         return Ok(output::json(transaction)?);
     }
@@ -335,13 +338,18 @@ fn shown(common: &Common, transaction: &LedgerTransaction) -> anyhow::Result<()>
         LedgerStanding::Final { height, time_ms } => {
             format!("final in block {height}, at {}", Wall::from_secs(time_ms / 1000))
         }
-        LedgerStanding::Refused { why } => format!("refused: {}", output::plain(why)),
+        LedgerStanding::Refused { why } => format!("refused: {}", output::sanitize(why)),
     })?)
 }
 
-async fn balance(common: &Common, asked: &Asked, who: &Address, local: bool) -> anyhow::Result<()> {
-    let node = Connected::new(common, &asked.club.remote)?;
-    let account = node.client.ledger_account(&asked.club.group, who, asked.call(local)).await;
+async fn balance(
+    common: &Common,
+    args: &GroupCallArgs,
+    who: &Address,
+    local: bool,
+) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.target.remote)?;
+    let account = node.client.ledger_account(&args.target.group, who, args.call(local)).await;
     let account = node.explain(account)?;
     if common.output == Output::Json {
         return Ok(output::json(&account)?);
@@ -359,19 +367,19 @@ async fn balance(common: &Common, asked: &Asked, who: &Address, local: bool) -> 
 
 async fn prove(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     wallet: &Wallet,
     what: &str,
     file: &Path,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &asked.club.remote)?;
-    let (ledger, call) = (&asked.club.group, asked.call(false));
+    let node = Connected::new(common, &args.target.remote)?;
+    let (ledger, call) = (&args.target.group, args.call(false));
     let proof = match what.parse().map(TransactionId) {
         Ok(id) => node.client.transaction_proof(ledger, &id, call).await,
         Err(_) => node.client.ledger_proof(ledger, &wallet.address(what)?, call).await,
     };
     file::write(file, &node.explain(proof)?)?;
-    let (ledger, file) = (output::plain(ledger), file.display());
+    let (ledger, file) = (output::sanitize(ledger), file.display());
     output::note(&format!(
         "anybody can check it with `aether ledger verify {file} --ticket TICKET`, where the ticket \
          is what `aether group ticket {ledger}` prints"
@@ -380,7 +388,7 @@ async fn prove(
 }
 
 fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
-    let Topic::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.topic else {
+    let TicketTarget::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.target else {
         bail!("the ticket was made before the ledger began: take the one that is printed now");
     };
     let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
@@ -389,23 +397,23 @@ fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
     let Proved::Row { key, proof } = &file.proved else {
         bail!("that proves a command of a group: check it with `aether group verify`");
     };
-    let known = Known::read(key, proof.value.as_deref());
+    let known = ProvedRow::read(key, proof.value.as_deref());
     let known = known.context("it proves something else than an account or a transaction")?;
     let (height, time) = (header.applied.height, Wall::from_secs(header.time / 1000));
     if common.output == Output::Json {
-        let mut said = json!({
+        let mut object = json!({
             "ledger": genesis.id()?.to_string(),
             "name": genesis.name,
             "height": height,
         });
-        said.as_object_mut().expect("it was made as one").extend(known.json());
-        return Ok(output::json(&said)?);
+        object.as_object_mut().expect("it was made as one").extend(known.json());
+        return Ok(output::json(&object)?);
     }
-    let (what, of) = known.told();
+    let (what, of) = known.summary();
     let mut table = output::table(&["PROVED", &what]);
     for (name, value) in [
         of,
-        ("ledger", format!("{} ({})", output::plain(&genesis.name), genesis.id()?)),
+        ("ledger", format!("{} ({})", output::sanitize(&genesis.name), genesis.id()?)),
         ("after block", height.to_string()),
         ("named at", time.to_string()),
     ] {
@@ -414,13 +422,13 @@ fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// What a row of a ledger says.
-enum Known {
+/// A decoded row of a ledger's state.
+enum ProvedRow {
     Account(Address, Account),
     Transaction(TransactionId, Option<Receipt>),
 }
 
-impl Known {
+impl ProvedRow {
     fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let name: [u8; 32] = key.get(1..)?.try_into().ok()?;
         let (address, id) = (Address::from_bytes(name), TransactionId(Hash::from_bytes(name)));
@@ -435,7 +443,7 @@ impl Known {
     }
 
     fn json(&self) -> serde_json::Map<String, Value> {
-        let said = match self {
+        let object = match self {
             Self::Account(address, Account { nonce, coins }) => {
                 json!({
                     "address": address,
@@ -448,10 +456,10 @@ impl Known {
                 json!({ "transaction": id, "final_in": receipt.map(|it| it.height) })
             }
         };
-        serde_json::from_value(said).expect("it was made as an object")
+        serde_json::from_value(object).expect("it was made as an object")
     }
 
-    fn told(&self) -> (String, (&'static str, String)) {
+    fn summary(&self) -> (String, (&'static str, String)) {
         match self {
             Self::Account(address, account) => {
                 (format!("{} coins", account.coins), ("account", address.to_string()))

@@ -15,12 +15,12 @@ use serde_json::Value;
 use super::{Connected, until_stopped};
 use crate::{
     api::{MapBatch, MapEntry, MapEvent, MapPage},
-    cli::{Common, Map, NoNode, Output, Place, Scanned, TimedOut, Watched},
+    cli::{Common, Map, MapArgs, MapWatchArgs, NoNode, Output, ScanArgs, TimedOut},
     client::Events,
-    exact, output,
+    exact_json, output,
 };
 
-/// Most entries of a page.
+/// The maximum number of entries per page.
 const PAGE: usize = 1000;
 
 pub(crate) async fn map(common: &Common, command: Map) -> anyhow::Result<()> {
@@ -40,14 +40,14 @@ async fn run(common: &Common, command: Map) -> anyhow::Result<()> {
             let batch = MapBatch { remove: keys, ..MapBatch::default() };
             write(common, &place, &batch).await
         }
-        Map::Scan(scanned) => scan(common, &scanned).await,
+        Map::Scan(args) => scan(common, &args).await,
         Map::Watch(watched) => watch(common, &watched).await,
         Map::Import(imported) => file::import(common, &imported).await,
         Map::Export(exported) => file::export(common, &exported).await,
     }
 }
 
-/// The value that the command line gives.
+/// Parses a value from the command line, or from stdin for `-`.
 pub(crate) fn parse(mut text: String, is_text: bool) -> anyhow::Result<Value> {
     if text == "-" {
         text.clear();
@@ -55,12 +55,12 @@ pub(crate) fn parse(mut text: String, is_text: bool) -> anyhow::Result<Value> {
     }
     match is_text {
         true => Ok(Value::String(text)),
-        false => exact::value(text.as_bytes())
+        false => exact_json::value(text.as_bytes())
             .context("the value is no JSON; text needs quotes, '\"text\"', or the flag --text"),
     }
 }
 
-async fn get(common: &Common, place: &Place, key: &str, all: bool) -> anyhow::Result<()> {
+async fn get(common: &Common, place: &MapArgs, key: &str, all: bool) -> anyhow::Result<()> {
     if matches!(key, "" | "." | "..") {
         bail!("the key {key:?} can't be in a URL; `aether map scan --prefix` shows it");
     }
@@ -74,15 +74,15 @@ async fn get(common: &Common, place: &Place, key: &str, all: bool) -> anyhow::Re
     }
 }
 
-async fn write(common: &Common, place: &Place, batch: &MapBatch) -> anyhow::Result<()> {
+async fn write(common: &Common, place: &MapArgs, batch: &MapBatch) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     node.explain(node.client.write_map(&place.space, &place.map, batch).await)
 }
 
-/// The part of a map behind a key.
+/// Fetches the page of a map that follows the key `after`.
 async fn page(
     node: &Connected,
-    place: &Place,
+    place: &MapArgs,
     prefix: &str,
     after: Option<&str>,
     limit: usize,
@@ -91,34 +91,34 @@ async fn page(
     node.explain(page.await)
 }
 
-async fn scan(common: &Common, scanned: &Scanned) -> anyhow::Result<()> {
-    let Scanned { place, prefix, limit } = scanned;
+async fn scan(common: &Common, args: &ScanArgs) -> anyhow::Result<()> {
+    let ScanArgs { place, prefix, limit } = args;
     let node = Connected::new(common, &place.remote)?;
-    let (mut shown, mut after) = (Shown::new(common.output, *limit), None::<String>);
-    while shown.left > 0 {
-        let limit = shown.left.min(PAGE);
+    let (mut printer, mut after) = (ScanPrinter::new(common.output, *limit), None::<String>);
+    while printer.left > 0 {
+        let limit = printer.left.min(PAGE);
         let page = page(&node, place, prefix, after.as_deref(), limit).await?;
-        shown.add(&page.entries, page.unreadable)?;
+        printer.add(&page.entries, page.unreadable)?;
         after = page.next;
         if after.is_none() {
             break;
         }
     }
-    shown.end(after.is_some())
+    printer.finish(after.is_some())
 }
 
-/// Keys and values on their way to whoever reads them.
-pub(super) struct Shown {
+/// A printer for the keys and values of a scan.
+pub(super) struct ScanPrinter {
     form: Output,
-    /// Of all of them, for people.
+    /// The rows collected for table output.
     table: Table,
     limit: usize,
-    /// How many more are to be shown.
+    /// The number of entries remaining until the limit.
     pub(super) left: usize,
     unreadable: u64,
 }
 
-impl Shown {
+impl ScanPrinter {
     pub(super) fn new(form: Output, limit: usize) -> Self {
         let table = output::table(&["KEY", "VALUE"]);
         Self { form, table, limit, left: limit, unreadable: 0 }
@@ -132,14 +132,14 @@ impl Shown {
                 output::line(&serde_json::to_string(entry)?)?;
                 continue;
             }
-            let value = output::plain(&entry.value.to_string());
-            self.table.add_row([Cell::new(output::plain(&entry.key)), Cell::new(value)]);
+            let value = output::sanitize(&entry.value.to_string());
+            self.table.add_row([Cell::new(output::sanitize(&entry.key)), Cell::new(value)]);
         }
         Ok(())
     }
 
-    /// Shows the table, and says what it lacks.
-    pub(super) fn end(self, is_more: bool) -> anyhow::Result<()> {
+    /// Prints the table, with notes on omitted entries.
+    pub(super) fn finish(self, is_more: bool) -> anyhow::Result<()> {
         let Self { form, table, limit, left, unreadable } = self;
         if form == Output::Table {
             match left == limit {
@@ -150,19 +150,19 @@ impl Shown {
         if left == 0 && is_more {
             output::note(&format!("there may be more than {limit}; --limit says how many to show"));
         }
-        warn_of(unreadable);
+        warn_unreadable(unreadable);
         Ok(())
     }
 }
 
-fn warn_of(unreadable: u64) {
+fn warn_unreadable(unreadable: u64) {
     if unreadable > 0 {
         output::note(&format!("{unreadable} keys are no text, or their values can't be read"));
     }
 }
 
-async fn watch(common: &Common, watched: &Watched) -> anyhow::Result<()> {
-    let Watched { place, after, count, timeout } = watched;
+async fn watch(common: &Common, args: &MapWatchArgs) -> anyhow::Result<()> {
+    let MapWatchArgs { place, after, count, timeout } = args;
     let node = Connected::new(common, &place.remote)?;
     let events = node.client.watch_map(&place.space, &place.map, *after).await;
     let events = node.explain(events)?;
@@ -192,14 +192,14 @@ async fn print(
                 output::note(&format!("watching from position {position} on"));
             }
             (MapEvent::Put { key, value, .. }, _) => {
-                let (key, value) = (output::plain(key), output::plain(&value.to_string()));
+                let (key, value) = (output::sanitize(key), output::sanitize(&value.to_string()));
                 output::line(&format!("{key} {value}"))?;
             }
             (MapEvent::Removed { key, .. }, _) => {
-                output::line(&format!("{} removed", output::plain(key)))?;
+                output::line(&format!("{} removed", output::sanitize(key)))?;
             }
             (MapEvent::Unreadable { key, error, .. }, _) => {
-                let (key, error) = (output::plain(key), output::plain(error));
+                let (key, error) = (output::sanitize(key), output::sanitize(error));
                 output::note(&format!("the value of {key} can't be read: {error}"));
             }
             (MapEvent::Rebuilt, _) => output::note("any key may have changed: scan the map anew"),

@@ -1,8 +1,8 @@
 //! `aether mesh`: closed meshes.
 
-mod letting;
+mod admission;
 mod members;
-mod revoking;
+mod revocation;
 
 use std::path::{Path, PathBuf};
 
@@ -29,17 +29,17 @@ pub(crate) async fn mesh(common: &Common, command: Mesh) -> anyhow::Result<()> {
         Mesh::Invite { admin, granted, expires, seed, from } => {
             let until = wall_now() + expires;
             match from {
-                Some(from) => letting::narrow(common, &granted, until, &from),
-                None => letting::invite(common, &admin, &granted, until, seed).await,
+                Some(from) => admission::narrow(common, &granted, until, &from),
+                None => admission::invite(common, &admin, &granted, until, seed).await,
             }
         }
         Mesh::Admit { peer, admin, granted } => {
-            letting::admit(common, &admin, &granted, &peer).await
+            admission::admit(common, &admin, &granted, &peer).await
         }
         Mesh::Accept { membership, remote } => accept(common, &remote, &membership).await,
         Mesh::Revoke { what, admin, print, unknown, remote } => {
-            let how = revoking::How { print, unknown };
-            revoking::revoke(common, &remote, &admin, &what, how).await
+            let flags = revocation::RevokeFlags { print, unknown };
+            revocation::revoke(common, &remote, &admin, &what, flags).await
         }
         Mesh::Members { all, remote } => members::members(common, &remote, all).await,
         Mesh::Show { admin } => show(common, &admin).await,
@@ -59,14 +59,14 @@ impl AdminFolder {
     }
 }
 
-/// The key of a peer id that a person gave.
+/// Parses a user-supplied peer id into its public key.
 pub(crate) fn key_of(peer: &str) -> anyhow::Result<PublicKey> {
     let peer: Option<PeerId> = peer.trim().parse().ok();
     let key = peer.as_ref().and_then(public_key);
     key.with_context(|| "this is no peer id such as 12D3KooW...; see `aether key show`")
 }
 
-/// What a running node knows of its mesh.
+/// A running node's view of its mesh.
 struct Node {
     status: Status,
     peers: Vec<Peer>,
@@ -74,22 +74,22 @@ struct Node {
 }
 
 impl Node {
-    async fn ask(client: &Client) -> Result<Self, crate::client::ClientError> {
+    async fn fetch(client: &Client) -> Result<Self, crate::client::ClientError> {
         let (status, peers) = (client.status().await?, client.peers().await?);
-        // One of an earlier release keeps no roll.
+        // Nodes of earlier releases don't record past members and revocations.
         let roll = client.roll().await.unwrap_or_default();
         Ok(Self { status, peers, roll })
     }
 
-    /// The node that runs here, if it is of this mesh.
-    async fn here(common: &Common, genesis: &Genesis) -> Option<Self> {
+    /// Queries the local node, if one is running and belongs to this mesh.
+    async fn local(common: &Common, genesis: &Genesis) -> Option<Self> {
         let data = common.settings().ok()?.settings.data;
         let file = ApiFile::read(&data).ok().flatten()?;
-        let node = Self::ask(&file.client().ok()?).await.ok()?;
+        let node = Self::fetch(&file.client().ok()?).await.ok()?;
         (node.status.mesh.id == genesis.mesh_id().to_string()).then_some(node)
     }
 
-    /// When a key was revoked, if it was.
+    /// Returns the time at which a key was revoked, if it was.
     fn revoked(&self, key: &PublicKey) -> Option<u64> {
         let id = peer_id(key);
         self.roll.revoked.iter().find(|revoked| revoked.id == id).map(|revoked| revoked.at)
@@ -97,7 +97,7 @@ impl Node {
 }
 
 #[derive(Serialize)]
-struct Founded {
+struct CreatedMesh {
     name: String,
     mesh: String,
     admin: String,
@@ -113,13 +113,19 @@ fn new(
     also: &[String],
 ) -> anyhow::Result<()> {
     let folder = admin.path(common)?;
-    let spare = spare.unwrap_or_else(|| beside(&folder));
+    let spare = spare.unwrap_or_else(|| spare_folder(&folder));
     let also = also.iter().map(|peer| key_of(peer)).collect::<anyhow::Result<Vec<_>>>()?;
     let founded = Admin::found(&folder, &spare, name, &also)?;
     let mesh = founded.genesis.mesh_id().to_string();
     if common.output == Output::Json {
         let admin = peer_id(&founded.key.public()).to_string();
-        return Ok(output::json(&Founded { name: name.to_owned(), mesh, admin, folder, spare })?);
+        return Ok(output::json(&CreatedMesh {
+            name: name.to_owned(),
+            mesh,
+            admin,
+            folder,
+            spare,
+        })?);
     }
     output::line(&mesh)?;
     output::note(&format!(
@@ -130,7 +136,7 @@ fn new(
          stolen,\nthe mesh goes on with the spare one; if you lose both, it ends.\n\n\
          next       aether run --admin {}    a node that renews members\n\
          \x20          aether mesh invite          a token for each who is to join\n",
-        output::plain(name),
+        output::sanitize(name),
         folder.display(),
         spare.display(),
         folder.display(),
@@ -138,8 +144,8 @@ fn new(
     Ok(())
 }
 
-/// `admin-spare` beside `admin`.
-fn beside(folder: &Path) -> PathBuf {
+/// Returns the default spare folder: `admin-spare` next to `admin`.
+fn spare_folder(folder: &Path) -> PathBuf {
     let mut name = folder.file_name().unwrap_or("admin".as_ref()).to_owned();
     name.push("-spare");
     folder.with_file_name(name)
@@ -154,16 +160,16 @@ async fn accept(common: &Common, remote: &Remote, membership: &str) -> anyhow::R
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct MeshInfo {
     name: String,
     mesh: String,
     admins: Vec<String>,
-    /// Whether the admin's key is here.
+    /// Whether the admin key is available locally.
     admin: bool,
     role: Option<String>,
     expires: Option<u64>,
     trouble: Option<String>,
-    /// What threatens the membership, as the running node says.
+    /// The running node's warning that its membership is at risk.
     warning: Option<String>,
 }
 
@@ -185,10 +191,10 @@ async fn show(common: &Common, admin: &AdminFolder) -> anyhow::Result<()> {
         Some(Ok(pass)) => (Some(pass), None),
         Some(Err(refusal)) => (None, Some(refusal)),
     };
-    // What was revoked, the running node knows.
-    let node = Node::here(common, &genesis).await;
+    // Only the running node knows about revocations.
+    let node = Node::local(common, &genesis).await;
     let warning = node.and_then(|node| node.status.access?.warning);
-    let shown = Shown {
+    let info = MeshInfo {
         name: genesis.name().to_owned(),
         mesh: genesis.mesh_id().to_string(),
         admins: genesis.admins().iter().map(|key| peer_id(key).to_string()).collect(),
@@ -199,24 +205,24 @@ async fn show(common: &Common, admin: &AdminFolder) -> anyhow::Result<()> {
         warning,
     };
     if common.output == Output::Json {
-        return Ok(output::json(&shown)?);
+        return Ok(output::json(&info)?);
     }
-    let mut table = output::table(&["MESH", &output::plain(&shown.name)]);
-    let own = match (pass, &shown.trouble) {
+    let mut table = output::table(&["MESH", &output::sanitize(&info.name)]);
+    let own = match (pass, &info.trouble) {
         (Some(pass), _) => format!("{} until {}", pass.role, pass.expires),
         (None, Some(trouble)) => trouble.clone(),
         (None, None) => "-".to_owned(),
     };
     for (name, value) in [
-        ("id", shown.mesh),
-        ("admins", shown.admins.join("\n")),
-        ("key here", if shown.admin { "yes" } else { "no" }.to_owned()),
+        ("id", info.mesh),
+        ("admins", info.admins.join("\n")),
+        ("key here", if info.admin { "yes" } else { "no" }.to_owned()),
         ("this node", own),
     ] {
         table.add_row([name.to_owned(), value]);
     }
-    if let Some(warning) = shown.warning {
-        table.add_row(["warning".to_owned(), output::plain(&warning)]);
+    if let Some(warning) = info.warning {
+        table.add_row(["warning".to_owned(), output::sanitize(&warning)]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }

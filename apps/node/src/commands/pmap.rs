@@ -6,17 +6,17 @@ use serde_json::Value;
 
 use super::{
     Connected,
-    map::{Shown, parse},
+    map::{ScanPrinter, parse},
     space::ticket_of,
     until_stopped,
 };
 use crate::{
     api::{self, NewPmap, PmapStatus},
-    cli::{Common, Output, Pmap, Sheet, Used},
+    cli::{Common, Output, Pmap, PmapArgs, PmapCallArgs},
     output,
 };
 
-/// Most entries of a page.
+/// The maximum number of entries per page.
 const PAGE: usize = 1000;
 
 pub(crate) async fn pmap(common: &Common, command: Pmap) -> anyhow::Result<()> {
@@ -29,20 +29,20 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             let node = Connected::new(common, &remote)?;
             let new = NewPmap { name, partitions, replicas };
             let map = node.explain(node.client.create_pmap(&new).await)?;
-            let name = output::plain(&map.name);
+            let name = output::sanitize(&map.name);
             output::note(&format!("no node holds it yet; `aether pmap serve {name}` has this one"));
-            founded(common, &map)
+            print_id(common, &map)
         }
         Pmap::Join { ticket, remote } => {
             let node = Connected::new(common, &remote)?;
             let ticket = ticket_of(ticket)?;
-            founded(common, &node.explain(node.client.join_pmap(&ticket).await)?)
+            print_id(common, &node.explain(node.client.join_pmap(&ticket).await)?)
         }
         Pmap::List(remote) => {
             let node = Connected::new(common, &remote)?;
             list(common, &node.explain(node.client.pmaps().await)?)
         }
-        Pmap::Ticket(Sheet { map, remote }) => {
+        Pmap::Ticket(PmapArgs { map, remote }) => {
             let node = Connected::new(common, &remote)?;
             let ticket = node.explain(node.client.pmap_ticket(&map).await)?;
             match common.output {
@@ -50,49 +50,49 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
                 Output::Table => Ok(output::line(&ticket.ticket)?),
             }
         }
-        Pmap::Status(Sheet { map, remote }) => {
+        Pmap::Status(PmapArgs { map, remote }) => {
             let node = Connected::new(common, &remote)?;
             status(common, &node.explain(node.client.pmap_status(&map).await)?)
         }
-        Pmap::Members(Sheet { map, remote }) => {
+        Pmap::Members(PmapArgs { map, remote }) => {
             let node = Connected::new(common, &remote)?;
             members(common, &node.explain(node.client.pmap_members(&map).await)?)
         }
-        Pmap::Serve(Sheet { map, remote }) => {
+        Pmap::Serve(PmapArgs { map, remote }) => {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.serve_pmap(&map).await)
         }
-        Pmap::Retire { sheet: Sheet { map, remote }, deadline } => {
+        Pmap::Retire { sheet: PmapArgs { map, remote }, deadline } => {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.retire_pmap(&map, deadline).await)
         }
-        Pmap::Expel { sheet: Sheet { map, remote }, peer } => {
+        Pmap::Expel { sheet: PmapArgs { map, remote }, peer } => {
             let node = Connected::new(common, &remote)?;
             node.explain(node.client.expel_pmap(&map, &peer).await)
         }
-        Pmap::Get { used, key, all } => get(common, &used, &key, all).await,
-        Pmap::Put { used, key, value, text } => {
+        Pmap::Get { used: args, key, all } => get(common, &args, &key, all).await,
+        Pmap::Put { used: args, key, value, text } => {
             let value = parse(value, text)?;
             check(&key)?;
-            let node = Connected::new(common, &used.sheet.remote)?;
-            let put = node.client.put_pmap(&used.sheet.map, &key, &value, used.call());
+            let node = Connected::new(common, &args.sheet.remote)?;
+            let put = node.client.put_pmap(&args.sheet.map, &key, &value, args.call());
             node.explain(put.await)
         }
-        Pmap::Remove { used, keys } => {
+        Pmap::Remove { used: args, keys } => {
             keys.iter().try_for_each(|key| check(key))?;
-            let node = Connected::new(common, &used.sheet.remote)?;
+            let node = Connected::new(common, &args.sheet.remote)?;
             for (done, key) in keys.iter().enumerate() {
-                let removed = node.client.remove_pmap(&used.sheet.map, key, used.call());
+                let removed = node.client.remove_pmap(&args.sheet.map, key, args.call());
                 node.explain(removed.await)
                     .with_context(|| format!("{done} of {} keys are removed", keys.len()))?;
             }
             Ok(())
         }
-        Pmap::Scan { used, limit } => scan(common, &used, limit).await,
+        Pmap::Scan { used: args, limit } => scan(common, &args, limit).await,
     }
 }
 
-/// A key is a part of a URL here.
+/// Checks that a key can be used as a URL path segment.
 fn check(key: &str) -> anyhow::Result<()> {
     if matches!(key, "" | "." | "..") {
         bail!("the key {key:?} can't be in a URL; take another");
@@ -100,8 +100,8 @@ fn check(key: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints the id of a map that is here now.
-fn founded(common: &Common, map: &api::Pmap) -> anyhow::Result<()> {
+/// Prints the id of a map that was just created or joined.
+fn print_id(common: &Common, map: &api::Pmap) -> anyhow::Result<()> {
     match common.output {
         Output::Json => Ok(output::json(map)?),
         Output::Table => Ok(output::line(&map.id)?),
@@ -118,7 +118,7 @@ fn list(common: &Common, maps: &api::Pmaps) -> anyhow::Result<()> {
     }
     let mut table = output::table(&["NAME", "ID"]);
     for map in &maps.maps {
-        table.add_row([Cell::new(output::plain(&map.name)), Cell::new(&map.id)]);
+        table.add_row([Cell::new(output::sanitize(&map.name)), Cell::new(&map.id)]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }
@@ -138,7 +138,7 @@ fn status(common: &Common, status: &PmapStatus) -> anyhow::Result<()> {
         false => Color::Yellow,
     });
     let split = format!("{} partitions, {} owners each", status.partitions, status.replicas);
-    let mut table = output::table(&["MAP", &output::plain(&status.name)]);
+    let mut table = output::table(&["MAP", &output::sanitize(&status.name)]);
     for (name, value) in [
         ("id", Cell::new(&status.id)),
         ("split", Cell::new(split)),
@@ -156,7 +156,7 @@ fn status(common: &Common, status: &PmapStatus) -> anyhow::Result<()> {
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// Numbers that ascend, as people write them: `0-3, 7`.
+/// Formats ascending numbers as ranges: `0-3, 7`.
 fn ranges(numbers: &[u16]) -> String {
     let runs = numbers.chunk_by(|one, next| one.checked_add(1) == Some(*next));
     let runs: Vec<String> = runs
@@ -179,19 +179,19 @@ fn members(common: &Common, members: &api::PmapMembers) -> anyhow::Result<()> {
     }
     let mut table = output::table(&["PEER ID", "OWNS", "STANDING"]);
     for member in &members.members {
-        let standing = match member.is_leaving {
+        let state = match member.is_leaving {
             true => Cell::new("hands over").fg(Color::Yellow),
             false => Cell::new("serves"),
         };
-        table.add_row([Cell::new(member.peer), Cell::new(member.owns), standing]);
+        table.add_row([Cell::new(member.peer), Cell::new(member.owns), state]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }
 
-async fn get(common: &Common, used: &Used, key: &str, all: bool) -> anyhow::Result<()> {
+async fn get(common: &Common, args: &PmapCallArgs, key: &str, all: bool) -> anyhow::Result<()> {
     check(key)?;
-    let node = Connected::new(common, &used.sheet.remote)?;
-    let found = node.client.pmap_value(&used.sheet.map, key, all, used.call()).await;
+    let node = Connected::new(common, &args.sheet.remote)?;
+    let found = node.client.pmap_value(&args.sheet.map, key, all, args.call()).await;
     match node.explain(found)? {
         Value::Array(values) if all && common.output == Output::Table => {
             values.iter().try_for_each(|value| Ok(output::line(&value.to_string())?))
@@ -200,20 +200,20 @@ async fn get(common: &Common, used: &Used, key: &str, all: bool) -> anyhow::Resu
     }
 }
 
-async fn scan(common: &Common, used: &Used, limit: usize) -> anyhow::Result<()> {
-    let node = Connected::new(common, &used.sheet.remote)?;
-    let (mut shown, mut from) = (Shown::new(common.output, limit), None::<String>);
-    while shown.left > 0 {
-        let (map, limit) = (&used.sheet.map, shown.left.min(PAGE));
-        let page = node.client.pmap_page(map, from.as_deref(), limit, used.call());
+async fn scan(common: &Common, args: &PmapCallArgs, limit: usize) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.sheet.remote)?;
+    let (mut printer, mut from) = (ScanPrinter::new(common.output, limit), None::<String>);
+    while printer.left > 0 {
+        let (map, limit) = (&args.sheet.map, printer.left.min(PAGE));
+        let page = node.client.pmap_page(map, from.as_deref(), limit, args.call());
         let page = node.explain(page.await)?;
-        shown.add(&page.entries, page.unreadable)?;
+        printer.add(&page.entries, page.unreadable)?;
         from = page.next;
         if from.is_none() {
             break;
         }
     }
-    shown.end(from.is_some())
+    printer.finish(from.is_some())
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! `aether repair`.
 //!
-//! The store is made anew beside the damaged one, and takes its place once it is whole and synced.
-//! Between the two renamings there is none: a node doesn't start then, and the command goes on.
+//! A new store is built next to the damaged one, and replaces it once complete and synced. Between
+//! the two renames there is no store: in that state a node refuses to start, and running the
+//! command again finishes the repair.
 
 use std::{
     fs,
@@ -11,7 +12,7 @@ use std::{
 
 use aether_crdt::{REPAIRED, Repaired, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
-use aether_store::{Copied, Options, Store, Wreck, files};
+use aether_store::{CopyStats, DamagedStore, Options, Store, files};
 use anyhow::{Context as _, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
@@ -22,25 +23,25 @@ use crate::{
 };
 
 const STORE: &str = "store";
-/// Suffixes of the new store: in the making, and when it is whole.
+/// Suffixes of the new store while it is being built, and once it is complete.
 const NEW: &str = ".repairing";
-const WHOLE: &str = ".repaired";
-/// The suffix that the damaged one gets; a number follows, if there is one already.
+const COMPLETE: &str = ".repaired";
+/// The suffix of the damaged store. A number is appended if the name is taken.
 const DAMAGED: &str = ".damaged";
 
 #[derive(Serialize)]
 struct Report {
-    /// Where the damaged store is now; none of a dry run.
+    /// The new path of the damaged store; `None` for a dry run.
     damaged: Option<PathBuf>,
-    /// Whether the engine could be opened: else only logs are left.
+    /// Whether the storage engine could be opened. If not, only the logs are recovered.
     engine: bool,
-    /// Of how many of the engine's journals an end was left out.
+    /// The number of engine journals whose tail was discarded.
     journals: usize,
     rows: Vec<Rows>,
     spaces: Vec<Space>,
 }
 
-/// What was copied as it is.
+/// Counts of the rows that were copied verbatim.
 #[derive(Serialize)]
 struct Rows {
     name: String,
@@ -57,8 +58,8 @@ struct Space {
     waiting: u64,
 }
 
-impl From<Copied> for Rows {
-    fn from(Copied { name, copied, lost }: Copied) -> Self {
+impl From<CopyStats> for Rows {
+    fn from(CopyStats { name, copied, lost }: CopyStats) -> Self {
         Self { name, kept: copied, lost }
     }
 }
@@ -69,7 +70,7 @@ impl From<Repaired> for Space {
     }
 }
 
-/// The store's path with a suffix. A store that is a link to another disk is repaired on that disk.
+/// Returns the store's path plus a suffix. A store symlinked to another disk is repaired there.
 fn store(data: &Path, suffix: &str) -> PathBuf {
     let path = data.join(fs::read_link(data.join(STORE)).unwrap_or_else(|_| STORE.into()));
     let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -77,15 +78,15 @@ fn store(data: &Path, suffix: &str) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Whether a repair was interrupted at the moment when there is no store.
+/// Whether a repair was interrupted between the two renames, leaving no store.
 pub(crate) fn is_interrupted(data: &Path) -> bool {
-    !data.join(STORE).exists() && store(data, WHOLE).exists()
+    !data.join(STORE).exists() && store(data, COMPLETE).exists()
 }
 
 pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     let data = common.settings()?.settings.data;
     let key = data.join("identity.key");
-    let [old, new, whole] = ["", NEW, WHOLE].map(|suffix| store(&data, suffix));
+    let [old, new, whole] = ["", NEW, COMPLETE].map(|suffix| store(&data, suffix));
     if is_interrupted(&data) {
         rename(&whole, &old)?;
         output::note("a repair that was interrupted is finished now; run it again to repair more");
@@ -93,26 +94,26 @@ pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     }
     ensure!(old.exists(), "there is nothing to repair: {} isn't there", old.display());
     let key = identity::load(&key)?;
-    // The damaged store is locked until the other is in its place.
-    let wreck = Wreck::open(&old, &Options::default())?;
+    // The damaged store stays locked until the new one has replaced it.
+    let wreck = DamagedStore::open(&old, &Options::default())?;
     for left in [&new, &whole] {
         remove(left)?;
     }
-    let made = make(&wreck, &new, &key);
+    let made = rebuild(&wreck, &new, &key);
     if is_dry || made.is_err() {
         let removed = remove(&new);
         let report = made?;
         removed?;
         return show(common, &report);
     }
-    // Whoever repairs may be root, and the node another user.
+    // The repair may run as root, and the node as another user.
     #[cfg(unix)]
     crate::system::give(&new, &fs::metadata(&old)?)
         .with_context(|| format!("can't give {} to the node's user", new.display()))?;
-    // Windows renames no folder with an open file, which also keeps a running node's store safe.
+    // Windows can't rename a folder with open files, which also protects a running node's store.
     #[cfg(windows)]
     drop(wreck);
-    let damaged = free(&data);
+    let damaged = unused_path(&data);
     rename(&new, &whole)?;
     rename(&old, &damaged).with_context(|| {
         let (old, whole) = (old.display(), whole.display());
@@ -122,7 +123,7 @@ pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     show(common, &Report { damaged: Some(damaged), ..made? })
 }
 
-/// Removes a folder, if it is there.
+/// Removes a folder, if it exists.
 fn remove(folder: &Path) -> anyhow::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -130,7 +131,7 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
-fn make(wreck: &Wreck, new: &Path, key: &SecretKey) -> anyhow::Result<Report> {
+fn rebuild(wreck: &DamagedStore, new: &Path, key: &SecretKey) -> anyhow::Result<Report> {
     let failed = || format!("can't make the new store in {}", new.display());
     let store = Store::open(new, Options::default()).with_context(failed)?;
     let rows = wreck.copy(&store, &REPAIRED).with_context(failed)?;
@@ -139,7 +140,7 @@ fn make(wreck: &Wreck, new: &Path, key: &SecretKey) -> anyhow::Result<Report> {
         if progress.done % 256 == 0 {
             bar.set_length(progress.of);
             bar.set_position(progress.done);
-            bar.set_message(output::plain(progress.name));
+            bar.set_message(output::sanitize(progress.name));
         }
     });
     bar.finish_and_clear();
@@ -164,8 +165,8 @@ fn bar() -> ProgressBar {
     ProgressBar::new(0).with_style(style)
 }
 
-/// A name that nothing has yet.
-fn free(data: &Path) -> PathBuf {
+/// Returns an unused path for the damaged store.
+fn unused_path(data: &Path) -> PathBuf {
     let names = (1_u32..).map(|number| match number {
         1 => DAMAGED.to_owned(),
         _ => format!("{DAMAGED}-{number}"),
@@ -174,7 +175,7 @@ fn free(data: &Path) -> PathBuf {
     paths.find(|path| !path.exists()).expect("there are more numbers than files")
 }
 
-/// Renames a folder, for good.
+/// Renames a folder durably.
 fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
     let renamed = fs::rename(from, to).and_then(|()| files::sync_dir(files::parent(to)));
     renamed.with_context(|| format!("can't rename {} to {}", from.display(), to.display()))
@@ -189,7 +190,7 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
         table.add_row([&format!("rows of {name}"), &kept.to_string(), &lost.to_string(), ""]);
     }
     for Space { name, kept, lost, waiting, .. } in &report.spaces {
-        let what = format!("entries of space {}", output::plain(name));
+        let what = format!("entries of space {}", output::sanitize(name));
         table.add_row([&what, &kept.to_string(), &lost.to_string(), &waiting.to_string()]);
     }
     output::line(&table.to_string())?;
@@ -210,7 +211,7 @@ fn show(common: &Common, report: &Report) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether an error is one that a repair may help.
+/// Whether a repair might fix this error.
 pub(crate) fn may_help(error: &anyhow::Error) -> bool {
     use aether_store::{LogError, OpenError, ReadError};
     error.chain().any(|cause| {

@@ -13,49 +13,49 @@ use std::{
 use aether_consensus::Options;
 use aether_crdt::Spaces;
 use aether_mesh::{Config, Node, access::wall_now, identity};
-use aether_store::{Ending, files};
+use aether_store::{CloseWaiter, files};
 use anyhow::Context as _;
 use tokio::runtime::Runtime;
 use tracing_subscriber::EnvFilter;
 
-use self::interface::{Told, bind, secure, url};
+use self::interface::{ApiFileWriter, bind, setup_tls, url};
 use crate::{
-    admin::{Admin, Signed},
-    api::{self, Shared, Stopping},
+    admin::{Admin, AuditEntry},
+    api::{self, Components, Shutdown},
+    api_tokens::ApiTokens,
     client::ApiFile,
     commands::{ledger::dev::Chain, repair},
     config::{Auth, Loaded, Log, LogFormat, Settings, default_data},
     groups::Groups,
-    interface::Interface,
     output, site,
     system::Signals,
 };
 
-/// Signals that come within this time are one.
-const TWICE: Duration = Duration::from_secs(1);
+/// The window within which repeated signals count as one.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// The node's identity, in its data folder.
+/// The name of the node's key file in the data folder.
 pub(super) const KEY: &str = "identity.key";
 
-/// How long the node may take to stop, beyond what it takes to flush.
-const SHUTDOWN: Duration = Duration::from_secs(12);
+/// The time limit for the node's shutdown, which exceeds the time it takes to flush.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long the store may take to come to an orderly end after the node has.
-pub(super) const ENDING: Duration = Duration::from_secs(30);
+/// The time limit for the store to close cleanly after the node has stopped.
+pub(super) const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs a node until it is told to stop, with a chain to play with if one is given. It has ended
-/// when its store has.
+/// Runs a node, with a development chain if one is given, until a signal stops it. Returns once the
+/// store has closed.
 pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<()> {
     let ending = runtime.block_on(run_node(loaded, dev))?;
-    // What still runs, and is cut here, may have the store open.
+    // Cancel the remaining tasks, which may hold the store open.
     drop(runtime);
-    if !ending.wait(ENDING) {
+    if !ending.wait(STORE_CLOSE_TIMEOUT) {
         tracing::warn!("the store did not end in time: the next start can't tell what is damaged");
     }
     Ok(())
 }
 
-async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending> {
+async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseWaiter> {
     let settings = &loaded.settings;
     start_log(&settings.log);
     #[cfg(unix)]
@@ -67,7 +67,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
     })?;
     let listener = bind(settings).await?;
     let api = url(listener.local_addr()?, settings.api.is_tls());
-    // Caught before the node starts, so that a stop is orderly from the first moment.
+    // Install the handlers before the node starts, so that even an early stop is graceful.
     let mut signals = Signals::catch()?;
     let node = spawn(settings, |_| ()).await.map_err(hint)?;
     let ending = node.store().ending();
@@ -75,39 +75,39 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
     let options = Options { archives: settings.groups.archive, ..Options::default() };
     let groups =
         Groups::open(&node, options).await.context("can't open the groups").map_err(hint)?;
-    let site = site::begin(&node, &spaces, &settings.cdn).await?;
+    let site = site::start(&node, &spaces, &settings.cdn).await?;
     let served = site.as_ref().map(|site| site.url.clone());
     let key = identity::load(&settings.data.join(KEY))?;
-    let interface = Interface::open(&settings.data, key.public(), wall_now())
+    let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
         .context("it isn't known which tokens of the interface are revoked")?;
     let interface = Arc::new(interface);
-    let (tls, certificate) = secure(settings, files, &node.id())?.unzip();
-    let (stop, stopping) = Stopping::new();
-    #[expect(clippy::disallowed_methods, reason = "joined below, once it was told to stop")]
+    let (tls, certificate) = setup_tls(settings, files, &node.id())?.unzip();
+    let (stop, stopping) = Shutdown::new();
+    #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let founding = tokio::spawn(groups.clone().run(stopping.clone()));
-    let shared = Shared { node: node.clone(), spaces, groups: groups.clone(), site };
+    let shared = Components { node: node.clone(), spaces, groups: groups.clone(), site };
     let router = api::router(shared, interface.clone(), &settings.api, stopping.clone());
-    #[expect(clippy::disallowed_methods, reason = "joined below, once it was told to stop")]
+    #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let server = tokio::spawn(api::serve(listener, router, tls, stopping));
     let (pid, peer) = (std::process::id(), node.id().to_string());
     let file = ApiFile { api, pid, peer, token: None, certificate: None };
     let key = (settings.api.auth == Auth::Token).then_some(key);
-    let mut told = Told::write(file, settings.data.clone(), key, certificate)?;
+    let mut api_file = ApiFileWriter::write(file, settings.data.clone(), key, certificate)?;
     match dev {
-        Some(dev) => dev.begin(&node, &groups, told.file()).await?,
-        None => greet(&node, settings, told.file(), served.as_deref()).await?,
+        Some(dev) => dev.start(&node, &groups, api_file.file()).await?,
+        None => print_banner(&node, settings, api_file.file(), served.as_deref()).await?,
     }
 
     tokio::select! {
         () = signals.next() => {}
-        () = told.keep() => {}
+        () = api_file.run() => {}
     }
     tracing::info!("stopping");
     let _ = stop.send(true);
     let stopped = async {
         let _ = tokio::join!(server, founding);
         groups.shutdown().await;
-        if tokio::time::timeout(SHUTDOWN, node.shutdown()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown()).await.is_err() {
             tracing::warn!("the node did not stop in time");
         }
     };
@@ -115,7 +115,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
         () = stopped => false,
         () = second_signal(&mut signals) => true,
     };
-    told.remove();
+    api_file.remove();
     if settings.log.format == LogFormat::Human {
         for unsent in node.unsent() {
             output::note(&format!("lost with this stop: {unsent}"));
@@ -125,7 +125,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<Ending
     Ok(ending)
 }
 
-/// Says so if a repair may help.
+/// Adds a hint to an error that a repair might fix.
 fn hint(error: anyhow::Error) -> anyhow::Error {
     match repair::may_help(&error) {
         true => error.context("the data folder is damaged; see `aether repair --help`"),
@@ -133,7 +133,7 @@ fn hint(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Starts the node that the settings describe, with a last change to them.
+/// Starts a node from the settings, after applying `change` to its config.
 pub(super) async fn spawn(
     settings: &Settings,
     change: impl FnOnce(&mut Config),
@@ -149,9 +149,9 @@ pub(super) async fn spawn(
         builder = builder.genesis(admin.genesis.clone()).admin_key(admin.key.clone());
     }
     let node = builder.spawn().await.context("can't start the node")?;
-    // What this admin revoked holds though the data folder is new, or an old copy.
-    for signed in admin.iter().flat_map(Admin::record) {
-        if let Signed::Revocation(revocation) = signed
+    // Reapply this admin's revocations, in case the data folder is new or an old copy.
+    for signed in admin.iter().flat_map(Admin::audit_log) {
+        if let AuditEntry::Revocation(revocation) = signed
             && let Err(error) = node.revoke(revocation).await
         {
             tracing::debug!(%error, "a recorded revocation is over");
@@ -160,10 +160,10 @@ pub(super) async fn spawn(
     Ok(node)
 }
 
-/// Waits for somebody who has lost patience. Who passes a signal on, as `timeout` does, may give it
-/// twice.
+/// Waits for a second signal, which forces the shutdown. Ignores immediate repeats: programs that
+/// forward signals, such as `timeout`, may deliver one twice.
 async fn second_signal(signals: &mut Signals) {
-    let _ = tokio::time::timeout(TWICE, async {
+    let _ = tokio::time::timeout(SIGNAL_DEBOUNCE, async {
         loop {
             signals.next().await
         }
@@ -176,7 +176,7 @@ fn start_log(log: &Log) {
     let log_lines = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(&log.filter))
         .with_writer(io::stderr)
-        // Said on the very stream that failed: it would end the program.
+        // These errors would be printed to the stream that just failed, ending the program.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal() && !output::no_color());
     match log.format {
@@ -185,7 +185,7 @@ fn start_log(log: &Log) {
     }
 }
 
-/// Makes the folder, for its owner only, and tries to write into it: all that is to come needs it.
+/// Creates the data folder, private to its owner, and checks up front that it is writable.
 fn prepare(data: &Path) -> io::Result<()> {
     if !data.join(KEY).exists() && data.join("store/FORMAT").exists() {
         tracing::warn!(
@@ -194,7 +194,7 @@ fn prepare(data: &Path) -> io::Result<()> {
              votes, stop it and restore that file"
         );
     } else if !data.join(KEY).exists() {
-        // A disk that isn't mounted looks like a node's first start.
+        // An unmounted disk is indistinguishable from a node's first start.
         tracing::info!(
             data = %data.display(),
             "this node is new; if it isn't, its data folder is another, or isn't mounted"
@@ -206,8 +206,8 @@ fn prepare(data: &Path) -> io::Result<()> {
     fs::remove_file(&trial)
 }
 
-/// Says that the node is up, where it is, and what to do next.
-async fn greet(
+/// Reports that the node is up, with its addresses and suggested next steps.
+async fn print_banner(
     node: &Node,
     settings: &Settings,
     file: &ApiFile,

@@ -10,7 +10,7 @@ use super::{Connected, until_stopped};
 use crate::{
     api::{Instance, Item, NodeReply},
     cli::{Common, NoNode, Output, Remote, Service, ServiceCall},
-    client, exact, output,
+    client, exact_json, output,
 };
 
 pub(crate) async fn service(common: &Common, command: Service) -> anyhow::Result<()> {
@@ -51,43 +51,43 @@ fn row(instance: &Instance) -> Vec<Cell> {
         capacity => format!("{} of {capacity}", instance.in_flight),
     };
     vec![
-        Cell::new(output::plain(&instance.service)),
-        Cell::new(output::plain(&instance.version)),
-        Cell::new(output::plain(&instance.health)).fg(color),
+        Cell::new(output::sanitize(&instance.service)),
+        Cell::new(output::sanitize(&instance.version)),
+        Cell::new(output::sanitize(&instance.health)).fg(color),
         Cell::new(load),
-        Cell::new(output::plain(&instance.endpoints.join(" "))),
+        Cell::new(output::sanitize(&instance.endpoints.join(" "))),
         Cell::new(instance.peer),
     ]
 }
 
-async fn run(common: &Common, given: ServiceCall) -> anyhow::Result<()> {
-    let mut text = given.arguments;
+async fn run(common: &Common, args: ServiceCall) -> anyhow::Result<()> {
+    let mut text = args.arguments;
     if text == "-" {
         text.clear();
         std::io::stdin().read_to_string(&mut text).context("can't read the arguments")?;
     }
-    let arguments = exact::value(text.as_bytes())
+    let arguments = exact_json::value(text.as_bytes())
         .context("the arguments are no JSON; text needs quotes: '\"text\"'")?;
-    let node = Connected::new(common, &given.remote)?;
+    let node = Connected::new(common, &args.remote)?;
     let call = client::ServiceCall {
-        service: given.service,
-        endpoint: given.endpoint,
+        service: args.service,
+        endpoint: args.endpoint,
         arguments,
-        deadline: given.deadline,
-        idempotent: given.idempotent,
-        owner: given.owner,
+        deadline: args.deadline,
+        idempotent: args.idempotent,
+        owner: args.owner,
     };
-    if given.every {
+    if args.every {
         let replies = node.explain(node.client.call_every(&call).await)?;
         return every(common.output, &replies);
     }
-    if given.items {
+    if args.items {
         return items(&node, &call).await;
     }
     Ok(output::json(&node.explain(node.client.call(&call).await)?)?)
 }
 
-/// Shows all replies, and fails if some instance did.
+/// Prints all replies, and fails if any instance failed.
 fn every(form: Output, replies: &[NodeReply]) -> anyhow::Result<()> {
     show(form, replies)?;
     let failed = replies.iter().filter(|reply| reply.error.is_some()).count();
@@ -102,9 +102,9 @@ fn show(form: Output, replies: &[NodeReply]) -> anyhow::Result<()> {
     let mut table = output::table(&["PEER", "REPLY"]);
     for NodeReply { peer, reply, error } in replies {
         let cell = match (reply, error) {
-            (Some(reply), _) => Cell::new(output::plain(&reply.to_string())),
+            (Some(reply), _) => Cell::new(output::sanitize(&reply.to_string())),
             (None, error) => {
-                Cell::new(output::plain(error.as_deref().unwrap_or_default())).fg(Color::Red)
+                Cell::new(output::sanitize(error.as_deref().unwrap_or_default())).fg(Color::Red)
             }
         };
         table.add_row([Cell::new(peer), cell]);

@@ -27,12 +27,12 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         Space::Create { name, access, remote } => {
             let node = Connected::new(common, &remote)?;
             let created = node.client.create_space_as(&name, access).await;
-            founded(common, &node.explain(created)?)
+            print_id(common, &node.explain(created)?)
         }
         Space::Join { ticket, remote } => {
             let ticket = ticket_of(ticket)?;
             let node = Connected::new(common, &remote)?;
-            founded(common, &node.explain(node.client.join_space(&ticket).await)?)
+            print_id(common, &node.explain(node.client.join_space(&ticket).await)?)
         }
         Space::List(remote) => list(common, &remote).await,
         Space::Show { space, remote } => show(common, &remote, &space).await,
@@ -58,7 +58,7 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
         }
         Space::Open { space, remote } => {
             let node = Connected::new(common, &remote)?;
-            founded(common, &node.explain(node.client.open_space(&space).await)?)
+            print_id(common, &node.explain(node.client.open_space(&space).await)?)
         }
         Space::Delete { space, yes, remote } => {
             let node = Connected::new(common, &remote)?;
@@ -78,7 +78,7 @@ async fn run(common: &Common, command: Space) -> anyhow::Result<()> {
     }
 }
 
-/// The ticket that was given, or that comes by the input.
+/// Returns the given ticket, or reads it from stdin for `-`.
 pub(super) fn ticket_of(mut text: String) -> anyhow::Result<String> {
     if text == "-" {
         text.clear();
@@ -87,8 +87,8 @@ pub(super) fn ticket_of(mut text: String) -> anyhow::Result<String> {
     Ok(text.trim().to_owned())
 }
 
-/// Prints the id of a space that is here now.
-fn founded(common: &Common, space: &api::Space) -> anyhow::Result<()> {
+/// Prints the id of a space that was just created, joined or opened.
+fn print_id(common: &Common, space: &api::Space) -> anyhow::Result<()> {
     match common.output {
         Output::Json => Ok(output::json(space)?),
         Output::Table => Ok(output::line(&space.id)?),
@@ -109,7 +109,7 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
     for space in &spaces.spaces {
         let status = &space.status;
         table.add_row([
-            Cell::new(output::plain(&space.name)),
+            Cell::new(output::sanitize(&space.name)),
             Cell::new(status.entries),
             Cell::new(status.feeds),
             Cell::new(status.peers),
@@ -118,7 +118,7 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
     }
     for space in &spaces.closed {
         let closed = Cell::new("closed").fg(Color::Yellow);
-        let name = Cell::new(output::plain(&space.name));
+        let name = Cell::new(output::sanitize(&space.name));
         table.add_row([name, closed, Cell::new("-"), Cell::new("-"), Cell::new(&space.id)]);
     }
     Ok(output::line(&table.trim_fmt())?)
@@ -167,7 +167,7 @@ async fn compact(
     Ok(())
 }
 
-/// Asks whether a space is meant that is to be deleted.
+/// Prompts the user to confirm the deletion of a space.
 fn confirm(space: &str) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
         bail!("nobody is here to ask whether {space:?} is to be deleted; say --yes");
@@ -195,7 +195,7 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
         true => Cell::new("failed: nothing is written until a restart").fg(Color::Red),
         false => Cell::new("well").fg(Color::Green),
     };
-    let mut table = output::table(&["SPACE", &output::plain(&space.name)]);
+    let mut table = output::table(&["SPACE", &output::sanitize(&space.name)]);
     for (name, value) in [
         ("id", Cell::new(&space.id)),
         ("entries", Cell::new(status.entries)),
@@ -211,6 +211,6 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
         table.add_row([Cell::new(name), value]);
     }
     output::line(&table.trim_fmt())?;
-    status.warnings.iter().for_each(|warning| output::note(&output::plain(warning)));
+    status.warnings.iter().for_each(|warning| output::note(&output::sanitize(warning)));
     Ok(())
 }

@@ -19,13 +19,13 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
     let health = node.explain(node.client.health().await)?;
     let lines = |texts: Vec<String>| match texts.is_empty() {
         true => "-".to_owned(),
-        false => texts.iter().map(|text| output::plain(text)).collect::<Vec<_>>().join("\n"),
+        false => texts.iter().map(|text| output::sanitize(text)).collect::<Vec<_>>().join("\n"),
     };
     let mut table = output::table(&["NODE", &status.peer.to_string()]);
     let addresses = status.addresses.iter().map(ToString::to_string).collect();
     for (name, value) in [
         ("health", if health.ok { "ok".to_owned() } else { lines(health.reasons) }),
-        ("mesh", format!("{} ({})", output::plain(&status.mesh.name), &status.mesh.id)),
+        ("mesh", format!("{} ({})", output::sanitize(&status.mesh.name), &status.mesh.id)),
         ("access", access(status.access.as_ref())),
         ("version", status.version),
         ("up for", output::duration(status.uptime_seconds)),
@@ -34,7 +34,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         ("roles", lines(status.roles)),
         ("topics", lines(status.topics)),
         ("addresses", lines(addresses)),
-        ("network", status.reachability.map_or("-", doctor::reached).to_owned()),
+        ("network", status.reachability.map_or("-", doctor::reachability_text).to_owned()),
     ] {
         table.add_row([name.to_owned(), value]);
     }
@@ -50,10 +50,10 @@ fn access(access: Option<&Access>) -> String {
         text.push_str(", as no admin's node has made it a full member yet");
     }
     if let Some(warning) = &access.warning {
-        text.push_str(&format!("\nwarning: {}", output::plain(warning)));
+        text.push_str(&format!("\nwarning: {}", output::sanitize(warning)));
     }
     if let Some(why) = &access.refused {
-        text.push_str(&format!("\nlast refused: {}", output::plain(why)));
+        text.push_str(&format!("\nlast refused: {}", output::sanitize(why)));
     }
     text
 }
@@ -91,17 +91,17 @@ fn row(peer: &Peer) -> Vec<Cell> {
         Cell::new(or_dash(peer.latency_ms.map(|latency| format!("{latency:.1} ms")))),
         Cell::new(or_dash(peer.last_seen_seconds.map(output::duration))),
         Cell::new(or_dash(peer.score.map(|score| format!("{score:.1}")))),
-        Cell::new(output::plain(&peer.roles.join(","))),
-        Cell::new(output::plain(&peer.agent)),
+        Cell::new(output::sanitize(&peer.roles.join(","))),
+        Cell::new(output::sanitize(&peer.agent)),
         Cell::new(or_dash(peer.addresses.first().map(ToString::to_string))),
         Cell::new(path(peer)),
     ]
 }
 
-/// How a peer is reached; if through a relay, through whom and why.
+/// Describes the path to a peer; for a relayed peer, includes the relay and the reason.
 fn path(peer: &Peer) -> String {
     let relay = peer.relay.map(|relay| format!(" by {relay}")).unwrap_or_default();
-    let why = peer.why_relayed.as_deref().map(|why| format!(": {}", output::plain(why)));
+    let why = peer.why_relayed.as_deref().map(|why| format!(": {}", output::sanitize(why)));
     match peer.path {
         None => "-".to_owned(),
         Some(PeerPath::Direct) => "direct".to_owned(),

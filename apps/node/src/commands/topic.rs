@@ -57,7 +57,7 @@ async fn publish(
     };
     let published = node.explain(published);
     let published = match before {
-        // Who publishes the rest has to know where it begins.
+        // Report the count, so that the user knows where to resume publishing.
         Some(count) => published.with_context(|| format!("{count} published, and no more"))?,
         None => published?,
     };
@@ -106,14 +106,14 @@ async fn print(
         let event = event?;
         match (&event, form) {
             (event, Output::Json) => output::line(&serde_json::to_string(event)?)?,
-            (TopicEvent::Message { value, .. }, _) => output::line(&output::plain(value))?,
+            (TopicEvent::Message { value, .. }, _) => output::line(&output::sanitize(value))?,
             (TopicEvent::Missed { count }, _) => output::note(&format!("missed {count} messages")),
             (TopicEvent::Undecodable { author, error, .. }, _) => {
-                let error = output::plain(error);
+                let error = output::sanitize(error);
                 output::note(&format!("a message of {author} is no text: {error}"));
             }
             (TopicEvent::Unpulled { author, blob, error, .. }, _) => {
-                let (blob, error) = (output::plain(blob), output::plain(error));
+                let (blob, error) = (output::sanitize(blob), output::sanitize(error));
                 output::note(&format!("missed a message of {author}, the blob {blob}: {error}"));
             }
         }

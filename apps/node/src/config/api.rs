@@ -1,4 +1,4 @@
-//! What can be set about the local interface.
+//! Settings of the local HTTP API.
 
 use std::{
     collections::BTreeSet,
@@ -16,31 +16,30 @@ use crate::{
     tls::{self, Identity},
 };
 
-/// Where the interface listens when nothing else is said.
+/// The API's default listen address.
 pub const DEFAULT_API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7070);
 
 /// Section `api`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Api {
-    /// Where the interface listens; port 0 is any free one.
+    /// The listen address; port 0 picks any free port.
     #[serde(deserialize_with = "super::values::word")]
     pub listen: SocketAddr,
-    /// Names, besides `localhost` and addresses, that requests may be made to.
+    /// Allowed host names, in addition to `localhost` and IP addresses.
     #[serde(deserialize_with = "super::values::words")]
     pub hosts: Vec<String>,
-    /// Who may use it.
+    /// The authentication mode.
     #[serde(deserialize_with = "super::values::word")]
     pub auth: Auth,
-    /// Whether it speaks TLS, with a certificate that the node makes itself.
+    /// Whether to use TLS with a certificate that the node generates.
     #[serde(deserialize_with = "super::values::word")]
     pub tls: bool,
-    /// PEM file with the certificate, and those that lead up to it. Implies TLS.
+    /// PEM file with the certificate chain. Implies TLS.
     pub certificate: Option<PathBuf>,
     /// PEM file with the certificate's key.
     pub key: Option<PathBuf>,
-    /// PEM file with the certificates of which clients must show one, or one that was issued by
-    /// them.
+    /// PEM file with trusted certificates. Clients must present one of them, or one issued by them.
     pub client_ca: Option<PathBuf>,
 }
 
@@ -59,12 +58,12 @@ impl Default for Api {
 }
 
 impl Api {
-    /// Whether it speaks TLS: because it is told to, or has a certificate.
+    /// Whether TLS is enabled, explicitly or by configuring a certificate.
     pub const fn is_tls(&self) -> bool {
         self.tls || self.certificate.is_some()
     }
 
-    /// What a certificate that the node makes itself is for.
+    /// Returns the subject names for a certificate that the node generates.
     pub(crate) fn names(&self) -> BTreeSet<String> {
         let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
         let address = Some(self.listen.ip()).filter(|address| !address.is_unspecified());
@@ -73,40 +72,40 @@ impl Api {
     }
 }
 
-/// What the files of the interface's TLS hold.
+/// The contents of the API's TLS files.
 #[derive(Debug)]
 pub(crate) struct TlsFiles {
-    /// The certificate that is given, and its key.
+    /// The configured certificate and its key.
     pub(crate) identity: Option<Identity>,
-    /// What vouches for clients.
+    /// The trust roots for client certificates.
     pub(crate) clients: Option<RootCertStore>,
 }
 
-/// Who may use the interface.
+/// The API's authentication mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Auth {
-    /// Whoever reaches it.
+    /// No authentication: anyone who can connect has full access.
     #[default]
     None,
-    /// Whoever sends a token, as far as its role goes.
+    /// Requests need a token, whose role limits their access.
     Token,
 }
 
 impl Loaded {
-    /// Refuses an interface that would be open to others, or is secured by halves.
+    /// Rejects an API that is exposed without authentication or has incomplete TLS settings.
     pub(super) fn check_api(&self) -> Result<(), SettingsError> {
         let api = &self.settings.api;
         let together = "api.certificate and api.key go together: set both, or neither";
         match (&api.certificate, &api.key) {
-            (Some(_), None) => return Err(self.wrong("api.certificate", together)),
-            (None, Some(_)) => return Err(self.wrong("api.key", together)),
+            (Some(_), None) => return Err(self.invalid("api.certificate", together)),
+            (None, Some(_)) => return Err(self.invalid("api.key", together)),
             _ => {}
         }
         if api.client_ca.is_some() && !api.is_tls() {
             let message = "certificates are shown over TLS only: set api.tls = true, or \
                            api.certificate and api.key";
-            return Err(self.wrong("api.client_ca", message));
+            return Err(self.invalid("api.client_ca", message));
         }
         if !api.listen.ip().is_loopback() && api.auth == Auth::None {
             let message = format!(
@@ -114,15 +113,15 @@ impl Loaded {
                  set api.auth = \"token\", best with api.tls = true, or listen on 127.0.0.1",
                 api.listen
             );
-            return Err(self.wrong("api.listen", message));
+            return Err(self.invalid("api.listen", message));
         }
         Ok(())
     }
 
-    /// Reads the files that the interface's TLS needs, and that others made.
+    /// Reads the user-provided TLS files of the API.
     pub(crate) fn tls_files(&self) -> Result<TlsFiles, SettingsError> {
         let api = &self.settings.api;
-        let wrong = |key: &str, error| self.wrong(key, output::told(&error));
+        let wrong = |key: &str, error| self.invalid(key, output::error_chain(&error));
         let identity = match (&api.certificate, &api.key) {
             (Some(certificate), Some(key)) => {
                 let read = Identity::read(certificate, key);
@@ -139,7 +138,7 @@ impl Loaded {
         let is_own = api.is_tls() && identity.is_none();
         if is_own && let Some(host) = api.hosts.iter().find(|host| !tls::is_name(host)) {
             let message = format!("{host:?} is no name or address that a certificate can be for");
-            return Err(self.wrong("api.hosts", message));
+            return Err(self.invalid("api.hosts", message));
         }
         Ok(TlsFiles { identity, clients })
     }

@@ -1,15 +1,15 @@
-//! The table of keys: what help, suggestions and the default file are made of.
+//! The table of configuration keys, used for help, suggestions and the default file.
 
 use std::fmt::Write as _;
 
-/// A key that can be set.
+/// A configuration key.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
-    /// Its full name, `section.key`.
+    /// The full name, `section.key`.
     pub name: &'static str,
-    /// What it is for.
+    /// The help text.
     pub help: &'static str,
-    /// A value as it stands in a file: the default, or an example where the default depends.
+    /// A value in file syntax: the default, or an example if the default varies.
     pub example: &'static str,
 }
 
@@ -209,7 +209,7 @@ pub const KEYS: &[Key] = &[
     ),
 ];
 
-/// A file that sets nothing, and shows everything.
+/// Returns a configuration file with every key documented and commented out.
 pub fn default_file() -> String {
     let mut text = String::from(
         "# Settings of an Aether node. What is commented out has its default, or is not set.\n\
@@ -233,19 +233,19 @@ pub(super) fn is_section(name: &str) -> bool {
     KEYS.iter().any(|key| key.name.rsplit_once('.').is_some_and(|(section, _)| section == name))
 }
 
-/// The key that was probably meant: likeness of the whole counts, and of the last part alone, so
-/// that a key in the wrong section is found too.
+/// Returns the most similar known key. Compares both the full name and its last component, so that
+/// a key in the wrong section is found too.
 pub(super) fn nearest(name: &str) -> &'static str {
     let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
-    let likeness = |key: &Key| {
+    let similarity = |key: &Key| {
         strsim::normalized_damerau_levenshtein(name, key.name)
             + strsim::normalized_damerau_levenshtein(&last(name), &last(key.name))
     };
-    let nearest = KEYS.iter().max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
+    let nearest = KEYS.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     nearest.expect("there are keys").name
 }
 
-/// The variable that sets a key.
+/// Returns the environment variable that sets a key.
 pub(super) fn variable(key: &str) -> String {
     format!("AETHER_{}", key.replace('.', "__").to_uppercase())
 }

@@ -1,4 +1,4 @@
-//! Where settings are given: files, variables and flags, each value with its origin.
+//! Sources of settings: files, environment variables and flags. Each value records its origin.
 
 use std::{
     ffi::OsString,
@@ -14,27 +14,27 @@ use toml::{Spanned, de::DeTable};
 
 use super::keys;
 
-/// Variables that say something else, to the program itself.
+/// `AETHER_*` variables that the program reads directly, and that aren't settings.
 const OTHER_VARIABLES: [&str; 7] = ["API", "CA", "CERT", "CONFIG", "KEY", "PASSWORD", "TOKEN"];
 
-/// One value, and where it was given.
+/// A value for one key, with its origin.
 #[derive(Clone, Debug)]
-pub struct Given {
-    /// A file and line, the name of a variable or a flag.
+pub struct Override {
+    /// A file and line, a variable name, or a flag.
     pub origin: String,
     /// The full name of the key.
     pub key: String,
     value: Value,
 }
 
-impl Given {
-    /// A value from a flag.
+impl Override {
+    /// Creates a value from a command-line flag.
     pub fn flag(flag: &str, key: &str, value: impl Into<Value>) -> Self {
         Self { origin: flag.to_owned(), key: key.to_owned(), value: value.into() }
     }
 }
 
-impl Provider for Given {
+impl Provider for Override {
     fn metadata(&self) -> Metadata {
         Metadata::named(self.origin.clone())
     }
@@ -45,7 +45,7 @@ impl Provider for Given {
     }
 }
 
-/// Why settings aren't taken. Each message names the key, where it stands and what was found.
+/// An error in the settings. Each message names the key, its origin and the value found.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
@@ -54,7 +54,7 @@ pub enum SettingsError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// The file isn't TOML.
@@ -62,35 +62,35 @@ pub enum SettingsError {
     Syntax {
         /// The file.
         path: PathBuf,
-        /// Its line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// What is wrong there.
+        /// The parser's message.
         message: String,
     },
     /// No such key.
     #[error("{origin}: unknown key `{key}`; did you mean {nearest}?")]
     UnknownKey {
-        /// Where it stands.
+        /// The key's origin.
         origin: String,
         /// The key.
         key: String,
-        /// What was probably meant, in the words of the origin.
+        /// The most similar known key, in the syntax of the origin.
         nearest: String,
     },
-    /// A variable that isn't text.
+    /// A variable isn't UTF-8.
     #[error("the variable {name} is not UTF-8")]
     NotText {
-        /// Its name.
+        /// The variable's name.
         name: String,
     },
-    /// A value that can't be used.
+    /// A value is invalid.
     #[error("{origin}: `{key}`: {message}")]
     Value {
-        /// Where it stands.
+        /// The value's origin.
         origin: String,
         /// The key.
         key: String,
-        /// What is wrong with it.
+        /// The reason the value is invalid.
         message: String,
     },
     /// There is no home folder to derive the data folder from.
@@ -109,8 +109,8 @@ impl SettingsError {
     }
 }
 
-/// Refuses keys that don't exist. A section's name passes: its type is checked later.
-pub(super) fn check_key(given: &Given) -> Result<(), SettingsError> {
+/// Rejects unknown keys. A section name passes, and its type is checked later.
+pub(super) fn check_key(given: &Override) -> Result<(), SettingsError> {
     let key = given.key.as_str();
     if keys::KEYS.iter().any(|known| known.name == key) || keys::is_section(key) {
         return Ok(());
@@ -123,8 +123,8 @@ pub(super) fn check_key(given: &Given) -> Result<(), SettingsError> {
     Err(SettingsError::UnknownKey { origin: given.origin.clone(), key: key.to_owned(), nearest })
 }
 
-/// The values of a file, each with its line.
-pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, SettingsError> {
+/// Reads a file's values, each with its line number.
+pub(super) fn from_file(path: &Path) -> Result<Vec<Override>, SettingsError> {
     let text = std::fs::read_to_string(path)
         .map_err(|source| SettingsError::Read { path: path.to_path_buf(), source })?;
     let line_at = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
@@ -137,17 +137,17 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, SettingsError> {
     let spans = DeTable::parse(&text).map_err(syntax)?;
     let mut given = Vec::new();
     let origin = |offset| format!("{}:{}", path.display(), line_at(offset));
-    leaves(&values, spans.get_ref(), "", &origin, &mut given);
+    flatten(&values, spans.get_ref(), "", &origin, &mut given);
     Ok(given)
 }
 
-/// Walks a table and its positions side by side, down to what isn't a table or is an empty one.
-fn leaves(
+/// Walks a table and its spans in parallel, collecting non-table values and empty tables.
+fn flatten(
     values: &toml::Table,
     spans: &DeTable<'_>,
     prefix: &str,
     origin: &impl Fn(usize) -> String,
-    given: &mut Vec<Given>,
+    given: &mut Vec<Override>,
 ) {
     for (name, value) in values {
         let key = format!("{prefix}{name}");
@@ -155,22 +155,22 @@ fn leaves(
         let inner = found.and_then(|(_, span)| span.get_ref().as_table());
         match (value.as_table(), inner) {
             (Some(values), Some(spans)) if !values.is_empty() => {
-                leaves(values, spans, &format!("{key}."), origin, given);
+                flatten(values, spans, &format!("{key}."), origin, given);
             }
             _ => {
                 let offset = found.map_or(0, |(name, _)| Spanned::span(name).start);
-                // A TOML value is always one of figment's, but for dates, which no key takes.
+                // Every TOML value converts to a figment value, except dates, which no key accepts.
                 let value = Value::serialize(value).unwrap_or_else(|_| value.to_string().into());
-                given.push(Given { origin: origin(offset), key, value });
+                given.push(Override { origin: origin(offset), key, value });
             }
         }
     }
 }
 
-/// The values of variables `AETHER_KEY` and `AETHER_SECTION__KEY`; their values stay text.
+/// Reads the variables `AETHER_KEY` and `AETHER_SECTION__KEY`. Their values remain text.
 pub(super) fn from_environment(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Vec<Given>, SettingsError> {
+) -> Result<Vec<Override>, SettingsError> {
     let mut given = Vec::new();
     for (name, value) in environment {
         let Some(name) = name.to_str() else { continue };
@@ -181,13 +181,13 @@ pub(super) fn from_environment(
         let value =
             value.into_string().map_err(|_| SettingsError::NotText { name: name.to_owned() })?;
         let key = rest.replace("__", ".").to_lowercase();
-        given.push(Given { origin: name.to_owned(), key, value: value.into() });
+        given.push(Override { origin: name.to_owned(), key, value: value.into() });
     }
     given.sort_by(|a, b| a.origin.cmp(&b.origin));
     Ok(given)
 }
 
-/// Kubernetes sets these in every pod beside a service named `aether`; nobody meant them for us.
+/// Whether this is a variable that Kubernetes sets in every pod for a service named `aether`.
 fn is_service_link(rest: &str) -> bool {
     rest == "PORT" || rest.starts_with("PORT_") || rest.starts_with("SERVICE_")
 }

@@ -8,7 +8,7 @@ fn environment(pairs: &[(&str, &str)]) -> Vec<(OsString, OsString)> {
 fn load_from(
     text: &str,
     variables: &[(&str, &str)],
-    flags: Vec<Given>,
+    flags: Vec<Override>,
 ) -> Result<Loaded, SettingsError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("aether.toml");
@@ -24,7 +24,7 @@ fn error_from(text: &str, variables: &[(&str, &str)]) -> String {
 fn later_sources_win_and_origins_are_known() {
     let file = "mesh = 'file'\npreset = 'local'\n[network]\nseeds = ['/ip4/10.0.0.1/tcp/1']\n";
     let variables = [("AETHER_MESH", "42"), ("AETHER_NETWORK__TARGET_PEERS", "7")];
-    let flags = vec![Given::flag("--relay", "roles.relay", true)];
+    let flags = vec![Override::flag("--relay", "roles.relay", true)];
     let loaded = load_from(file, &variables, flags).unwrap();
     let settings = &loaded.settings;
     assert_eq!(settings.preset, Preset::Local);
@@ -125,7 +125,7 @@ fn the_default_file_sets_nothing_and_its_examples_are_valid() {
     let loaded = load_from(&default_file(), &[], Vec::new()).unwrap();
     let default = Settings { data: loaded.settings.data.clone(), ..Settings::default() };
     assert_eq!(loaded.settings, default);
-    // An example with dots stands for a peer id; all others must do when uncommented.
+    // Dots abbreviate a peer id; all other examples must be valid when uncommented.
     let uncommented: String = default_file()
         .lines()
         .filter(|line| !line.starts_with("# ") && !line.contains("..."))

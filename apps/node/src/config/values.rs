@@ -1,4 +1,4 @@
-//! How single values are read: typed or as text from a file, as text from variables and flags.
+//! Value deserializers. Files supply typed values or text; variables and flags supply text.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde::{
     de::{DeserializeOwned, Error},
 };
 
-/// A number, a truth value or a name; text that spells one counts as it.
+/// Deserializes a number, boolean or name, also from its text form.
 pub(super) fn word<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -39,7 +39,7 @@ where
     word(deserializer).map(Some)
 }
 
-/// A list, or text with commas or spaces between its parts.
+/// Deserializes a list, or text separated by commas or whitespace.
 pub(super) fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let given = <Value as Deserialize>::deserialize(deserializer)?;
     if let Some(text) = given.as_str() {
@@ -49,7 +49,7 @@ pub(super) fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<St
     given.deserialize().map_err(|error: figment::Error| D::Error::custom(error.kind))
 }
 
-/// Reads an address, or says what is wrong with it.
+/// Parses a multiaddress, with a user-facing error message.
 pub(crate) fn parse_address(text: &str) -> Result<Multiaddr, String> {
     text.parse().map_err(|_| {
         format!("{text:?} is no multiaddress, such as /ip4/192.0.2.1/udp/4001/quic-v1")
@@ -69,7 +69,7 @@ pub(super) fn some_addresses<'de, D: Deserializer<'de>>(
     addresses(deserializer).map(Some)
 }
 
-/// What `tracing_subscriber`'s filter understands.
+/// Deserializes and validates a `tracing_subscriber` filter.
 pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let text = String::deserialize(deserializer)?;
     match tracing_subscriber::EnvFilter::try_new(&text) {
@@ -78,7 +78,7 @@ pub(super) fn filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Strin
     }
 }
 
-/// An invite or a membership. A wrong one is refused here, where it is known who gave it.
+/// Deserializes an invite or membership, validating it while its origin is still known.
 pub(super) fn ticket<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
@@ -89,7 +89,7 @@ pub(super) fn ticket<'de, D: Deserializer<'de>>(
     }
 }
 
-/// A time such as `5m`.
+/// Deserializes a duration such as `5m`.
 pub(super) fn some_time<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Duration>, D::Error> {
@@ -106,7 +106,7 @@ pub(super) fn time_text<S: serde::Serializer>(
     time.map(|time| humantime::format_duration(time).to_string()).serialize(serializer)
 }
 
-/// A secret is shown as there or not.
+/// Serializes only whether a secret is present.
 #[expect(clippy::ref_option, reason = "the signature is serde's")]
 pub(super) fn hidden<S: serde::Serializer>(
     secret: &Option<String>,

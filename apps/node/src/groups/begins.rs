@@ -1,4 +1,4 @@
-//! What a group begins with, which says what its members agree on.
+//! A group's initial state, which determines its state machine.
 
 use aether_consensus::{Group, Options};
 use aether_ledger::{Bounds, Ledger, Mempool, tokens::Tokens};
@@ -7,61 +7,61 @@ use aether_mesh::Node;
 
 use super::Member;
 use crate::{
-    output::told,
-    registry::{Archive, Beginning, BeginningError, Registry},
+    output::error_chain,
+    registry::{Archive, Registry, RegistryInit, RegistryInitError},
 };
 
-/// What a new group is to agree on.
+/// The state machine and initial state of a new group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Begins<'a> {
-    /// A registry with nothing in it.
+pub(crate) enum InitialState<'a> {
+    /// An empty registry.
     Empty,
-    /// A registry with what is in an archive.
-    With(&'a Archive),
-    /// The accounts of a ledger.
-    Ledger(&'a aether_ledger::Beginning),
+    /// A registry restored from an archive.
+    Restore(&'a Archive),
+    /// A ledger with its initial accounts.
+    Ledger(&'a aether_ledger::GenesisConfig),
 }
 
-impl Begins<'_> {
-    /// What stands in the genesis.
+impl InitialState<'_> {
+    /// Encodes the application data of the genesis.
     pub(super) fn encode(self) -> Vec<u8> {
         match self {
-            Self::Empty => Beginning::default().encode(),
-            Self::With(archive) => Beginning { restores: Some(archive.first()) }.encode(),
+            Self::Empty => RegistryInit::default().encode(),
+            Self::Restore(archive) => RegistryInit { first_part: Some(archive.first()) }.encode(),
             Self::Ledger(beginning) => beginning.encode(),
         }
     }
 }
 
-/// Whether this release knows what a group agrees on.
-pub(super) fn check(application: &[u8]) -> Result<(), BeginningError> {
-    match Beginning::decode(application) {
-        Err(BeginningError::Other) => {
-            let ledger = aether_ledger::Beginning::decode(application);
-            ledger.map(drop).map_err(|_| BeginningError::Other)
+/// Checks that this release supports a group's state machine.
+pub(super) fn check(application: &[u8]) -> Result<(), RegistryInitError> {
+    match RegistryInit::decode(application) {
+        Err(RegistryInitError::BadMagic) => {
+            let ledger = aether_ledger::GenesisConfig::decode(application);
+            ledger.map(drop).map_err(|_| RegistryInitError::BadMagic)
         }
         registry => registry.map(drop),
     }
 }
 
-/// Opens a group; or says why that can't be.
+/// Opens a group, or returns an error message.
 pub(super) async fn open(
     node: &Node,
     genesis: &Genesis,
     options: Options,
 ) -> Result<Member, String> {
-    match Beginning::decode(&genesis.application) {
+    match RegistryInit::decode(&genesis.application) {
         Ok(beginning) => {
-            let id = genesis.id().map_err(|error| told(&error))?;
+            let id = genesis.id().map_err(|error| error_chain(&error))?;
             let group = Group::open(node, genesis, Registry::new(id, &beginning), options).await;
-            group.map(Member::Open).map_err(|error| told(&error))
+            group.map(Member::Registry).map_err(|error| error_chain(&error))
         }
-        Err(BeginningError::Other) => {
-            let ledger = Ledger::new(Tokens, genesis).map_err(|error| told(&error))?;
+        Err(RegistryInitError::BadMagic) => {
+            let ledger = Ledger::new(Tokens, genesis).map_err(|error| error_chain(&error))?;
             let group = Group::open(node, genesis, ledger, options).await;
-            let group = group.map_err(|error| told(&error))?;
+            let group = group.map_err(|error| error_chain(&error))?;
             let mempool = Mempool::open(group, Bounds::default()).await;
-            mempool.map(Member::Ledger).map_err(|error| told(&error))
+            mempool.map(Member::Ledger).map_err(|error| error_chain(&error))
         }
         Err(error) => Err(error.to_string()),
     }

@@ -1,8 +1,7 @@
-//! How this node votes on who votes.
+//! This node's part in validator elections.
 //!
-//! In a group with a registry each ballot is a command. In a ledger the members note ballots, and
-//! whoever sees that enough are for the same tells the ledger so: see
-//! [`tell_ballots`].
+//! In a registry group, each ballot is a command. In a ledger, members tally the ballots, and any
+//! that sees a quorum for one motion submits them together: see [`tell_ballots`].
 
 use std::sync::Arc;
 
@@ -19,26 +18,26 @@ use aether_ledger::{
 };
 use futures::future::join_all;
 
-use super::{Groups, GroupsError, Member, Taking};
+use super::{GroupEntry, Groups, GroupsError, Member};
 use crate::{
-    output::told,
+    output::error_chain,
     registry::{self, Command, Refused, Registry},
 };
 
-/// Blocks that are looked through for ballots when a ledger is opened.
-const LOOKED_AT: u64 = 10_000;
+/// The maximum number of blocks scanned for ballots when a ledger is opened.
+const MAX_SCANNED: u64 = 10_000;
 
-/// Why a vote doesn't count; it was heard nevertheless.
-pub(crate) type Uncounted = String;
+/// The reason a ballot was received but not counted.
+pub(crate) type Rejection = String;
 
 impl Groups {
-    /// Casts this node's vote for a change of who votes.
+    /// Casts this node's ballot for a change of the validator set.
     pub(crate) async fn vote(
         &self,
-        taking: &Taking,
+        entry: &GroupEntry,
         motion: Motion,
-    ) -> Result<Result<(), Uncounted>, SubmitError> {
-        let Some(status) = taking.status().await else { return Err(SubmitError::Closed) };
+    ) -> Result<Result<(), Rejection>, SubmitError> {
+        let Some(status) = entry.status().await else { return Err(SubmitError::Closed) };
         if let Ok(next) = motion.change(&status.validators) {
             let up = next.iter().filter(|it| is_up(&status, &it.key));
             let up: u64 = up.map(|it| it.stake).sum();
@@ -51,17 +50,19 @@ impl Groups {
                 return Err(SubmitError::Refused { reason });
             }
         }
-        match &taking.member {
-            Member::Ledger(ledger) => self.cast_on(ledger.group(), &status, Some(motion)).await,
-            Member::Open(group) => {
-                let cast = self.cast(group, status.epoch, motion).await?;
+        match &entry.member {
+            Member::Ledger(ledger) => {
+                self.cast_in_ledger(ledger.group(), &status, Some(motion)).await
+            }
+            Member::Registry(group) => {
+                let cast = self.cast_in_registry(group, status.epoch, motion).await?;
                 Ok(cast.map_err(|refused| refused.to_string()))
             }
             Member::Waiting | Member::Failed(_) => Err(SubmitError::Closed),
         }
     }
 
-    async fn cast(
+    async fn cast_in_registry(
         &self,
         group: &Group<Registry>,
         epoch: u64,
@@ -74,13 +75,13 @@ impl Groups {
         Ok(group.submit(&Command::Vote { ballot }).await?.reply.map(drop))
     }
 
-    /// Tells a ledger what its validators want, and with it what this node does, if that is new.
-    async fn cast_on(
+    /// Submits the tallied ballots to a ledger, with this node's ballot if it is new.
+    async fn cast_in_ledger(
         &self,
         group: &Group<Ledger<Tokens>>,
         status: &Status,
         motion: Option<Motion>,
-    ) -> Result<Result<(), Uncounted>, SubmitError> {
+    ) -> Result<Result<(), Rejection>, SubmitError> {
         let (key, id) = (self.0.node.secret_key().clone(), group.id());
         let (epoch, validators) = (status.epoch, status.validators.clone());
         let ballots = group.query_local(move |ledger, view| {
@@ -89,7 +90,7 @@ impl Groups {
                 let number = election.number(&key.public());
                 let ballot = Ballot::new(&id, (epoch, number), motion, &key);
                 match election.note(&id, (epoch, &validators), ballot) {
-                    // Who has come since hears all of it again.
+                    // Resend everything, for members that have joined since.
                     Ok(()) | Err(BallotError::Again) => {}
                     Err(error) => return Err(error),
                 }
@@ -109,15 +110,17 @@ impl Groups {
         })
     }
 
-    /// Agrees to vote where validators want it of this node, unless it joined to follow; and says
-    /// what is decided where nobody has yet.
-    pub(super) async fn stand(&self) {
+    /// Consents to this node's nominations, unless it joined as a follower, and submits decided
+    /// elections that nobody has submitted yet.
+    pub(super) async fn drive_elections(&self) {
         let all = self.list().await;
-        let standing = all.iter().map(|taking| async move {
-            let agreed = match &taking.member {
-                Member::Open(group) if taking.listed.wants_vote => self.agree(group).await,
+        let tasks = all.iter().map(|entry| async move {
+            let agreed = match &entry.member {
+                Member::Registry(group) if entry.record.wants_vote => {
+                    self.consent_in_registry(group).await
+                }
                 Member::Ledger(ledger) => {
-                    self.agree_on(ledger.group(), taking.listed.wants_vote).await
+                    self.consent_in_ledger(ledger.group(), entry.record.wants_vote).await
                 }
                 _ => return,
             };
@@ -125,34 +128,37 @@ impl Groups {
                 Ok(Ok(())) => {}
                 Ok(Err(refused)) => tracing::debug!(refused, "this node isn't wanted any more"),
                 Err(error) => {
-                    tracing::debug!(error = told(&error), "this node can't agree to vote")
+                    tracing::debug!(error = error_chain(&error), "this node can't agree to vote")
                 }
             }
         });
-        join_all(standing).await;
+        join_all(tasks).await;
     }
 
-    async fn agree(&self, group: &Group<Registry>) -> Result<Result<(), Uncounted>, SubmitError> {
+    async fn consent_in_registry(
+        &self,
+        group: &Group<Registry>,
+    ) -> Result<Result<(), Rejection>, SubmitError> {
         let (me, status) = (self.me(), group.status().await?);
         let asks = group
             .query_local(move |_, view| registry::election(view).asks(&me, &status.validators));
         match asks.await? {
             None => Ok(Ok(())),
             Some(motion) => {
-                let cast = self.cast(group, status.epoch, motion).await?;
+                let cast = self.cast_in_registry(group, status.epoch, motion).await?;
                 Ok(cast.map_err(|refused| refused.to_string()))
             }
         }
     }
 
-    async fn agree_on(
+    async fn consent_in_ledger(
         &self,
         group: &Group<Ledger<Tokens>>,
         wants_vote: bool,
-    ) -> Result<Result<(), Uncounted>, SubmitError> {
+    ) -> Result<Result<(), Rejection>, SubmitError> {
         let (me, status) = (self.me(), group.status().await?);
         if !group.query_local(|ledger, _| ledger.has_noted()).await? {
-            recall(group, &status).await?;
+            replay_ballots(group, &status).await?;
         }
         let validators = status.validators.clone();
         let known = group.query_local(move |ledger, view| {
@@ -162,30 +168,29 @@ impl Groups {
         });
         match known.await? {
             (None, false) => Ok(Ok(())),
-            (asks, _) => self.cast_on(group, &group.status().await?, asks).await,
+            (asks, _) => self.cast_in_ledger(group, &group.status().await?, asks).await,
         }
     }
 
-    /// What was said of who is to vote in a group's next epoch.
+    /// Returns the state of the election for a group's next epoch.
     pub(crate) async fn election(
         &self,
-        taking: &Taking,
+        entry: &GroupEntry,
         epoch: u64,
     ) -> Result<Result<Election, SubmitError>, GroupsError> {
-        Ok(match &taking.member {
+        Ok(match &entry.member {
             Member::Ledger(ledger) => {
                 ledger.group().query_local(move |ledger, view| ledger.election(view, epoch)).await
             }
-            _ => taking.group()?.query_local(|_, view| registry::election(view)).await,
+            _ => entry.group()?.query_local(|_, view| registry::election(view)).await,
         })
     }
 }
 
-/// Notes what the newest blocks of a ledger say of who is to vote: this node heard it before it was
-/// started.
-async fn recall(group: &Group<Ledger<Tokens>>, status: &Status) -> Result<(), SubmitError> {
+/// Rebuilds the tally from a ledger's latest blocks, which were applied before this start.
+async fn replay_ballots(group: &Group<Ledger<Tokens>>, status: &Status) -> Result<(), SubmitError> {
     let (epoch, height) = (status.epoch, status.height);
-    let after = height.saturating_sub(LOOKED_AT).max(status.begins_after);
+    let after = height.saturating_sub(MAX_SCANNED).max(status.begins_after);
     let (mut blocks, mut at, mut ballots) = (group.subscribe(after), after, Vec::new());
     while at < height {
         let Some(block): Option<Arc<Block>> = blocks.next().await else { break };
@@ -198,7 +203,7 @@ async fn recall(group: &Group<Ledger<Tokens>>, status: &Status) -> Result<(), Su
     group.query_local(move |ledger, view| ledger.note(view, (epoch, &validators), &ballots)).await
 }
 
-/// Whether one that is to vote runs, as far as this node knows. Who has yet to come says so itself.
+/// Whether a prospective validator appears to be running. A newcomer shows that by consenting.
 fn is_up(status: &Status, key: &PublicKey) -> bool {
     let is_linked = |place| status.place == Some(place) || status.linked.contains(&place);
     status.validators.index(key).is_none_or(is_linked)

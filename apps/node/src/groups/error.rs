@@ -1,4 +1,4 @@
-//! What can't be done with groups, and what to do next.
+//! Errors of group operations, with advice for the user.
 
 use aether_light::Validators;
 use aether_mesh::{Closed, ServeError};
@@ -6,17 +6,17 @@ use aether_store::{CommitError, LogError};
 
 use super::TicketError;
 use crate::{
-    proto::founding::{Fault, Signed},
-    registry::BeginningError,
+    proto::founding::{AlreadySigned, Fault},
+    registry::RegistryInitError,
 };
 
-/// Why a group isn't founded, joined, found or left.
+/// An error founding, joining, finding or leaving a group.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GroupsError {
     #[error("there is no group {name:?} here; `aether group list` shows those that there are")]
     Missing { name: String },
     #[error("several groups are called {name:?}; say which by its id, as `aether group list` does")]
-    Several { name: String },
+    Ambiguous { name: String },
     #[error("a group's name has 1 to 64 bytes, not {len}")]
     Name { len: usize },
     #[error("a group has 1 to {} validators, not {count}; with 4 one may fail", Validators::MAX)]
@@ -30,7 +30,7 @@ pub(crate) enum GroupsError {
     #[error("the node takes part in {count} groups, which is the limit; leave one")]
     Full { count: usize },
     #[error("the group {name:?} hasn't begun: {next}")]
-    NotBegun { name: String, next: String },
+    NotStarted { name: String, next: String },
     #[error("the group {name:?} can't be opened: {why}")]
     Failed { name: String, why: String },
     #[error("{name:?} is a ledger: `aether ledger` asks it")]
@@ -40,7 +40,7 @@ pub(crate) enum GroupsError {
     #[error("the ticket is of a group in another mesh than this node's")]
     Mesh,
     #[error("{0}; `aether group leave --force` leaves all the same, and they do without its vote")]
-    Signed(#[from] Signed),
+    Signed(#[from] AlreadySigned),
     #[error(
         "the others count on this node's vote in {name:?}: have them expel it first, with `aether \
          group expel`, or leave with --force"
@@ -51,17 +51,17 @@ pub(crate) enum GroupsError {
          with `aether group expel`, or if coins say who votes `aether ledger unstake`; or leave \
          with --force"
     )]
-    Keeps { name: String },
+    NeededInLedger { name: String },
     #[error(transparent)]
-    Told(#[from] Fault),
+    Founding(#[from] Fault),
     #[error(transparent)]
     Ticket(#[from] TicketError),
     #[error(transparent)]
-    Beginning(#[from] BeginningError),
+    Beginning(#[from] RegistryInitError),
     #[error("this system gives no random numbers")]
     Entropy,
     #[error("the state to restore can't be kept: {why}")]
-    Keep { why: String },
+    Archive { why: String },
     #[error("the list of groups isn't what was written: restore a backup of the data folder")]
     List,
     #[error("the list of groups can't be opened")]

@@ -1,4 +1,4 @@
-//! The list of groups, as it is stored: in a log, beside the engine, as votes are.
+//! The persistent group list. Like votes, it is stored in a log outside the storage engine.
 
 use aether_core::{
     Hash,
@@ -9,35 +9,35 @@ use aether_mesh::{BlobId, Node};
 use aether_store::{Log, Opened};
 
 use super::{GroupsError, id_of};
-use crate::proto::founding::{Draft, Founding, Known};
+use crate::proto::founding::{Draft, Founding, Transcript};
 
 /// The name of the log.
 const NAME: &str = "group-list";
 const VERSION: u8 = 1;
 
-/// A group that the node takes part in. It has a founding, or a genesis, or both.
+/// The stored record of a group. It has a founding, a genesis, or both.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version, 1 |
-/// | 1 | 1 if this node is to vote |
-/// | 1 | 0, or 1 and the next two |
-/// | 2 + n | length of the draft, and the draft |
-/// | 4 + n | length of what is known of the founding, and that |
-/// | 1, or 3 + n | 0, or 1 and the genesis behind its length, once the group has begun |
+/// | 1 | 1 if this node wants to be a validator |
+/// | 1 | 0, or 1 if the next two fields follow |
+/// | 2 + n | the draft, length-prefixed |
+/// | 4 + n | the founding transcript, length-prefixed |
+/// | 1, or 3 + n | 0, or 1 and the length-prefixed genesis, once the group has started |
 /// | 1 or 33 | 0, or 1 and the blob with the state that this node has to restore |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(super) struct GroupRecord {
     pub(super) wants_vote: bool,
     pub(super) founding: Option<Founding>,
     pub(super) genesis: Option<Genesis>,
     pub(super) archive: Option<BlobId>,
 }
 
-impl Listed {
-    /// What names it in this node, before the group has begun and after.
+impl GroupRecord {
+    /// Returns the group's local key, which does not change when the group starts.
     pub(super) fn key(&self) -> Hash {
         match &self.founding {
             Some(founding) => *founding.id(),
@@ -49,7 +49,7 @@ impl Listed {
         match (&self.genesis, &self.founding) {
             (Some(genesis), _) => *id_of(genesis).as_hash(),
             (None, Some(founding)) => *founding.id(),
-            (None, None) => unreachable!("{BOTH}"),
+            (None, None) => unreachable!("{INVARIANT}"),
         }
     }
 
@@ -57,7 +57,7 @@ impl Listed {
         match (&self.genesis, &self.founding) {
             (Some(genesis), _) => &genesis.name,
             (None, Some(founding)) => &founding.draft().name,
-            (None, None) => unreachable!("{BOTH}"),
+            (None, None) => unreachable!("{INVARIANT}"),
         }
     }
 
@@ -67,9 +67,11 @@ impl Listed {
         match &self.founding {
             None => drop(writer.u8(0)),
             Some(founding) => {
-                let known = founding.known().encode();
+                let transcript = founding.transcript().encode();
                 writer.u8(1).bytes16(&founding.draft().encode());
-                writer.u32(u32::try_from(known.len()).expect("it is bounded")).slice(&known);
+                writer
+                    .u32(u32::try_from(transcript.len()).expect("it is bounded"))
+                    .slice(&transcript);
             }
         }
         match &self.genesis {
@@ -94,9 +96,9 @@ impl Listed {
             _ => {
                 let draft = Draft::decode(reader.bytes16(long).ok()?).ok()?;
                 let len = usize::try_from(reader.u32().ok()?).ok()?;
-                let known = Known::decode(reader.slice(len).ok()?).ok()?;
+                let transcript = Transcript::decode(reader.slice(len).ok()?).ok()?;
                 let me = node.secret_key().public();
-                Some(Founding::restore(draft, me, wants_vote, known))
+                Some(Founding::restore(draft, me, wants_vote, transcript))
             }
         };
         let genesis = match reader.u8().ok()? {
@@ -113,12 +115,12 @@ impl Listed {
     }
 }
 
-const BOTH: &str = "a group has a founding or a genesis";
+const INVARIANT: &str = "a group has a founding or a genesis";
 
-/// Reads the list.
-pub(super) fn open(node: &Node) -> Result<(Log, Vec<Listed>), GroupsError> {
+/// Opens the log and reads the group records.
+pub(super) fn open(node: &Node) -> Result<(Log, Vec<GroupRecord>), GroupsError> {
     let Opened { log, records, .. } = node.store().log(NAME)?;
-    let read = |record: &Vec<u8>| Listed::decode(record, node).ok_or(GroupsError::List);
+    let read = |record: &Vec<u8>| GroupRecord::decode(record, node).ok_or(GroupsError::List);
     let listed = records.iter().map(read).collect::<Result<_, _>>()?;
     Ok((log, listed))
 }

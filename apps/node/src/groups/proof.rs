@@ -1,5 +1,5 @@
-//! What `aether group prove` and `aether ledger prove` write: a proof for whoever has the group's
-//! ticket, and nothing else.
+//! The file written by `aether group prove` and `aether ledger prove`: a proof that can be verified
+//! with only the group's ticket.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use aether_light::{
     Genesis, Handover, Header, LightClient, LightError, Proof, ProofError, RowProof, Validators,
 };
 
-const TITLE: &[u8; 13] = b"aether proof\n";
+const MAGIC: &[u8; 13] = b"aether proof\n";
 const ITEM: u8 = 1;
 const ROW: u8 = 2;
 
-/// What is proved.
+/// The subject of a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Proved {
-    /// That an item is final.
+    /// The finality of an item.
     Item(Proof),
-    /// What a row of the state is.
+    /// The value of a state row.
     Row { key: Vec<u8>, proof: RowProof },
 }
 
-/// A proof, and what leads to those who signed it.
+/// A proof, with the handovers that lead to the validators who signed it.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 13 | `aether proof` and a line feed |
-/// | 1 | what is proved: 1 an item, 2 a row |
+/// | 1 | kind: 1 for an item, 2 for a row |
 /// | 8 | the epoch of the proof |
-/// | each | [`Handover`]: from the first epoch to the second, and so on up to that one |
-/// | 2 + n | of a row: the length of its key, and that |
+/// | each | [`Handover`]: one per epoch change, from the first epoch to the proof's |
+/// | 2 + n | for a row: its key, length-prefixed |
 /// | rest | [`Proof`] or [`RowProof`] |
 ///
 /// Integers are big endian.
@@ -40,7 +40,7 @@ pub(crate) struct ProofFile {
 }
 
 impl ProofFile {
-    /// A proof, and of a group's handovers those that it takes.
+    /// Bundles a proof with those of the group's handovers that it needs.
     pub(crate) fn new(proved: Proved, handovers: impl IntoIterator<Item = Handover>) -> Self {
         let finality = match &proved {
             Proved::Item(proof) => &proof.finality,
@@ -51,10 +51,10 @@ impl ProofFile {
         Self { handovers: before.collect(), proved }
     }
 
-    /// Whether it is so in the group with this genesis: the block that says it.
+    /// Verifies the proof against a genesis, and returns the header of the block it refers to.
     ///
-    /// It takes the word of a quorum of each epoch's validators, however long ago that was: who
-    /// bought the keys of such a quorum later can prove what never was.
+    /// Trusts a quorum of each epoch's validators, however old. An attacker who later acquires such
+    /// a quorum's keys can forge proofs (a long-range attack).
     pub(crate) fn verify(&self, genesis: &Genesis) -> Result<&Header, LightError> {
         let client = LightClient::new(genesis, Duration::MAX);
         let mut client = client.expect("a genesis that was read is in bounds");
@@ -67,7 +67,7 @@ impl ProofFile {
         }
     }
 
-    /// Who voted in an epoch, up to that of the proof.
+    /// Returns the validators of an epoch, up to the epoch of the proof.
     pub(crate) fn validators<'a>(
         &'a self,
         genesis: &'a Genesis,
@@ -79,11 +79,11 @@ impl ProofFile {
         }
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         let what = if matches!(self.proved, Proved::Item(_)) { ITEM } else { ROW };
-        writer.array(TITLE).u8(what);
+        writer.array(MAGIC).u8(what);
         writer.u64(u64::try_from(self.handovers.len()).expect("it is an epoch's number"));
         self.handovers.iter().for_each(|handover| handover.write(&mut writer));
         match &self.proved {
@@ -93,15 +93,15 @@ impl ProofFile {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ProofFileError> {
         let mut reader = Reader::new(bytes);
-        if reader.array().ok() != Some(*TITLE) {
-            return Err(ProofFileError::Other);
+        if reader.array().ok() != Some(*MAGIC) {
+            return Err(ProofFileError::BadMagic);
         }
         let what = reader.u8()?;
         if what != ITEM && what != ROW {
-            return Err(ProofFileError::Later);
+            return Err(ProofFileError::UnknownKind);
         }
         let mut handovers = Vec::new();
         for _ in 0..reader.u64()? {
@@ -117,17 +117,17 @@ impl ProofFile {
     }
 }
 
-/// Why bytes are no proof.
+/// An error decoding a proof file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProofFileError {
     #[error("that is no file of `aether group prove` or `aether ledger prove`")]
-    Other,
+    BadMagic,
     #[error("it proves what this release doesn't know: upgrade")]
-    Later,
+    UnknownKind,
     #[error("the file is damaged: take another copy of it")]
     Damaged(#[from] ProofError),
     #[error("the file breaks off: take another copy of it")]
-    Torn(#[from] WireError),
+    Truncated(#[from] WireError),
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
         SecretKey::from_bytes([epoch + 1; 32])
     }
 
-    /// One that votes alone in an epoch.
+    /// Returns an epoch's validator set, which has a single member.
     fn alone(epoch: u8) -> Validators {
         Validators::new([Validator { key: key(epoch).public(), stake: 1 }]).unwrap()
     }
@@ -172,7 +172,7 @@ mod tests {
         Genesis { mesh, name: "g".into(), time: 1, validators: alone(0), application: vec![] }
     }
 
-    /// A proof of an epoch, of a group that has gone on for two more.
+    /// Returns a proof from `epoch`, in a group that has advanced two more epochs.
     fn file(epoch: u8) -> ProofFile {
         let group = genesis().id().unwrap();
         let handovers = (0..epoch + 2).map(|epoch| {

@@ -1,4 +1,4 @@
-//! How this node takes part in a group.
+//! This node's state for one group.
 
 use aether_consensus::{Group, Status};
 use aether_core::{Hash, PublicKey};
@@ -6,61 +6,61 @@ use aether_ledger::{Mempool, tokens::Tokens};
 use aether_light::Genesis;
 use aether_mesh::identity;
 
-use super::{GroupsError, list::Listed};
+use super::{GroupsError, list::GroupRecord};
 use crate::{
     proto::founding::{Founding, Stage},
     registry::Registry,
 };
 
-/// A group, as this node takes part in it.
+/// A group that this node belongs to: its stored record and its runtime state.
 #[derive(Clone)]
-pub(crate) struct Taking {
-    pub(super) listed: Listed,
+pub(crate) struct GroupEntry {
+    pub(super) record: GroupRecord,
     pub(super) member: Member,
-    /// Why the others can't be asked, or aren't believed.
-    pub(super) trouble: Option<String>,
-    /// Others don't know all that this node knows.
-    pub(super) has_news: bool,
-    /// How many nodes were asked whether they take part in it, where none is known that does.
-    pub(super) asked: usize,
+    /// The latest failure to reach a peer or to verify its transcript.
+    pub(super) last_error: Option<String>,
+    /// Whether this node has founding state that its peers are missing.
+    pub(super) needs_sync: bool,
+    /// The number of nodes probed for this founding while no participant was known.
+    pub(super) probed: usize,
 }
 
 #[derive(Clone)]
 pub(super) enum Member {
-    /// The group hasn't begun.
+    /// The group has not started.
     Waiting,
-    Open(Group<Registry>),
+    Registry(Group<Registry>),
     Ledger(Mempool<Tokens>),
-    /// It can't be opened.
+    /// The group failed to open.
     Failed(String),
 }
 
-impl Taking {
-    pub(super) fn new(listed: Listed) -> Self {
-        Self { listed, member: Member::Waiting, trouble: None, has_news: true, asked: 0 }
+impl GroupEntry {
+    pub(super) fn new(record: GroupRecord) -> Self {
+        Self { record, member: Member::Waiting, last_error: None, needs_sync: true, probed: 0 }
     }
 
-    /// The founding that this node knows of.
+    /// Returns this node's view of the founding.
     pub(crate) const fn founding(&self) -> Option<&Founding> {
-        self.listed.founding.as_ref()
+        self.record.founding.as_ref()
     }
 
-    /// What the group has begun with.
+    /// Returns the genesis, once the group has started.
     pub(crate) const fn genesis(&self) -> Option<&Genesis> {
-        self.listed.genesis.as_ref()
+        self.record.genesis.as_ref()
     }
 
-    /// What its founder called it.
+    /// Returns the name chosen by the founder.
     pub(crate) fn name(&self) -> &str {
-        self.listed.name()
+        self.record.name()
     }
 
-    /// The group's id, and before it has begun the draft's.
+    /// Returns the group id, or the draft id before the group has started.
     pub(crate) fn id(&self) -> Hash {
-        self.listed.id()
+        self.record.id()
     }
 
-    /// Whether it can't be opened, and why.
+    /// Returns the error if the group failed to open.
     pub(crate) fn failure(&self) -> Option<&str> {
         match &self.member {
             Member::Failed(why) => Some(why),
@@ -68,60 +68,60 @@ impl Taking {
         }
     }
 
-    /// The group, to be asked about its registry.
+    /// Returns the handle of a registry group.
     ///
     /// # Errors
-    /// It is a ledger, hasn't begun, or can't be opened.
+    /// The group is a ledger, has not started, or failed to open.
     pub(crate) fn group(&self) -> Result<&Group<Registry>, GroupsError> {
         match &self.member {
-            Member::Open(group) => Ok(group),
+            Member::Registry(group) => Ok(group),
             Member::Ledger(_) => Err(GroupsError::Ledger { name: self.name().to_owned() }),
-            Member::Waiting | Member::Failed(_) => Err(self.closed()),
+            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
         }
     }
 
-    /// The ledger, to be asked about its accounts.
+    /// Returns the mempool of a ledger group.
     ///
     /// # Errors
-    /// It is none, hasn't begun, or can't be opened.
+    /// The group is not a ledger, has not started, or failed to open.
     pub(crate) fn ledger(&self) -> Result<&Mempool<Tokens>, GroupsError> {
         match &self.member {
             Member::Ledger(ledger) => Ok(ledger),
-            Member::Open(_) => Err(GroupsError::NoLedger { name: self.name().to_owned() }),
-            Member::Waiting | Member::Failed(_) => Err(self.closed()),
+            Member::Registry(_) => Err(GroupsError::NoLedger { name: self.name().to_owned() }),
+            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
         }
     }
 
-    /// Whether its members can be asked, whatever they agree on.
+    /// Checks that the group is open, whichever state machine it runs.
     ///
     /// # Errors
-    /// It hasn't begun, or can't be opened.
+    /// The group has not started, or failed to open.
     pub(crate) fn check_open(&self) -> Result<(), GroupsError> {
         match &self.member {
-            Member::Open(_) | Member::Ledger(_) => Ok(()),
-            Member::Waiting | Member::Failed(_) => Err(self.closed()),
+            Member::Registry(_) | Member::Ledger(_) => Ok(()),
+            Member::Waiting | Member::Failed(_) => Err(self.not_open_error()),
         }
     }
 
-    fn closed(&self) -> GroupsError {
+    fn not_open_error(&self) -> GroupsError {
         let name = self.name().to_owned();
         match self.failure() {
             Some(why) => GroupsError::Failed { name, why: why.to_owned() },
-            None => GroupsError::NotBegun { name, next: self.next().unwrap_or_default() },
+            None => GroupsError::NotStarted { name, next: self.next_step().unwrap_or_default() },
         }
     }
 
-    /// How it is doing, whatever its members agree on; `None` if it isn't open.
+    /// Returns the status of a group of either kind, or `None` if it is not open.
     pub(crate) async fn status(&self) -> Option<Status> {
         match &self.member {
-            Member::Open(group) => group.status().await.ok(),
+            Member::Registry(group) => group.status().await.ok(),
             Member::Ledger(ledger) => ledger.group().status().await.ok(),
             Member::Waiting | Member::Failed(_) => None,
         }
     }
 
-    /// What has to be done for the group to begin; `None` if it has begun.
-    pub(crate) fn next(&self) -> Option<String> {
+    /// Describes what must happen for the group to start; `None` if it has started.
+    pub(crate) fn next_step(&self) -> Option<String> {
         let (founding, name) = (self.founding()?, self.name());
         let peers = |keys: &[PublicKey]| {
             let peers: Vec<_> = keys.iter().map(|key| identity::peer_id(key).to_string()).collect();
@@ -129,7 +129,7 @@ impl Taking {
         };
         let mut next = match founding.stage() {
             Stage::Sealed => return None,
-            Stage::Gathering { .. } if !founding.has_heard() => {
+            Stage::Gathering { .. } if !founding.has_seen_founder() => {
                 "no member has answered yet: the founder's node has to run and to be connected, or \
                  another's that is in the group"
                     .into()
@@ -143,19 +143,19 @@ impl Taking {
                  to run and to be connected",
                 peers(&missing)
             ),
-            Stage::Over { left } => format!(
+            Stage::Aborted { left } => format!(
                 "{} gave up before all had signed, so it will never begin: `aether group leave \
                  {name}`, and found another with `aether group create`",
                 peers(&[left])
             ),
         };
-        if let Some(trouble) = &self.trouble {
-            next += &format!(" ({trouble})");
+        if let Some(last_error) = &self.last_error {
+            next += &format!(" ({last_error})");
         }
         Some(next)
     }
 
-    /// Whether others count on this node's vote.
+    /// Whether other validators rely on this node's vote.
     pub(super) async fn is_needed(&self) -> bool {
         let status = self.status().await;
         status.is_some_and(|status| status.place.is_some() && status.validators.len() > 1)

@@ -1,4 +1,4 @@
-//! Tickets: what lets another node into a group.
+//! Tickets, with which other nodes join a group.
 
 use std::fmt;
 
@@ -12,22 +12,22 @@ use data_encoding::BASE32_NOPAD;
 
 use crate::proto::founding::Draft;
 
-const CHECK: Domain = Domain::new("aether 2026-12 group ticket v1");
+const CHECKSUM: Domain = Domain::new("aether 2026-12 group ticket v1");
 const PREFIX: &str = "group-";
-/// Most seeds in a ticket.
+/// The maximum number of seeds in a ticket.
 const MAX_SEEDS: usize = 8;
 const MAX_FIELD: usize = u16::MAX as usize;
 
-/// What a ticket is about.
+/// The group that a ticket refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Topic {
-    /// A group that is to be founded. Who has it can vote in it, if there is room.
+pub(crate) enum TicketTarget {
+    /// A group being founded. The ticket's holder can become a validator if a slot is free.
     Draft(Draft),
-    /// One that has begun. It tells whom to believe: proofs are checked with it.
+    /// A group that has started. Its genesis is the trust anchor for verifying proofs.
     Genesis(Genesis),
 }
 
-/// What lets another node into a group, and addresses of a node that takes part in it.
+/// An invitation to a group, with the addresses of a member node.
 ///
 /// As text: `group-`, then base32 (RFC 4648, section 6, lower case, without padding) of
 ///
@@ -35,36 +35,36 @@ pub(crate) enum Topic {
 /// |---|---|
 /// | 1 | version, 1 |
 /// | 1 | 1 for a draft, 2 for a genesis |
-/// | 2 + n | its length, and that |
-/// | 1 | how many seeds follow, at most 8 |
+/// | 2 + n | the draft or genesis, length-prefixed |
+/// | 1 | number of seeds, at most 8 |
 /// | 2 + n each | length of a multiaddr, and the multiaddr as text |
-/// | 4 | the first bytes of BLAKE3, context `aether 2026-12 group ticket v1`, of all before |
+/// | 4 | truncated BLAKE3 of the preceding bytes, context `aether 2026-12 group ticket v1` |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket {
-    pub(crate) topic: Topic,
+    pub(crate) target: TicketTarget,
     pub(crate) seeds: Vec<Multiaddr>,
 }
 
 impl Ticket {
-    pub(crate) fn new(topic: Topic, seeds: impl IntoIterator<Item = Multiaddr>) -> Self {
-        Self { topic, seeds: seeds.into_iter().take(MAX_SEEDS).collect() }
+    pub(crate) fn new(target: TicketTarget, seeds: impl IntoIterator<Item = Multiaddr>) -> Self {
+        Self { target, seeds: seeds.into_iter().take(MAX_SEEDS).collect() }
     }
 
-    /// Reads a ticket, as it is displayed; capital letters are as good.
+    /// Parses a ticket from its text form, ignoring case.
     pub(crate) fn decode(text: &str) -> Result<Self, TicketError> {
         let text = text.trim().to_ascii_lowercase();
-        let text = text.strip_prefix(PREFIX).ok_or(TicketError::Other)?;
+        let text = text.strip_prefix(PREFIX).ok_or(TicketError::BadPrefix)?;
         let upper = text.to_ascii_uppercase();
-        let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Torn)?;
-        let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Torn)?;
-        if CHECK.hash(front).as_bytes().first_chunk() != Some(check) {
-            return Err(TicketError::Torn);
+        let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Malformed)?;
+        let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Malformed)?;
+        if CHECKSUM.hash(front).as_bytes().first_chunk() != Some(check) {
+            return Err(TicketError::Malformed);
         }
         let mut reader = Reader::new(front);
         match reader.u8() {
-            Ok(1) => read(&mut reader).ok_or(TicketError::Torn),
+            Ok(1) => read(&mut reader).ok_or(TicketError::Malformed),
             Ok(version) => Err(TicketError::Version { version }),
-            Err(_) => Err(TicketError::Torn),
+            Err(_) => Err(TicketError::Malformed),
         }
     }
 }
@@ -72,9 +72,9 @@ impl Ticket {
 fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
     let kind = reader.u8().ok()?;
     let bytes = reader.bytes16(MAX_FIELD).ok()?;
-    let topic = match kind {
-        1 => Topic::Draft(Draft::decode(bytes).ok()?),
-        2 => Topic::Genesis(Genesis::decode(bytes).ok()?),
+    let target = match kind {
+        1 => TicketTarget::Draft(Draft::decode(bytes).ok()?),
+        2 => TicketTarget::Genesis(Genesis::decode(bytes).ok()?),
         _ => return None,
     };
     let count = usize::from(reader.u8().ok()?);
@@ -82,16 +82,16 @@ fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
     for _ in 0..count.min(MAX_SEEDS) {
         seeds.push(std::str::from_utf8(reader.bytes16(1024).ok()?).ok()?.parse().ok()?);
     }
-    Some(Ticket { topic, seeds })
+    Some(Ticket { target, seeds })
 }
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut writer = Writer::default();
         writer.u8(1);
-        match &self.topic {
-            Topic::Draft(draft) => writer.u8(1).bytes16(&draft.encode()),
-            Topic::Genesis(genesis) => {
+        match &self.target {
+            TicketTarget::Draft(draft) => writer.u8(1).bytes16(&draft.encode()),
+            TicketTarget::Genesis(genesis) => {
                 writer.u8(2).bytes16(&genesis.encode().map_err(|_| fmt::Error)?)
             }
         };
@@ -102,19 +102,19 @@ impl fmt::Display for Ticket {
             writer.bytes16(seed.as_bytes());
         }
         let mut bytes = writer.finish();
-        let check = CHECK.hash(&bytes);
+        let check = CHECKSUM.hash(&bytes);
         bytes.extend_from_slice(&check.as_bytes()[..4]);
         write!(f, "{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
     }
 }
 
-/// Why text isn't a ticket.
+/// An error parsing a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TicketError {
     #[error("a ticket of a group begins with \"{PREFIX}\"; `aether group ticket` prints one")]
-    Other,
+    BadPrefix,
     #[error("the ticket is not whole; copy all of it")]
-    Torn,
+    Malformed,
     #[error("the ticket has version {version}, which this release doesn't know; upgrade")]
     Version { version: u8 },
 }
@@ -143,15 +143,15 @@ mod tests {
         let validators = Validators::new([Validator { key, stake: 1 }]).unwrap();
         let genesis = Genesis { mesh, name, time: 5, validators, application };
         let seed: Multiaddr = "/ip4/192.0.2.1/udp/4001/quic-v1".parse().unwrap();
-        for topic in [Topic::Draft(draft), Topic::Genesis(genesis)] {
-            let ticket = Ticket::new(topic, vec![seed.clone(); 9]);
+        for target in [TicketTarget::Draft(draft), TicketTarget::Genesis(genesis)] {
+            let ticket = Ticket::new(target, vec![seed.clone(); 9]);
             assert_eq!(ticket.seeds.len(), MAX_SEEDS);
             let text = ticket.to_string();
             assert_eq!(Ticket::decode(&format!(" {}\n", text.to_uppercase())), Ok(ticket));
-            assert_eq!(Ticket::decode(&text[..text.len() - 2]), Err(TicketError::Torn));
+            assert_eq!(Ticket::decode(&text[..text.len() - 2]), Err(TicketError::Malformed));
             let changed = text.replacen('a', "b", 1);
-            assert_eq!(Ticket::decode(&changed), Err(TicketError::Torn));
+            assert_eq!(Ticket::decode(&changed), Err(TicketError::Malformed));
         }
-        assert_eq!(Ticket::decode("space-abc"), Err(TicketError::Other));
+        assert_eq!(Ticket::decode("space-abc"), Err(TicketError::BadPrefix));
     }
 }

@@ -1,18 +1,18 @@
-//! How strangers found a group together, so that nobody votes in it who didn't ask to, and all
-//! begin with the same.
+//! The founding protocol, by which nodes that don't know each other create a group. No node becomes
+//! a validator without its consent, and all start from the same genesis.
 //!
-//! A [`Draft`] says how many validators there are to be, and maybe which nodes may be one. Whoever
-//! has it may **join**, and says so with a signature. When enough have joined, the founder
-//! **proposes** a genesis that lists them. Each checks it and **signs** it; one that has signed
-//! never signs another for the draft. The founder signs last, and that **seals** it: the group
-//! begins for whoever knows all signatures.
+//! A [`Draft`] specifies the number of validators and, optionally, which nodes are eligible. Any
+//! node that has the draft may **join** with a signed statement. When enough have joined, the
+//! founder **proposes** a genesis that lists them. Each validator checks and **signs** it, and
+//! never signs another for the same draft. The founder signs last, which **seals** the genesis: a
+//! node starts the group once it has all signatures.
 //!
-//! So until it is sealed the founder can give up, and nobody has begun. Afterwards all begin,
-//! however late they hear of it, and from whom: what is [`Known`] only grows, and each part of it
-//! says itself that it is genuine. A founder that lies can propose two lists, but a validator of
-//! both signs one of them only, and the other never begins.
+//! Until then the founder can abort, and no node has started. Afterwards every node starts, no
+//! matter when or from whom it learns of it: the [`Transcript`] only grows, and each part of it is
+//! self-authenticating. A malicious founder can propose two lists, but a validator on both signs
+//! only one, so the other never starts.
 //!
-//! What a member has said must be on disk before another hears it.
+//! A member must persist what it has signed before sending it.
 
 mod known;
 
@@ -21,38 +21,38 @@ use std::collections::BTreeSet;
 use aether_core::{Domain, Hash, MeshId, PublicKey, Signature, wire::Writer};
 use aether_light::{Genesis, Validator, Validators};
 
-pub(crate) use self::known::Known;
-use self::known::Word;
+use self::known::Statement;
+pub(crate) use self::known::Transcript;
 
 const DRAFT: Domain = Domain::new("aether 2026-12 group draft v1");
-const WORD: Domain = Domain::new("aether 2026-12 group founding word v1");
+const STATEMENT: Domain = Domain::new("aether 2026-12 group founding word v1");
 const PROPOSAL: Domain = Domain::new("aether 2026-12 group founding proposal v1");
 const CONSENT: Domain = Domain::new("aether 2026-12 group founding consent v1");
 
-/// A group that is to be founded.
+/// The parameters of a group to be founded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Draft {
     pub(crate) mesh: MeshId,
     pub(crate) name: String,
-    /// How many are to vote, the founder among them.
+    /// The number of validators, including the founder.
     pub(crate) validators: u16,
     pub(crate) founder: PublicKey,
-    /// Who else may vote; nobody if all may that have the draft.
+    /// The other keys that may become validators. If empty, any holder of the draft may.
     pub(crate) allowed: BTreeSet<PublicKey>,
-    /// Tells it from others of the same founder. Who doesn't know it can't join.
+    /// A random value that distinguishes the founder's drafts. Joining requires knowing it.
     pub(crate) nonce: [u8; 16],
-    /// What the application begins with.
+    /// The application data of the genesis.
     pub(crate) application: Vec<u8>,
 }
 
 impl Draft {
-    /// The draft's name.
+    /// Returns the draft's id.
     pub(crate) fn id(&self) -> Hash {
         DRAFT.hash(&self.encode())
     }
 
-    /// How many can vote.
-    pub(crate) fn able(&self) -> usize {
+    /// Returns the number of nodes that are eligible to become validators.
+    pub(crate) fn eligible(&self) -> usize {
         match self.allowed.len() {
             0 => Validators::MAX,
             others => others + usize::from(!self.allowed.contains(&self.founder)),
@@ -63,41 +63,41 @@ impl Draft {
         self.allowed.is_empty() || self.allowed.contains(key) || *key == self.founder
     }
 
-    fn list(&self, keys: impl IntoIterator<Item = PublicKey>) -> Option<Validators> {
+    fn validator_set(&self, keys: impl IntoIterator<Item = PublicKey>) -> Option<Validators> {
         let validators = keys.into_iter().map(|key| Validator { key, stake: 1 });
         Validators::new(validators).ok()
     }
 
-    /// Whether a genesis is what the draft has announced.
-    fn fits(&self, genesis: &Genesis) -> bool {
+    /// Whether a genesis matches the draft.
+    fn matches(&self, genesis: &Genesis) -> bool {
         let Genesis { mesh, name, validators, application, .. } = genesis;
-        let is_told = *mesh == self.mesh && *name == self.name && *application == self.application;
+        let is_same = *mesh == self.mesh && *name == self.name && *application == self.application;
         let is_listed = validators.index(&self.founder).is_some();
         let is_equal = validators.iter().all(|validator| validator.stake == 1);
-        is_told && is_listed && is_equal && validators.len() == usize::from(self.validators)
+        is_same && is_listed && is_equal && validators.len() == usize::from(self.validators)
     }
 }
 
-/// What somebody has said of taking part.
+/// A node's declared intent to take part in a founding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stance {
-    /// To vote.
+pub(crate) enum Intent {
+    /// The node wants to be a validator.
     Joined,
-    /// Not to take part any more. That stays.
+    /// The node has withdrawn, which is permanent.
     Left,
 }
 
-/// How far a founding is.
+/// The progress of a founding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// So many more are to join.
+    /// Waiting for `missing` more validators to join.
     Gathering { missing: usize },
-    /// The list is complete, and these have yet to sign it.
+    /// The list is complete, and the `missing` validators have yet to sign it.
     Signing { missing: Vec<PublicKey> },
-    /// All have signed: the group begins.
+    /// All validators have signed, so the group starts.
     Sealed,
-    /// This one has left before it was sealed, so the group will never begin.
-    Over { left: PublicKey },
+    /// A required node left before the genesis was sealed, so the group will never start.
+    Aborted { left: PublicKey },
 }
 
 /// One member's view of a founding.
@@ -106,21 +106,26 @@ pub(crate) struct Founding {
     draft: Draft,
     id: Hash,
     me: PublicKey,
-    /// Whether this node is to vote if there is room.
+    /// Whether this node wants to be a validator if a slot is free.
     wants_vote: bool,
-    known: Known,
+    transcript: Transcript,
 }
 
 impl Founding {
-    /// Takes part in what a draft announces.
+    /// Starts taking part in the founding of `draft`.
     pub(crate) fn new(draft: Draft, me: PublicKey, wants_vote: bool) -> Self {
         let id = draft.id();
-        Self { draft, id, me, wants_vote, known: Known::default() }
+        Self { draft, id, me, wants_vote, transcript: Transcript::default() }
     }
 
-    /// Goes on with what was known before.
-    pub(crate) fn restore(draft: Draft, me: PublicKey, wants_vote: bool, known: Known) -> Self {
-        Self { known, ..Self::new(draft, me, wants_vote) }
+    /// Resumes a founding from a stored transcript.
+    pub(crate) fn restore(
+        draft: Draft,
+        me: PublicKey,
+        wants_vote: bool,
+        transcript: Transcript,
+    ) -> Self {
+        Self { transcript, ..Self::new(draft, me, wants_vote) }
     }
 
     pub(crate) const fn draft(&self) -> &Draft {
@@ -131,184 +136,209 @@ impl Founding {
         &self.id
     }
 
-    pub(crate) const fn known(&self) -> &Known {
-        &self.known
+    pub(crate) const fn transcript(&self) -> &Transcript {
+        &self.transcript
     }
 
-    /// Whether this node founds it.
+    /// Whether this node is the founder.
     pub(crate) fn is_founder(&self) -> bool {
         self.me == self.draft.founder
     }
 
-    /// Whether anything of the founder is known here.
-    pub(crate) fn has_heard(&self) -> bool {
-        self.known.word(&self.draft.founder).is_some()
+    /// Whether the transcript contains a statement from the founder.
+    pub(crate) fn has_seen_founder(&self) -> bool {
+        self.transcript.statement(&self.draft.founder).is_some()
     }
 
-    /// Says what is due: to join, to propose, to sign, to seal. `now` is in milliseconds since
-    /// 1970. Returns whether anything was said.
-    pub(crate) fn speak(&mut self, now: u64, sign: impl Fn(&Hash) -> Signature) -> bool {
-        let before = self.known.len();
-        let may_join = self.known.proposal.is_none() && self.draft.allows(&self.me);
-        if self.wants_vote && may_join && self.known.word(&self.me).is_none() {
-            self.say(Stance::Joined, &sign);
+    /// Takes the steps that are due: joining, proposing, signing and sealing. Returns whether the
+    /// transcript grew. `now` is in milliseconds since 1970.
+    pub(crate) fn advance(&mut self, now: u64, sign: impl Fn(&Hash) -> Signature) -> bool {
+        let before = self.transcript.len();
+        let may_join = self.transcript.proposal.is_none() && self.draft.allows(&self.me);
+        if self.wants_vote && may_join && self.transcript.statement(&self.me).is_none() {
+            self.declare(Intent::Joined, &sign);
         }
-        if !matches!(self.stage(), Stage::Over { .. }) {
+        if !matches!(self.stage(), Stage::Aborted { .. }) {
             self.propose(now, &sign);
             self.sign(&sign);
         }
-        self.known.len() > before
+        self.transcript.len() > before
     }
 
-    fn say(&mut self, stance: Stance, sign: &impl Fn(&Hash) -> Signature) {
-        let signature = sign(&word(&self.id, stance));
-        self.known.take_word(Word { key: self.me, stance, signature });
+    fn declare(&mut self, intent: Intent, sign: &impl Fn(&Hash) -> Signature) {
+        let signature = sign(&statement_digest(&self.id, intent));
+        self.transcript.insert(Statement { key: self.me, intent, signature });
     }
 
     fn propose(&mut self, now: u64, sign: &impl Fn(&Hash) -> Signature) {
         let wanted = usize::from(self.draft.validators);
-        if !self.is_founder() || self.known.proposal.is_some() || self.joined().count() < wanted {
+        if !self.is_founder()
+            || self.transcript.proposal.is_some()
+            || self.joined().count() < wanted
+        {
             return;
         }
-        let Some(validators) = self.draft.list(self.joined().take(wanted)) else { return };
+        let Some(validators) = self.draft.validator_set(self.joined().take(wanted)) else { return };
         let Draft { mesh, name, application, .. } = self.draft.clone();
         let genesis = Genesis { mesh, name, time: now, validators, application };
         let Some(digest) = digest(PROPOSAL, &self.id, &genesis) else { return };
-        self.known.proposal = Some((genesis, sign(&digest)));
+        self.transcript.proposal = Some((genesis, sign(&digest)));
     }
 
     fn sign(&mut self, sign: &impl Fn(&Hash) -> Signature) {
-        let Some((genesis, _)) = &self.known.proposal else { return };
+        let Some((genesis, _)) = &self.transcript.proposal else { return };
         let is_listed = genesis.validators.index(&self.me).is_some();
         let others = genesis.validators.len() - 1;
-        // The founder's is the last word.
-        let is_due = !self.is_founder() || self.known.consents.len() == others;
-        if !is_listed || !is_due || self.known.consents.contains_key(&self.me) {
+        // The founder signs last.
+        let is_due = !self.is_founder() || self.transcript.consents.len() == others;
+        if !is_listed || !is_due || self.transcript.consents.contains_key(&self.me) {
             return;
         }
         if let Some(digest) = digest(CONSENT, &self.id, genesis) {
-            self.known.consents.insert(self.me, sign(&digest));
+            self.transcript.consents.insert(self.me, sign(&digest));
         }
     }
 
-    /// Takes in what another says that it knows. Returns whether anything was new.
+    /// Merges a peer's transcript. Returns whether anything was new.
     ///
     /// # Errors
-    /// Something isn't genuine. What came before it may have been taken in.
-    pub(crate) fn hear(&mut self, from: &PublicKey, known: Known) -> Result<bool, Fault> {
-        let before = self.known.clone();
-        let news = known.proposal.map(|proposal| self.check(proposal)).transpose()?.flatten();
-        let list = news.as_ref().or(self.known.proposal.as_ref()).map(|(it, _)| it.clone());
+    /// A part fails verification. Earlier parts may already have been merged.
+    pub(crate) fn merge(
+        &mut self,
+        from: &PublicKey,
+        transcript: Transcript,
+    ) -> Result<bool, Fault> {
+        let before = self.transcript.clone();
+        let new_proposal = transcript
+            .proposal
+            .map(|proposal| self.check_proposal(proposal))
+            .transpose()?
+            .flatten();
+        let list =
+            new_proposal.as_ref().or(self.transcript.proposal.as_ref()).map(|(it, _)| it.clone());
         let is_listed =
             |key: &PublicKey| list.as_ref().is_some_and(|it| it.validators.index(key).is_some());
-        for said in known.words {
-            // Others' words are of use with the list in which they stand only: nobody fills the
-            // draft with names.
-            let matters =
-                said.key == *from || said.key == self.draft.founder || is_listed(&said.key);
-            if matters && self.draft.allows(&said.key) && self.known.is_news(&said) {
-                let digest = word(&self.id, said.stance);
-                said.key.verify(&digest, &said.signature).map_err(|_| Fault::Signature)?;
-                self.known.take_word(said);
+        for statement in transcript.statements {
+            // Accept relayed statements only with a list that includes their signer, so that nobody
+            // can flood the draft with keys.
+            let matters = statement.key == *from
+                || statement.key == self.draft.founder
+                || is_listed(&statement.key);
+            if matters && self.draft.allows(&statement.key) && self.transcript.is_new(&statement) {
+                let digest = statement_digest(&self.id, statement.intent);
+                statement
+                    .key
+                    .verify(&digest, &statement.signature)
+                    .map_err(|_| Fault::Signature)?;
+                self.transcript.insert(statement);
             }
         }
-        if let Some((genesis, signature)) = news {
-            let has_asked = |validator: &Validator| self.known.word(&validator.key).is_some();
+        if let Some((genesis, signature)) = new_proposal {
+            let has_asked =
+                |validator: &Validator| self.transcript.statement(&validator.key).is_some();
             if !genesis.validators.iter().all(has_asked) {
-                return Err(Fault::Unasked);
+                return Err(Fault::NotJoined);
             }
-            self.known.proposal = Some((genesis, signature));
+            self.transcript.proposal = Some((genesis, signature));
         }
-        let Some(genesis) = &list else { return Ok(self.known != before) };
+        let Some(genesis) = &list else { return Ok(self.transcript != before) };
         let digest = digest(CONSENT, &self.id, genesis).ok_or(Fault::Proposal)?;
-        for (key, signature) in known.consents {
-            if self.known.consents.contains_key(&key) {
+        for (key, signature) in transcript.consents {
+            if self.transcript.consents.contains_key(&key) {
                 continue;
             }
             if !is_listed(&key) || key.verify(&digest, &signature).is_err() {
                 return Err(Fault::Signature);
             }
-            self.known.consents.insert(key, signature);
+            self.transcript.consents.insert(key, signature);
         }
-        Ok(self.known != before)
+        Ok(self.transcript != before)
     }
 
-    /// What the founder proposes, if it is news.
-    fn check(&self, told: (Genesis, Signature)) -> Result<Option<(Genesis, Signature)>, Fault> {
-        let (genesis, signature) = &told;
-        match &self.known.proposal {
-            Some((known, _)) if known == genesis => return Ok(None),
-            Some(_) => return Err(Fault::Two),
+    /// Verifies the founder's proposal, and returns it if it is new.
+    fn check_proposal(
+        &self,
+        proposal: (Genesis, Signature),
+    ) -> Result<Option<(Genesis, Signature)>, Fault> {
+        let (genesis, signature) = &proposal;
+        match &self.transcript.proposal {
+            Some((transcript, _)) if transcript == genesis => return Ok(None),
+            Some(_) => return Err(Fault::Equivocation),
             None => {}
         }
         let digest = digest(PROPOSAL, &self.id, genesis).ok_or(Fault::Proposal)?;
-        if !self.draft.fits(genesis) {
+        if !self.draft.matches(genesis) {
             return Err(Fault::Proposal);
         }
         self.draft.founder.verify(&digest, signature).map_err(|_| Fault::Signature)?;
-        Ok(Some(told))
+        Ok(Some(proposal))
     }
 
-    /// Takes part no more. Others hear of it by what is known, and of a validator that has to sign
-    /// yet it ends the founding.
+    /// Withdraws from the founding, which peers learn from the transcript. If this node is a listed
+    /// validator that has yet to sign, the founding is aborted.
     ///
     /// # Errors
-    /// This node has signed: the group may begin without asking it again.
-    pub(crate) fn leave(&mut self, sign: impl Fn(&Hash) -> Signature) -> Result<(), Signed> {
-        if self.known.consents.contains_key(&self.me) {
-            return Err(Signed);
+    /// This node has signed, so the group may start without consulting it again.
+    pub(crate) fn leave(&mut self, sign: impl Fn(&Hash) -> Signature) -> Result<(), AlreadySigned> {
+        if self.transcript.consents.contains_key(&self.me) {
+            return Err(AlreadySigned);
         }
-        if self.known.word(&self.me).is_some() {
-            self.say(Stance::Left, &sign);
+        if self.transcript.statement(&self.me).is_some() {
+            self.declare(Intent::Left, &sign);
         }
         self.wants_vote = false;
         Ok(())
     }
 
-    /// Those that have joined and not left, in the order in which this node heard of it.
+    /// Returns the nodes that have joined and not left, in the order this node learned of them.
     pub(crate) fn joined(&self) -> impl Iterator<Item = PublicKey> {
-        let joined = self.known.words.iter().filter(|word| word.stance == Stance::Joined);
-        joined.map(|word| word.key)
+        let joined = self
+            .transcript
+            .statements
+            .iter()
+            .filter(|statement| statement.intent == Intent::Joined);
+        joined.map(|statement| statement.key)
     }
 
     /// Whether a validator has signed the genesis.
     pub(crate) fn has_signed(&self, key: &PublicKey) -> bool {
-        self.known.consents.contains_key(key)
+        self.transcript.consents.contains_key(key)
     }
 
-    /// The genesis, once all have signed it.
+    /// Returns the genesis, once all validators have signed it.
     pub(crate) fn sealed(&self) -> Option<&Genesis> {
-        let (genesis, _) = self.known.proposal.as_ref()?;
-        (self.known.consents.len() == genesis.validators.len()).then_some(genesis)
+        let (genesis, _) = self.transcript.proposal.as_ref()?;
+        (self.transcript.consents.len() == genesis.validators.len()).then_some(genesis)
     }
 
-    /// How far it is.
+    /// Returns the current stage.
     pub(crate) fn stage(&self) -> Stage {
         if self.sealed().is_some() {
             return Stage::Sealed;
         }
-        let has_left =
-            |key: &PublicKey| self.known.word(key).is_some_and(|word| word.stance == Stance::Left);
+        let has_left = |key: &PublicKey| {
+            self.transcript.statement(key).is_some_and(|statement| statement.intent == Intent::Left)
+        };
         if has_left(&self.draft.founder) {
-            return Stage::Over { left: self.draft.founder };
+            return Stage::Aborted { left: self.draft.founder };
         }
-        let Some((genesis, _)) = &self.known.proposal else {
+        let Some((genesis, _)) = &self.transcript.proposal else {
             let missing = usize::from(self.draft.validators).saturating_sub(self.joined().count());
             return Stage::Gathering { missing };
         };
         let unsigned = genesis.validators.iter().map(|validator| validator.key);
         let missing: Vec<_> = unsigned.filter(|key| !self.has_signed(key)).collect();
         match missing.iter().find(|key| has_left(key)) {
-            Some(left) => Stage::Over { left: *left },
+            Some(left) => Stage::Aborted { left: *left },
             None => Stage::Signing { missing },
         }
     }
 }
 
-fn word(draft: &Hash, stance: Stance) -> Hash {
+fn statement_digest(draft: &Hash, intent: Intent) -> Hash {
     let mut writer = Writer::default();
-    writer.array(draft.as_bytes()).u8(known::mark(stance));
-    WORD.hash(&writer.finish())
+    writer.array(draft.as_bytes()).u8(known::intent_tag(intent));
+    STATEMENT.hash(&writer.finish())
 }
 
 fn digest(domain: Domain, draft: &Hash, genesis: &Genesis) -> Option<Hash> {
@@ -317,7 +347,7 @@ fn digest(domain: Domain, draft: &Hash, genesis: &Genesis) -> Option<Hash> {
     Some(domain.hash(&writer.finish()))
 }
 
-/// What was told isn't genuine.
+/// The reason a peer's transcript failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("a signature does not verify")]
@@ -325,15 +355,15 @@ pub(crate) enum Fault {
     #[error("the founder proposes something else than the ticket says")]
     Proposal,
     #[error("the founder lists validators that did not ask to be one")]
-    Unasked,
+    NotJoined,
     #[error("the founder has proposed two lists of validators: don't trust it")]
-    Two,
+    Equivocation,
 }
 
-/// It is too late to give up.
+/// The error returned when a node tries to leave a founding after signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node has signed the list of validators, and the others may have begun")]
-pub(crate) struct Signed;
+pub(crate) struct AlreadySigned;
 
 #[cfg(test)]
 mod tests;

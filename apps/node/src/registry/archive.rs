@@ -1,8 +1,8 @@
-//! The state of a registry in one file, and how a new group begins with it.
+//! Registry archives: the state in a single file, from which a new group can start.
 //!
-//! A genesis has no room for a registry. So it names the hash of the first part of the state, and
-//! each part that of the next: parts are submitted as commands, and members take the right ones
-//! only, whoever submits them.
+//! A registry doesn't fit in a genesis. The genesis therefore holds the hash of the state's first
+//! part, and each part holds the hash of the next. Parts are submitted as commands, and members
+//! accept only the expected one, regardless of who submits it.
 
 use aether_core::{
     Domain, Hash,
@@ -14,20 +14,20 @@ use super::{Entry, MAX_NAME, MAX_VALUE};
 
 const PART: Domain = Domain::new("aether 2026-12 registry part v1");
 const HEAD: Domain = Domain::new("aether 2026-12 registry archive v1");
-const TITLE: &[u8; 15] = b"aether archive\n";
+const MAGIC: &[u8; 15] = b"aether archive\n";
 const VERSION: u8 = 1;
 
-/// After so many bytes a part ends. With one more value it still fits into a command.
-const FULL: usize = 32 << 10;
-/// Longest archive: all that a registry may hold, and what stands before each part.
+/// Size in bytes at which a part ends. With one more value, it still fits in a command.
+const PART_SIZE: usize = 32 << 10;
+/// Maximum size of an archive: a full registry plus each part's header.
 pub(crate) const MAX_ARCHIVE: usize = 17 << 20;
 
-/// Some rows of a registry.
+/// A run of registry rows.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 1 or 33 | 0 for the last part; else 1 and the hash of the next |
-/// | 8 | how many changes the registry had |
+/// | 8 | the registry's version |
 /// | 2 + n, 8, 2 + n | each: a name, its version, its value |
 ///
 /// Integers are big endian.
@@ -52,7 +52,7 @@ impl Part {
         writer.finish()
     }
 
-    /// Reads the part of this hash; `None` if it is another, or can't be read.
+    /// Decodes a part; `None` if it doesn't match `hash` or is malformed.
     pub(super) fn read(bytes: &[u8], hash: Option<[u8; 32]>) -> Option<Self> {
         if PART.hash(bytes).as_bytes() != &hash? {
             return None;
@@ -79,22 +79,22 @@ impl Part {
 /// | 32 | the group's id |
 /// | 8 | the block's height |
 /// | 32 | the hash of the first part |
-/// | 32 | the hash of all before |
+/// | 32 | the hash of all preceding bytes |
 /// | 2 + n | each part |
 ///
-/// Integers are big endian. Each byte is checked by a hash, and a file that breaks off isn't read.
+/// Integers are big endian. Every byte is covered by a hash, and a truncated file is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Archive {
-    /// Whose state it is.
+    /// The group that the state came from.
     pub(crate) group: GroupId,
-    /// After which block.
+    /// The block height of the state.
     pub(crate) height: u64,
     first: Hash,
     parts: Vec<Vec<u8>>,
 }
 
 impl Archive {
-    /// The archive of these entries, after so many changes.
+    /// Creates an archive of the entries of a registry at `version`.
     pub(crate) fn new(
         group: GroupId,
         height: u64,
@@ -103,7 +103,7 @@ impl Archive {
     ) -> Self {
         let (mut split, mut len) = (vec![Vec::new()], 0);
         for (name, entry) in entries {
-            if len >= FULL {
+            if len >= PART_SIZE {
                 split.push(Vec::new());
                 len = 0;
             }
@@ -111,7 +111,7 @@ impl Archive {
             let last = split.last_mut().expect("there is one");
             last.push((name, entry.version, entry.value));
         }
-        // Each names the next, so the last comes first.
+        // Each part holds the hash of the next, so build them in reverse.
         let (mut parts, mut next) = (Vec::new(), None);
         for rows in split.into_iter().rev() {
             let part = Part { next, version, rows }.write();
@@ -123,32 +123,32 @@ impl Archive {
         Self { group, height, first, parts }
     }
 
-    /// The hash of the first part.
+    /// Returns the hash of the first part.
     pub(crate) const fn first(&self) -> Hash {
         self.first
     }
 
-    /// The part with this hash.
+    /// Returns the part with this hash.
     pub(crate) fn part(&self, hash: &Hash) -> Option<&[u8]> {
         self.parts.iter().find(|part| PART.hash(part) == *hash).map(Vec::as_slice)
     }
 
-    /// All parts, in their order.
+    /// Returns all parts, in order.
     #[cfg(test)]
     pub(super) fn parts(&self) -> &[Vec<u8>] {
         &self.parts
     }
 
-    /// How many names there are.
-    pub(crate) fn names(&self) -> usize {
+    /// Returns the number of entries.
+    pub(crate) fn entry_count(&self) -> usize {
         let read = |part: &Vec<u8>| Part::read(part, Some(*PART.hash(part).as_bytes()));
         self.parts.iter().filter_map(read).map(|part| part.rows.len()).sum()
     }
 
-    /// The bytes of the table above.
+    /// Encodes the archive in the format above.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
-        writer.array(TITLE).u8(VERSION).array(self.group.as_hash().as_bytes());
+        writer.array(MAGIC).u8(VERSION).array(self.group.as_hash().as_bytes());
         writer.u64(self.height).array(self.first.as_bytes());
         let head = writer.finish();
         let mut writer = Writer::default();
@@ -159,11 +159,11 @@ impl Archive {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), and rejects anything else.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ArchiveError> {
         let mut reader = Reader::new(bytes);
-        if reader.array().ok() != Some(*TITLE) {
-            return Err(ArchiveError::Other);
+        if reader.array().ok() != Some(*MAGIC) {
+            return Err(ArchiveError::BadMagic);
         }
         match reader.u8()? {
             VERSION => {}
@@ -186,15 +186,15 @@ impl Archive {
     }
 }
 
-/// Why bytes are no archive.
+/// An error decoding an archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArchiveError {
     #[error("that is no file of `aether group snapshot`")]
-    Other,
+    BadMagic,
     #[error("the file has format {version}, this release reads 1: upgrade")]
     Version { version: u8 },
     #[error("the file is damaged: take another copy of it")]
     Damaged,
     #[error("the file breaks off, or goes on too long: take another copy of it")]
-    Torn(#[from] WireError),
+    Malformed(#[from] WireError),
 }

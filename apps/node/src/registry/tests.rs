@@ -47,14 +47,14 @@ fn members_come_to_the_same_rows() {
         vec![remove("a"), remove("a"), remove("nothing"), put("", "1"), add("count", -3)],
         vec![put("b", &"1".repeat(MAX_VALUE + 1)), put(&"n".repeat(MAX_NAME + 1), "1")],
     ];
-    let registry = || Registry::new(GROUP, &Beginning::default());
+    let registry = || Registry::new(GROUP, &RegistryInit::default());
     conformance::check(registry, blocks).expect("it depends on its rows alone");
 }
 
 #[test]
 fn members_restore_the_same_whoever_submits_what() {
     let archive = archive(100);
-    let beginning = Beginning { restores: Some(archive.first()) };
+    let beginning = RegistryInit { first_part: Some(archive.first()) };
     let restore = |part: &Vec<u8>| Command::Restore { part: part.clone() };
     let parts: Vec<Command> = archive.parts().iter().map(restore).collect();
     assert!(parts.len() > 2, "one is between others");
@@ -85,14 +85,14 @@ fn members_elect_the_same() {
         vec![vote(5, 5, 1), vote(2, 5, 2), vote(2, 6, 1), vote(3, 5, 1)],
         vec![vote(1, 6, 2), put("a", "1")],
     ];
-    let registry = || Registry::new(GROUP, &Beginning::default());
+    let registry = || Registry::new(GROUP, &RegistryInit::default());
     conformance::check(registry, blocks).expect("it depends on its rows alone");
 }
 
 #[test]
 fn a_swap_needs_just_what_it_expects() {
     let found = entry(3, "5");
-    let fits = |expected: Expected, found: Option<&Entry>| expected.fits(found);
+    let fits = |expected: Expected, found: Option<&Entry>| expected.matches(found);
     assert!(fits(Expected::Nothing, None) && !fits(Expected::Nothing, Some(&found)));
     assert!(fits(Expected::Version(3), Some(&found)) && !fits(Expected::Version(2), Some(&found)));
     assert!(fits(Expected::Value("5".into()), Some(&found)) && !fits(Expected::Version(0), None));
@@ -126,7 +126,7 @@ fn an_archive_is_read_whole_or_not_at_all() {
         let archive = archive(names);
         let bytes = archive.encode();
         assert_eq!(Archive::decode(&bytes), Ok(archive.clone()));
-        assert_eq!(archive.names(), names);
+        assert_eq!(archive.entry_count(), names);
         for len in (0..bytes.len()).step_by(97) {
             assert!(Archive::decode(&bytes[..len]).is_err(), "{len} of {}", bytes.len());
             let mut flipped = bytes.clone();
@@ -140,12 +140,12 @@ fn an_archive_is_read_whole_or_not_at_all() {
 #[test]
 fn what_a_registry_begins_with_reads_back() {
     let hash = Hash::from_bytes([3; 32]);
-    for restores in [None, Some(hash)] {
-        let beginning = Beginning { restores };
-        assert_eq!(Beginning::decode(&beginning.encode()), Ok(beginning));
+    for first_part in [None, Some(hash)] {
+        let beginning = RegistryInit { first_part };
+        assert_eq!(RegistryInit::decode(&beginning.encode()), Ok(beginning));
     }
-    assert_eq!(Beginning::decode(b""), Err(BeginningError::Other));
-    let mut newer = Beginning::default().encode();
+    assert_eq!(RegistryInit::decode(b""), Err(RegistryInitError::BadMagic));
+    let mut newer = RegistryInit::default().encode();
     newer[15] = 2;
-    assert_eq!(Beginning::decode(&newer), Err(BeginningError::Form { form: 2 }));
+    assert_eq!(RegistryInit::decode(&newer), Err(RegistryInitError::Format { form: 2 }));
 }

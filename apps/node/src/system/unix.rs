@@ -12,13 +12,13 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
 };
 
-/// The editor of those who have named none.
+/// The default editor.
 pub(crate) const EDITOR: &str = "vi";
 
-/// The open files that macOS grants, though it calls its hard limit infinite.
+/// The open-file limit that macOS actually grants, although it reports an infinite hard limit.
 const OPEN_MAX: u64 = 10_240;
 
-/// The signals that ask for a stop. That a terminal was closed is one.
+/// The signals that request a shutdown, including terminal hangup.
 pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -41,19 +41,19 @@ impl Signals {
     }
 }
 
-/// Keeps Ctrl-C from ending the program.
+/// Prevents Ctrl-C from terminating the program.
 pub(crate) fn catch_interrupt() -> io::Result<Signal> {
     signal(SignalKind::interrupt())
 }
 
-/// A command line as the user typed it.
+/// Builds a shell command from a user-supplied command line.
 pub(crate) fn shell(line: &str) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", line]);
     command
 }
 
-/// The same with a file for its last argument, whose name the shell doesn't interpret.
+/// Like `shell`, with a file as the last argument. The shell doesn't interpret its name.
 pub(crate) fn shell_on(line: &str, file: &Path) -> Command {
     let mut command = shell(&format!("{line} \"$@\""));
     command.arg(line).arg(file);
@@ -68,15 +68,15 @@ pub(crate) fn data_home() -> Option<PathBuf> {
     xdg("XDG_DATA_HOME", ".local/share")
 }
 
-/// XDG Base Directory Specification 0.8: a relative path there is to be ignored.
+/// Resolves a base directory, ignoring relative paths (XDG Base Directory Specification 0.8).
 fn xdg(variable: &str, below_home: &str) -> Option<PathBuf> {
     let set = env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
     set.or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(below_home)))
         .filter(|path| path.is_absolute())
 }
 
-/// Connections, tables and blobs are files, and systems let a program open few unless it asks. One
-/// too few, and the store can't write a table and stops.
+/// Raises the open-file limit, whose default is low. Connections, tables and blobs all need
+/// descriptors, and the store stops if it can't write a table.
 pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
@@ -85,7 +85,7 @@ pub(crate) fn raise_file_limit() {
     }
 }
 
-/// Gives a file, or a folder and all in it, to the owner of another.
+/// Recursively changes the owner of a file or folder to that of `like`.
 pub(crate) fn give(path: &Path, like: &fs::Metadata) -> io::Result<()> {
     let own = fs::symlink_metadata(path)?;
     if (own.uid(), own.gid()) == (like.uid(), like.gid()) {

@@ -10,10 +10,10 @@ use tokio::{
     signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown},
 };
 
-/// The editor of those who have named none.
+/// The default editor.
 pub(crate) const EDITOR: &str = "notepad";
 
-/// The events that ask for a stop. After the last two, Windows waits some seconds only.
+/// The events that request a shutdown. After the last two, Windows waits only a few seconds.
 pub(crate) struct Signals {
     interrupt: CtrlC,
     terminate: CtrlBreak,
@@ -41,20 +41,20 @@ impl Signals {
     }
 }
 
-/// Keeps Ctrl-C from ending the program.
+/// Prevents Ctrl-C from terminating the program.
 pub(crate) fn catch_interrupt() -> io::Result<CtrlC> {
     windows::ctrl_c()
 }
 
-/// A command line as the user typed it.
+/// Builds a shell command from a user-supplied command line.
 pub(crate) fn shell(line: &str) -> Command {
     let mut command = Command::new("cmd");
-    // With /S it takes off the outer quotes and leaves all others.
+    // With /S, cmd strips the outer quotes and preserves all others.
     command.args(["/D", "/S", "/C"]).raw_arg(format!("\"{line}\""));
     command
 }
 
-/// The same with a file for its last argument, whose name the shell doesn't interpret.
+/// Like `shell`, with a file as the last argument. The shell doesn't interpret its name.
 pub(crate) fn shell_on(line: &str, file: &Path) -> Command {
     let mut command = shell(&format!("{line} \"%FILE_TO_EDIT%\""));
     command.env("FILE_TO_EDIT", file);
@@ -65,7 +65,7 @@ pub(crate) fn config_home() -> Option<PathBuf> {
     env::var_os("APPDATA").map(PathBuf::from)
 }
 
-/// Not the roaming folder: two machines must not share a node's key.
+/// Returns the local folder, not the roaming one: two machines must not share a node's key.
 pub(crate) fn data_home() -> Option<PathBuf> {
     env::var_os("LOCALAPPDATA").map(PathBuf::from)
 }

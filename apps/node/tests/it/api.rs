@@ -1,4 +1,4 @@
-//! The HTTP interface, as other programs see it.
+//! The HTTP API, as seen by other programs.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn messages(node: &Node, topic: &str) -> String {
     format!("{}/v1/topics/{topic}/messages", node.client.url())
 }
 
-/// All that the OpenAPI document describes.
+/// All paths in the OpenAPI document.
 const PATHS: [&str; 94] = [
     "/health",
     "/health/live",
@@ -132,8 +132,9 @@ async fn every_route_is_described_and_answers() {
     assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));
     let paths: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     assert_eq!(paths, PATHS);
-    // What names a blob is refused for its name before all else, and an empty body is a blob. No
-    // space, map, group, ledger or site is there to be named, and an empty body is no archive.
+    // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
+    // empty body is a valid blob but not a valid archive. No space, map, group, ledger or site
+    // exists yet.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         is_archive
@@ -236,7 +237,7 @@ async fn web_pages_are_kept_out() {
     }
     let rebound = with(header::HOST, &format!("evil.example:{port}")).await.unwrap();
     assert!(problem(rebound, 403).await.detail.contains("api.hosts"));
-    // What changes something is refused in the same way, and changes nothing.
+    // A mutating request is rejected in the same way, and has no effect.
     let publish = http.post(messages(&node, "t")).header(header::CONTENT_TYPE, "text/plain");
     let publish = publish.header(header::ORIGIN, "http://evil.example").body("x");
     problem(publish.send().await.unwrap(), 403).await;
@@ -307,7 +308,7 @@ async fn readiness_says_why_not() {
         let response = http().get(format!("{}{path}", node.client.url())).send().await.unwrap();
         (response.status().as_u16(), response.json::<Value>().await.unwrap())
     };
-    // Port 9 of loopback: nobody is there, or nobody that speaks libp2p.
+    // Nothing listens on loopback port 9, or at least nothing that speaks libp2p.
     let lonely = Node::start("ready", &["--seed", "/ip4/127.0.0.1/tcp/9"]).await;
     assert_eq!(health(&lonely, "/health/live").await.0, 200);
     for path in ["/health", "/health/ready"] {

@@ -1,9 +1,9 @@
-//! Archives of spaces, closing and deleting, by the real program.
+//! End-to-end tests for archiving, closing and deleting spaces.
 
 use serde_json::{Value, json};
 
 use crate::{
-    spaces::together,
+    spaces::space_pair,
     support::{Node, failure, http, output, stderr, stdout, until},
 };
 
@@ -31,9 +31,9 @@ async fn a_space_moves_to_another_node_in_a_file() {
     let path = there.home.path().join("guests.space");
     let path = path.to_str().unwrap();
     let done = run(&here, &["export", "guests", path, "-o", "json"]);
-    let told: Value = serde_json::from_str(&stdout(&done)).unwrap();
+    let printed: Value = serde_json::from_str(&stdout(&done)).unwrap();
     let size = std::fs::metadata(path).unwrap().len();
-    assert_eq!(told, json!({ "file": path, "entries": 2, "evidence": 0, "bytes": size }));
+    assert_eq!(printed, json!({ "file": path, "entries": 2, "evidence": 0, "bytes": size }));
     let there_already = failure(&run(&here, &["export", "guests", path]), 1);
     assert!(there_already.contains("--force"), "{there_already}");
     assert!(run(&here, &["export", "guests", path, "--force"]).status.success());
@@ -56,14 +56,17 @@ async fn a_space_moves_to_another_node_in_a_file() {
     assert!(stderr(&done).contains("0 entries taken in, 2 known before"), "{done:?}");
     assert_eq!(state(&there).await, state(&here).await);
     let again = run(&there, &["import", path, "-o", "json"]);
-    let told: Value = serde_json::from_str(&stdout(&again)).unwrap();
-    assert_eq!((&told["known"], &told["taken"], &told["left"]), (&json!(2), &json!(0), &json!(0)));
-    assert_eq!(told["space"]["id"], json!(stdout(&done).trim()));
+    let printed: Value = serde_json::from_str(&stdout(&again)).unwrap();
+    assert_eq!(
+        (&printed["known"], &printed["taken"], &printed["left"]),
+        (&json!(2), &json!(0), &json!(0))
+    );
+    assert_eq!(printed["space"]["id"], json!(stdout(&done).trim()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spaces_are_closed_opened_and_deleted() {
-    let (first, second) = together("leaving").await;
+    let (first, second) = space_pair("leaving").await;
     put(&first, "ada", json!(36)).await;
     let has = async |node: &Node, key: &str| {
         node.client.map_value("guests", "ages", key, false).await.is_ok()
@@ -117,7 +120,7 @@ async fn documents_of_a_space_that_was_opened_again_are_there() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_space_is_compacted_by_its_owner_alone_and_shows_what_it_showed() {
-    let (one, other) = together("compacted").await;
+    let (one, other) = space_pair("compacted").await;
     for age in 0..5 {
         put(&one, "ada", json!(age)).await;
     }
@@ -129,8 +132,8 @@ async fn a_space_is_compacted_by_its_owner_alone_and_shows_what_it_showed() {
     let looked = stderr(&run(&one, &["compact", "guests", "--dry-run"]));
     assert!(looked.contains("4 entries") && looked.contains("would go"), "{looked}");
     let done = run(&one, &["compact", "guests", "-o", "json"]);
-    let told: Value = serde_json::from_str(&stdout(&done)).unwrap();
-    assert_eq!(told["entries"], 4);
+    let printed: Value = serde_json::from_str(&stdout(&done)).unwrap();
+    assert_eq!(printed["entries"], 4);
     let again = stderr(&run(&one, &["compact", "guests"]));
     assert!(again.contains("0 entries"), "{again}");
     until("both dropped it", async || {

@@ -1,6 +1,6 @@
-//! Closed meshes, from founding one to cutting a member.
+//! Closed meshes, from creating one to revoking a member.
 
-mod years;
+mod lifecycle;
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -14,7 +14,7 @@ fn json(output: &std::process::Output) -> Value {
     serde_json::from_str(&stdout(output)).expect("the output is JSON")
 }
 
-/// A home in which a mesh was founded, and that mesh's id.
+/// Creates a mesh in a new home folder, and returns the folder and the mesh id.
 fn founded(name: &str) -> (TempDir, String) {
     let home = tempfile::tempdir().expect("there is room");
     let found = json(&output(aether(home.path()).args(["mesh", "new", name, "-o", "json"])));
@@ -33,10 +33,13 @@ async fn a_mesh_is_founded_joined_and_a_member_revoked() {
     let own = status.access.unwrap();
     assert_eq!((own.role.as_str(), own.admits), ("admin", true));
 
-    // The invite names the node that runs here.
+    // The invite lists the local node as a seed.
     let invited = output(&mut admin.aether(&["mesh", "invite", "--role", "validator"]));
-    let (token, told) = (stdout(&invited).trim().to_owned(), stderr(&invited));
-    assert!(told.contains("as validator") && told.contains("aether mesh revoke"), "{told}");
+    let (token, printed) = (stdout(&invited).trim().to_owned(), stderr(&invited));
+    assert!(
+        printed.contains("as validator") && printed.contains("aether mesh revoke"),
+        "{printed}"
+    );
     let member = Node::start("house", &["--invite", &token]).await;
     until("the member to be renewed", || async {
         let own = member.client.status().await.unwrap().access.unwrap();

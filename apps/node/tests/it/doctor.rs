@@ -1,4 +1,4 @@
-//! `aether doctor`, on one machine: with a node, and without one.
+//! `aether doctor` on one machine, with and without a running node.
 
 use std::net::TcpListener;
 
@@ -15,7 +15,7 @@ async fn a_running_node_says_what_it_has_seen() {
     let peers = bob.client.peers().await.unwrap();
     let peer = serde_json::to_value(&peers[0]).unwrap();
     assert_eq!((&peer["path"], &peer["why_relayed"]), (&"direct".into(), &Value::Null));
-    // It has its own seeds.
+    // A running node has its own seeds, so --seed is rejected.
     let other = output(&mut alice.aether(&["doctor", "--seed", "/ip4/127.0.0.1/tcp/9"]));
     assert!(failure(&other, 1).contains("leave out --preset, --mesh and --seed"));
 }
@@ -25,17 +25,17 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
     let node = Node::start("around", &[]).await;
     let seed = node.client.status().await.unwrap().addresses[0].to_string();
     let home = tempfile::tempdir().unwrap();
-    let look = |arguments: &[&str]| {
+    let probe = |arguments: &[&str]| {
         let mut command = aether(home.path());
         output(command.args(["doctor", "-o", "json", "--preset", "local"]).args(arguments))
     };
-    let found = look(&["--mesh", "around", "--time", "60s", "--seed", &seed]);
+    let found = probe(&["--mesh", "around", "--time", "60s", "--seed", &seed]);
     let diagnosis: Value = serde_json::from_str(&stdout(&found)).unwrap();
     assert_eq!(diagnosis["ok"], true, "{diagnosis}");
     assert!(!data(home.path()).exists());
 
-    // Port 9 of loopback: nobody is there, or nobody that speaks libp2p.
-    let alone = look(&["--time", "100ms", "--seed", "/ip4/127.0.0.1/tcp/9"]);
+    // Nothing listens on loopback port 9, or at least nothing that speaks libp2p.
+    let alone = probe(&["--time", "100ms", "--seed", "/ip4/127.0.0.1/tcp/9"]);
     assert!(failure(&alone, 5).contains("something hinders this node"));
     let diagnosis: Value = serde_json::from_slice(&alone.stdout).unwrap();
     assert_eq!(
@@ -48,7 +48,7 @@ async fn a_node_looks_around_where_none_runs_and_leaves_nothing_behind() {
     let config = home.path().join("c.toml");
     std::fs::write(&config, format!("[network]\nlisten = ['{taken}']\n")).unwrap();
     let config = config.to_str().unwrap();
-    let taken_one = look(&["--config", config, "--time", "100ms"]);
+    let taken_one = probe(&["--config", config, "--time", "100ms"]);
     failure(&taken_one, 5);
     let said = String::from_utf8(taken_one.stdout).unwrap();
     assert!(said.contains(&format!("another program listens on {taken}")), "{said}");

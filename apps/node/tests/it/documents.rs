@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     secured::token,
-    spaces::together,
+    spaces::space_pair,
     support::{Node, Running, failure, http, output, read_line, stderr, stdout, until, within},
 };
 
@@ -43,7 +43,7 @@ async fn history(node: &Node) -> Vec<DocumentChange> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_nodes_write_one_text_and_see_who_wrote_what() {
-    let (first, second) = together("documents").await;
+    let (first, second) = space_pair("documents").await;
     fs::write(first.home.path().join("in.txt"), "one\ntwo\n").unwrap();
     let wrote = doc(&first, &["write", "guests", "notes", "in.txt"]);
     assert!(wrote.status.success(), "{wrote:?}");
@@ -66,7 +66,7 @@ async fn two_nodes_write_one_text_and_see_who_wrote_what() {
     let lines: Vec<_> = table.lines().collect();
     assert!(lines[0].trim().starts_with("TIME") && lines.len() == 3, "{table}");
     assert!(lines[2].contains(&changes[1].change[..16]), "the newest last: {table}");
-    // What was before, by the beginning of a change's hash.
+    // An earlier version, selected by a prefix of a change's hash.
     let before = &changes[0].change[..16];
     let shown = doc(&first, &["show", "guests", "notes", "--at", before]);
     assert_eq!(stdout(&shown), "one\ntwo\n", "{shown:?}");
@@ -79,7 +79,7 @@ async fn two_nodes_write_one_text_and_see_who_wrote_what() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undo_takes_back_what_this_node_wrote_and_nothing_else() {
-    let (first, second) = together("undo").await;
+    let (first, second) = space_pair("undo").await;
     write(&first, "mine\n").await;
     shows(&second, "mine\n").await;
     splice(&second, 5, 0, "yours\n").await;
@@ -96,8 +96,8 @@ async fn an_undo_takes_back_what_this_node_wrote_and_nothing_else() {
     shows(&second, "mine\nyours\n").await;
 }
 
-/// An editor that waits until it may go on, and then does something to its last argument. What it
-/// was given is in the file `opened`, renamed so that it is whole as soon as it is there.
+/// Writes a mock editor that waits for a go-ahead, then applies `does` to its last argument. It
+/// records that argument in the file `opened`, which it creates atomically by a rename.
 fn editor(home: &Path, does: &str) {
     let script = format!(
         "#!/bin/sh\nfor file; do :; done\necho \"$file\" > opening\nmv opening opened\n\
@@ -110,7 +110,7 @@ fn editor(home: &Path, does: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edit_is_merged_with_what_others_type_meanwhile() {
-    let (first, second) = together("edit").await;
+    let (first, second) = space_pair("edit").await;
     write(&first, "one\ntwo\nthree\n").await;
     shows(&second, "one\ntwo\nthree\n").await;
     let home = first.home.path();
@@ -127,14 +127,14 @@ async fn an_edit_is_merged_with_what_others_type_meanwhile() {
     assert!(edit.ended().await.success());
     shows(&second, "ONE\ntwo and a half(here) \nthree\n").await;
     assert!(!Path::new(opened.trim()).exists(), "the file is gone");
-    // Nothing changed, and an editor that fails.
+    // An editor that changes nothing, and one that fails.
     let run = |editor: &str| {
         let mut command = first.aether(&["doc", "edit", "guests", "notes"]);
         output(command.env_remove("VISUAL").env("EDITOR", editor))
     };
     let changes = history(&first).await.len();
     assert_eq!(stderr(&run("sleep 2; true")), "nothing was changed\n");
-    // One with a window of its own, which goes on.
+    // A GUI editor, which keeps running after its command exits.
     let left = failure(&run("true"), 1);
     assert!(left.contains("--wait"), "{left}");
     let file = left.split("kept in ").nth(1).unwrap().split(". If").next().unwrap();
@@ -142,7 +142,7 @@ async fn an_edit_is_merged_with_what_others_type_meanwhile() {
     fs::remove_file(file).unwrap();
     let failed = failure(&run("false"), 1);
     assert!(failed.contains("$EDITOR"), "{failed}");
-    // What was typed before it failed is kept.
+    // Text typed before the editor failed is preserved.
     let failed = failure(&run("sh -c 'echo precious > \"$1\"; exit 3' sh"), 1);
     let path = failed.split("kept in ").nth(1).unwrap().split(": ").next().unwrap();
     assert_eq!(fs::read_to_string(path).unwrap(), "precious\n");
@@ -158,7 +158,7 @@ async fn what_was_typed_is_kept_when_it_can_not_be_merged() {
     let mut command = node.aether(&["doc", "edit", "guests", "notes"]);
     let large = "head -c 5000000 /dev/zero | tr '\\0' x >";
     let edited = output(command.env_remove("VISUAL").env("EDITOR", large));
-    // The redirection is the shell's: the file is its argument.
+    // The shell performs the redirection, with the appended file name as its target.
     let message = failure(&edited, 1);
     let path = message.split("kept in ").nth(1).unwrap().split(';').next().unwrap();
     assert_eq!(fs::metadata(path).unwrap().len(), 5_000_000, "{message}");
@@ -169,7 +169,7 @@ async fn what_was_typed_is_kept_when_it_can_not_be_merged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_prints_what_changes_wherever_it_was_written() {
-    let (first, second) = together("watch").await;
+    let (first, second) = space_pair("watch").await;
     write(&first, "one\ntwo\n").await;
     shows(&second, "one\ntwo\n").await;
     let start = |more: &[&str]| {
@@ -263,7 +263,7 @@ async fn a_wrong_version_and_what_is_too_large_are_refused_with_what_to_do() {
     assert_eq!(beyond.status(), 422);
     assert!(beyond.text().await.unwrap().contains("splice 1 reaches beyond"));
     assert_eq!(text(&node).await, "text", "all or nothing");
-    // More than one edit holds, in a document whose name is no plain word.
+    // More text than fits in one edit, in a document whose name has special characters.
     let long = "0123456789".repeat(15_000);
     let client = &node.client;
     client.write_document("guests", "a/b ?", None, long.clone()).await.unwrap();

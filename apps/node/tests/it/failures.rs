@@ -1,5 +1,5 @@
-//! What goes wrong most often, told so that it can be put right: each names the thing and the way
-//! out, and exits with the documented code.
+//! The most common failures. Each message must name the problem and the fix, and the exit code must
+//! be the documented one.
 
 use std::{
     fs::{self, Permissions},
@@ -85,7 +85,7 @@ fn a_data_folder_that_can_not_be_used() {
     let closed = home.path().join("closed");
     fs::create_dir(&closed).unwrap();
     fs::set_permissions(&closed, Permissions::from_mode(0o500)).unwrap();
-    // Permissions don't hold root back: then /proc, where nobody can make a file, stands in.
+    // Root ignores permissions, so fall back to /proc, where nobody can create a file.
     let folder = match fs::write(closed.join("trial"), "") {
         Err(_) => closed.to_str().unwrap(),
         Ok(()) => "/proc/aether",

@@ -21,7 +21,7 @@ fn done(node: &Node, arguments: &[&str]) -> String {
     stdout(&done).trim().to_owned()
 }
 
-/// The node's state of a group, once it is as wanted.
+/// Waits until the node's state of a group satisfies `wanted`, and returns it.
 async fn agreed(node: &Node, group: &str, wanted: impl Fn(&GroupAgreed) -> bool) -> GroupAgreed {
     let mut last = None;
     let found = tokio::time::timeout(DEADLINE, async {
@@ -38,7 +38,7 @@ async fn agreed(node: &Node, group: &str, wanted: impl Fn(&GroupAgreed) -> bool)
     found.unwrap_or_else(|| panic!("waited in vain, and the last is {last:#?}"))
 }
 
-/// So many connected nodes.
+/// Starts `count` connected nodes.
 async fn nodes(mesh: &str, count: usize) -> Vec<Node> {
     let mut nodes = vec![Node::start(mesh, &[]).await];
     let seed = nodes[0].client.status().await.expect("it runs").addresses[0].to_string();
@@ -48,13 +48,13 @@ async fn nodes(mesh: &str, count: usize) -> Vec<Node> {
     nodes
 }
 
-/// Kills a node with -9, and does something before it runs again.
-async fn killed(nodes: &mut Vec<Node>, at: usize, mesh: &str, seed: &str, before: impl FnOnce()) {
+/// Kills a node with SIGKILL, runs `before`, and restarts the node.
+async fn crash(nodes: &mut Vec<Node>, at: usize, mesh: &str, seed: &str, before: impl FnOnce()) {
     nodes[at].program.signal("KILL");
     nodes[at].program.ended().await;
     before();
     let home = nodes.remove(at).home;
-    // It says where the interface was.
+    // The stale file still has the old API address.
     std::fs::remove_file(data(home.path()).join("api.json")).expect("the node has written it");
     nodes.insert(at, Node::start_in(home, mesh, &["--seed", seed]).await);
 }
@@ -73,7 +73,7 @@ async fn one_node_is_a_group_and_does_all_that_groups_do() {
     let other = failure(&run(&node, &["add", "shop", "tea"]), 1);
     assert!(other.contains("no integer"), "{other}");
 
-    // Of all that try to change one thing one succeeds.
+    // Only one of several competing swaps succeeds.
     done(&node, &["cas", "shop", "lock", "\"ada\"", "--absent"]);
     let taken = failure(&run(&node, &["cas", "shop", "lock", "\"bob\"", "--absent"]), 1);
     assert!(taken.contains("\"ada\" is there, of version 4"), "{taken}");
@@ -89,7 +89,7 @@ async fn one_node_is_a_group_and_does_all_that_groups_do() {
     let some = run(&node, &["scan", "shop", "--limit", "1", "--local"]);
     assert!(stdout(&some).contains("sold") && stderr(&some).contains("--limit"), "{some:?}");
 
-    // A proof is checked without a node, by the ticket alone.
+    // Verifying a proof needs only the ticket, not a node.
     done(&node, &["prove", "shop", &place, "tea.proof"]);
     let verify = |ticket: &str| run(&node, &["verify", "tea.proof", "--ticket", ticket]);
     let early = failure(&verify("group-x"), 1);
@@ -116,11 +116,11 @@ async fn strangers_found_a_group_and_go_on_after_restarts() {
     done(&nodes[1], &["join", &ticket]);
     done(&nodes[4], &["join", &ticket, "--follow"]);
 
-    // Those who have joined and the founder are restarted before all are there.
+    // Restart the founder and the early joiners before all validators have joined.
     let mesh = "group founding";
     let seed = nodes[2].client.status().await.unwrap().addresses[0].to_string();
     for at in [0, 1] {
-        killed(&mut nodes, at, mesh, &seed, || ()).await;
+        crash(&mut nodes, at, mesh, &seed, || ()).await;
     }
     for node in &nodes[2..4] {
         done(node, &["join", &ticket]);
@@ -141,12 +141,12 @@ async fn strangers_found_a_group_and_go_on_after_restarts() {
         assert_eq!(done(node, &["add", "ledger", "count", "--deadline", "60s"]), sum.to_string());
     }
 
-    // One of four may be away; it goes on by itself, and has what it missed.
+    // The group tolerates one of four being down; that node resumes and catches up unaided.
     let follower = nodes.pop().expect("there are five");
     let add = || {
         assert_eq!(done(&follower, &["add", "ledger", "count", "--deadline", "60s"]), "6");
     };
-    killed(&mut nodes, 3, mesh, &seed, add).await;
+    crash(&mut nodes, 3, mesh, &seed, add).await;
     assert_eq!(done(&nodes[3], &["get", "ledger", "count", "--deadline", "60s"]), "6");
     agreed(&nodes[3], "ledger", |agreed| agreed.is_voting).await;
 }
@@ -164,7 +164,7 @@ async fn the_first_ticket_is_good_though_its_founder_is_gone() {
     }
     nodes[0].program.signal("KILL");
     nodes[0].program.ended().await;
-    // It knows nobody but by the ticket.
+    // The late node has no seeds other than those in the ticket.
     let late = Node::start(mesh, &[]).await;
     done(&late, &["join", &ticket]);
     agreed(&late, "books", |agreed| !agreed.is_validator).await;
@@ -253,7 +253,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
         }
     }
 
-    // One is lost for good. Without another the rest is just a quorum, and not to be made less.
+    // One validator is permanently lost. The rest are a bare quorum, so none may be expelled.
     nodes[3].program.signal("KILL");
     nodes[3].program.ended().await;
     agreed(&nodes[1], "club", |it| it.linked.len() == 2).await;
@@ -269,7 +269,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
     let needed = failure(&run(&nodes[4], &["leave", "club"]), 1);
     assert!(needed.contains("aether group expel"), "{needed}");
 
-    // The first ticket is enough to check what others have agreed on since.
+    // The original ticket still verifies commands finalized by a later validator set.
     let place = done(&nodes[4], &["put", "club", "tea", "3", "--deadline", "60s"]);
     done(&nodes[4], &["prove", "club", &place, "tea.proof"]);
     let proved = done(&nodes[4], &["verify", "tea.proof", "--ticket", &ticket]);
@@ -277,7 +277,7 @@ async fn one_validator_becomes_four_and_a_dead_one_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_are_told_in_their_order_and_refusals_say_what_to_do() {
+async fn changes_are_reported_in_their_order_and_refusals_say_what_to_do() {
     let node = Node::start("group events", &[]).await;
     let new = NewGroup { name: "g".into(), validators: 1, allow: vec![] };
     node.client.create_group(&new).await.unwrap();

@@ -1,6 +1,6 @@
 //! `aether ledger`, and the routes behind it.
 
-mod club;
+mod lifecycle;
 mod payments;
 
 use std::{path::Path, process::Stdio};
@@ -73,7 +73,7 @@ async fn coins_and_tokens_change_hands_and_anybody_can_check_it() {
     assert!(other.contains("is governed by"), "{other}");
     done(&node, &["call", "coins", upgrade]);
 
-    // The ticket is enough to check what an account has.
+    // The ticket suffices to verify an account's balance.
     done(&node, &["prove", "coins", "ada", "ada.proof"]);
     let proved = done(&node, &["verify", "ada.proof", "--ticket", &ticket]);
     assert!(proved.contains("40 coins") && proved.contains(&ada), "{proved}");
@@ -109,7 +109,7 @@ async fn who_has_coins_at_stake_votes() {
     let voters = async || one.client.ledger("coins").await.unwrap().validators.len();
     within("another votes", async {
         while voters().await < 2 {
-            // Others vote from some block on.
+            // Produce blocks until the new validator set takes effect.
             done(&one, &["send", "coins", "main", "1"]);
         }
     })
@@ -148,7 +148,7 @@ async fn two_keep_a_ledger_and_go_on_after_a_restart() {
     assert_eq!(done(&one, &["balance", "coins", "--deadline", "60s"]), "3");
     one.program.signal("KILL");
     one.program.ended().await;
-    // Without a quorum nothing can be signed, so it is certain that nothing is paid.
+    // Without a quorum nothing gets signed, so the payment definitely isn't made.
     let pay = ["send", "coins", &to, "4", "--from", "ada", "--deadline"];
     let alone = failure(&run(&two, &[&pay[..], &["1s"]].concat()), 1);
     assert!(alone.contains("nothing was done"), "{alone}");
@@ -162,8 +162,8 @@ fn id(hash: aether_core::Hash) -> aether_ledger::TransactionId {
     aether_ledger::TransactionId(hash)
 }
 
-/// A ledger to play with, in a folder below a home.
-async fn play(home: &Path, more: &[&str]) -> (Running, Value) {
+/// Starts a development ledger in a folder under `home`.
+async fn dev_ledger(home: &Path, more: &[&str]) -> (Running, Value) {
     let mut command = aether(home);
     command.args(["ledger", "dev", "--api", "127.0.0.1:0", "-o", "json"]).args(more);
     let mut program = Running::start(command.stdout(Stdio::piped()));
@@ -174,8 +174,10 @@ async fn play(home: &Path, more: &[&str]) -> (Running, Value) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_kept() {
     let home = tempfile::tempdir().unwrap();
-    let (mut program, told) = play(home.path(), &["--data", "kept", "--accounts", "2"]).await;
-    let names: Vec<_> = told["accounts"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
+    let (mut program, printed) =
+        dev_ledger(home.path(), &["--data", "kept", "--accounts", "2"]).await;
+    let names: Vec<_> =
+        printed["accounts"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
     assert_eq!(names, ["alice", "bob"]);
     let ask = |arguments: &[&str]| {
         let mut command = aether(home.path());
@@ -187,8 +189,9 @@ async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_ke
     program.signal("INT");
     assert!(program.ended().await.success());
 
-    let (mut program, again) = play(home.path(), &["--data", "kept", "--accounts", "2"]).await;
-    assert_eq!(again["ledger"], told["ledger"]);
+    let (mut program, again) =
+        dev_ledger(home.path(), &["--data", "kept", "--accounts", "2"]).await;
+    assert_eq!(again["ledger"], printed["ledger"]);
     assert_eq!(stdout(&ask(&["balance", "dev", "bob"])).trim(), "1000005");
     program.signal("INT");
     assert!(program.ended().await.success());
@@ -196,15 +199,15 @@ async fn a_ledger_to_play_with_is_the_same_for_a_seed_and_goes_on_where_it_is_ke
     other.args(["ledger", "dev", "--data", "kept", "--seed", "other"]);
     assert!(failure(&output(&mut other), 1).contains("another --seed"));
 
-    let (_elsewhere, other) = play(home.path(), &["--seed", "other"]).await;
-    assert_ne!(other["ledger"], told["ledger"]);
-    assert_ne!(other["accounts"][0]["address"], told["accounts"][0]["address"]);
+    let (_elsewhere, other) = dev_ledger(home.path(), &["--seed", "other"]).await;
+    assert_ne!(other["ledger"], printed["ledger"]);
+    assert_ne!(other["accounts"][0]["address"], printed["accounts"][0]["address"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     let home = tempfile::tempdir().unwrap();
-    let (_program, told) = play(home.path(), &["--data", "kept"]).await;
+    let (_program, printed) = dev_ledger(home.path(), &["--data", "kept"]).await;
     let command = |arguments: &[&str]| {
         let mut command = aether(home.path());
         command.env("AETHER_DATA", "kept").env("AETHER_PASSWORD", "dev");
@@ -231,7 +234,7 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
         let answer = http.post(&url).body(body).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     };
-    let bob = told["accounts"][1]["address"].as_str().unwrap();
+    let bob = printed["accounts"][1]["address"].as_str().unwrap();
     assert_eq!(get("aeth1tea".to_owned()).await.0, 400);
     let given = get(format!("to={bob}\r\n")).await;
     assert!(given.0 == 200 && given.1.contains("7 coins"), "{given:?}");
@@ -240,11 +243,11 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocks_and_payments_are_told_as_they_come_and_can_be_read_later() {
+async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let home = tempfile::tempdir().unwrap();
-    let (_program, told) = play(home.path(), &["--data", "kept"]).await;
-    let client = Client::new(told["api"].as_str().unwrap()).unwrap();
-    let bob: Address = told["accounts"][1]["address"].as_str().unwrap().parse().unwrap();
+    let (_program, printed) = dev_ledger(home.path(), &["--data", "kept"]).await;
+    let client = Client::new(printed["api"].as_str().unwrap()).unwrap();
+    let bob: Address = printed["accounts"][1]["address"].as_str().unwrap().parse().unwrap();
     let begun = client.ledgers().await.unwrap().ledgers.remove(0);
     let mut payments = client.payment_events("dev", &bob, None).await.unwrap();
     let mut blocks = client.ledger_events("dev", Some(begun.height)).await.unwrap();
@@ -262,7 +265,7 @@ async fn blocks_and_payments_are_told_as_they_come_and_can_be_read_later() {
         assert_eq!((payment.id, payment.amount, payment.to), (id, amount, bob));
         heights.push(payment.height);
     }
-    // Each block once, in order, and those with the payments among them.
+    // Each block arrives once and in order, including those with the payments.
     let mut last = begun.height;
     while last < heights[1] {
         let block = within("a block", blocks.next()).await.unwrap().unwrap();
@@ -272,7 +275,7 @@ async fn blocks_and_payments_are_told_as_they_come_and_can_be_read_later() {
         );
         last += 1;
     }
-    // Whoever comes back behind a payment is told of those after it.
+    // A client that resumes after a payment receives the later ones.
     let mut rest = client.payment_events("dev", &bob, Some(heights[0])).await.unwrap();
     assert_eq!(within("a payment", rest.next()).await.unwrap().unwrap().amount, 6);
 
@@ -290,10 +293,10 @@ async fn blocks_and_payments_are_told_as_they_come_and_can_be_read_later() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let home = tempfile::tempdir().unwrap();
-    // More than JavaScript can count.
+    // An amount beyond JavaScript's safe integer range.
     let coins = (1_u64 << 53) + 1;
     let more = ["--data", "kept", "--accounts", "2", "--coins", &coins.to_string()];
-    let (_program, told) = play(home.path(), &more).await;
+    let (_program, printed) = dev_ledger(home.path(), &more).await;
     let ask = |arguments: &[&str]| {
         let mut command = aether(home.path());
         command.env("AETHER_DATA", "kept").env("AETHER_PASSWORD", "dev");
@@ -313,8 +316,8 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
         assert_eq!(send("5", wrong).status.code(), Some(2), "{wrong:?}");
     }
 
-    let client = Client::new(told["api"].as_str().unwrap()).unwrap();
-    let [alice, bob] = [0, 1].map(|at| told["accounts"][at]["address"].as_str().unwrap());
+    let client = Client::new(printed["api"].as_str().unwrap()).unwrap();
+    let [alice, bob] = [0, 1].map(|at| printed["accounts"][at]["address"].as_str().unwrap());
     let account = client.url().to_owned() + "/v1/ledgers/dev/accounts/" + bob;
     let get = async |url: String| -> Value {
         let answer = crate::support::http().get(url).send().await.unwrap();
@@ -323,7 +326,7 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let known = get(account.clone()).await;
     let has = coins + 10;
     assert_eq!((&known["coins"], &known["coins_text"]), (&has.into(), &has.to_string().into()));
-    // A call can be given as it is told.
+    // A call is accepted in the same form in which it is printed.
     let half = (coins - 10).to_string();
     let call = format!(r#"{{"pay": {{"to": [["{bob}", "{half}"]]}}}}"#);
     let paid = ask(&["call", "dev", &call, "--from", "alice"]);
@@ -338,13 +341,13 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let schemas = get(format!("{}/v1/openapi.json", client.url())).await;
     let coins_text = &schemas["components"]["schemas"]["LedgerCoins"]["properties"]["coins_text"];
     assert_eq!(coins_text["type"], "string", "{coins_text}");
-    // What would be left out is refused: these would pay coins instead of tokens, or another sum.
+    // Lossy input is rejected: these calls would pay coins instead of tokens, or another amount.
     for wrong in [
         format!(r#"{{"pay": {{"of": "TEA", "to": [["{alice}", 1]]}}}}"#),
         format!(r#"{{"pay": {{"to": [["{alice}", 1.5]]}}}}"#),
         format!(r#"{{"pay": {{"to": [["{alice}", "1,000"]]}}}}"#),
         format!(r#"{{"pay": {{"to": [["{alice}", "+1"]]}}}}"#),
-        // Held until some day in 1970.
+        // An escrow that expires in 1970.
         format!(
             r#"{{"hold": {{"payer": "{bob}", "payee": "{alice}", "amount": 1,
                 "until": 1800000000}}}}"#
@@ -358,7 +361,7 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn programs_that_pay_at_once_from_one_account_all_do() {
     let home = tempfile::tempdir().unwrap();
-    let (_program, _) = play(home.path(), &["--data", "kept", "--accounts", "2"]).await;
+    let (_program, _) = dev_ledger(home.path(), &["--data", "kept", "--accounts", "2"]).await;
     let command = |arguments: &[&str]| {
         let mut command = aether(home.path());
         command.env("AETHER_DATA", "kept").env("AETHER_PASSWORD", "dev");

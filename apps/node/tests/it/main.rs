@@ -1,4 +1,4 @@
-//! The program itself: what it does, and what it says when it can't.
+//! End-to-end tests of the `aether` program: its behaviour and its error messages.
 
 mod api;
 mod archives;
@@ -8,10 +8,11 @@ mod doctor;
 mod documents;
 mod failures;
 mod groups;
+mod http_compat;
 mod ledgers;
-mod manners;
 mod pmaps;
 mod presence;
+mod released;
 mod repair;
 mod run;
 mod secured;

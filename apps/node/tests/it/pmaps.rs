@@ -22,7 +22,7 @@ async fn status(node: &Node) -> PmapStatus {
     node.client.pmap_status("ages").await.expect("it is there")
 }
 
-/// Waits until these nodes are all members, and hold what they own.
+/// Waits until all these nodes are members and store the partitions that they own.
 async fn settled(nodes: &[&Node]) {
     until("all to hold what they own", || async {
         let mut views = Vec::new();
@@ -39,7 +39,7 @@ async fn settled(nodes: &[&Node]) {
     .await;
 }
 
-/// Two nodes that serve a map of eight partitions, of two owners each.
+/// Starts two nodes that serve a map of eight partitions, with two owners each.
 async fn serving(mesh: &str) -> (Node, Node) {
     let (first, second) = Node::pair(mesh).await;
     let created = run(&first, &["create", "ages", "--partitions", "8", "--replicas", "2"]);
@@ -55,7 +55,7 @@ async fn serving(mesh: &str) -> (Node, Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_member_is_given_all_nodes_read() {
     let (first, second) = serving("pmaps").await;
-    // A third takes part and holds nothing.
+    // A third node joins without storing anything.
     let seed = first.client.status().await.unwrap().addresses[0].to_string();
     let third = Node::start("pmaps", &["--seed", &seed]).await;
     let ticket = done(&second, &["ticket", "ages"]);
@@ -70,7 +70,7 @@ async fn what_one_member_is_given_all_nodes_read() {
         let call = PmapCall { level: Level::Quorum, ..PmapCall::default() };
         third.client.put_pmap("ages", key, &json!(key), call).await.unwrap();
     }
-    // Pages go through all partitions.
+    // Pagination covers all partitions.
     let lines = done(&third, &["scan", "ages", "-o", "json"]);
     let mut scanned: Vec<String> = lines
         .lines()
@@ -111,7 +111,7 @@ async fn a_member_that_was_restarted_serves_and_one_that_retires_hands_over() {
     assert!(late.contains("1 of the 2 owners") && late.contains("lower level"), "{late}");
     assert_eq!(done(&first, &["get", "ages", "guest 1", "--level", "one"]), "1\n");
 
-    // Nobody tells it to serve.
+    // The restarted node resumes serving without being asked.
     let seed = first.client.status().await.unwrap().addresses[0].to_string();
     let second = Node::start_in(second.home, "pmap restart", &["--seed", &seed]).await;
     let all = ["get", "ages", "guest 1", "--level", "all", "--deadline", "60s"];
@@ -139,7 +139,7 @@ async fn who_won_t_come_back_is_taken_from_the_members() {
     done(&first, &["expel", "ages", &peer]);
     settled(&[&first]).await;
     assert_eq!(done(&first, &["get", "ages", "ada", "--level", "all"]), "36\n");
-    // The map goes with the space of its settings.
+    // Closing the space that holds the map's settings closes the map too.
     assert!(output(&mut first.aether(&["space", "close", "ages"])).status.success());
     let closed = failure(&run(&first, &["get", "ages", "ada"]), 1);
     assert!(closed.contains("closed"), "{closed}");

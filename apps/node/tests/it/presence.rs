@@ -7,13 +7,13 @@ use serde_json::json;
 
 use crate::{
     secured::token,
-    spaces::together,
+    spaces::space_pair,
     support::{Node, Running, failure, http, output, read_line, stderr, stdout, until, within},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_at_a_document_is_shown_with_what_they_say() {
-    let (first, second) = together("presence").await;
+    let (first, second) = space_pair("presence").await;
     let peer = first.client.status().await.unwrap().peer;
     let mut events = second.client.watch_presence("guests", "notes").await.unwrap();
     first.client.say_presence("guests", "notes", &json!({ "at": 3 })).await.unwrap();
@@ -27,7 +27,7 @@ async fn who_is_at_a_document_is_shown_with_what_they_say() {
     first.client.clear_presence("guests", "notes").await.unwrap();
     assert_eq!(next().await, PresenceEvent::Gone { peer });
 
-    // At the prompt: what is said while the command runs, by text or JSON, until it ends.
+    // On the command line, the state (text or JSON) is announced until the command exits.
     let arguments = ["doc", "presence", "guests", "notes", "--say", "reading", "--count", "1"];
     let mut reader = Running::start(&mut first.aether(&arguments));
     assert_eq!(next().await, says(json!("reading")));
@@ -63,7 +63,7 @@ async fn what_is_too_large_is_refused_and_readers_say_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_document_is_copied_without_its_history() {
-    let (first, second) = together("copies").await;
+    let (first, second) = space_pair("copies").await;
     for text in ["one\n", "one\ntwo\n", "two\n"] {
         first.client.write_document("guests", "notes", None, text.to_owned()).await.unwrap();
     }

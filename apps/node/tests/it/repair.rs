@@ -1,4 +1,4 @@
-//! Damage to a node's disk, by the real program: it is named, repaired, and what is lost comes from
+//! End-to-end tests for disk corruption: it is reported and repaired, and lost data is fetched from
 //! another node.
 
 use std::{fs, path::Path};
@@ -6,11 +6,11 @@ use std::{fs, path::Path};
 use serde_json::{Value, json};
 
 use crate::{
-    spaces::together,
+    spaces::space_pair,
     support::{Node, aether, failure, output, stderr, stdout, until},
 };
 
-/// Flips a bit in the middle of what a file holds.
+/// Flips a bit in the middle of a file's content.
 fn flip(file: &Path) {
     let mut bytes = fs::read(file).expect("it is there");
     let end = bytes.iter().rposition(|byte| *byte > 0).map_or(1, |at| at + 1);
@@ -25,7 +25,7 @@ async fn state(node: &Node) -> (String, Option<String>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_node() {
-    let (first, mut second) = together("repair").await;
+    let (first, mut second) = space_pair("repair").await;
     let seed = first.client.status().await.unwrap().addresses[0].to_string();
     for round in 0..20_u32 {
         let put = (0..100).map(|n| (format!("key {n}"), json!([round, "x".repeat(100)])));
@@ -37,7 +37,7 @@ async fn what_a_disk_has_damaged_is_named_and_repaired_and_comes_from_another_no
     let running = failure(&output(&mut second.aether(&["repair"])), 1);
     assert!(running.contains("open already: stop the other process"), "{running}");
 
-    // The journal; then the file by which the engine knows its own.
+    // Corrupt the journal, then the engine's version file.
     for (round, damaged) in ["engine/0.jnl", "engine/version"].into_iter().enumerate() {
         second.program.signal("TERM");
         second.program.ended().await;
@@ -88,7 +88,7 @@ async fn a_repair_that_was_interrupted_is_finished() {
     node.program.signal("TERM");
     node.program.ended().await;
     let data = node.data();
-    // As it is between the two renamings.
+    // Simulate a crash between the two renames.
     fs::rename(data.join("store"), data.join("store.repaired")).unwrap();
     let run = ["run", "--preset", "local", "--api", "127.0.0.1:0"];
     let refused = failure(&output(aether(node.home.path()).args(run)), 1);
@@ -99,8 +99,8 @@ async fn a_repair_that_was_interrupted_is_finished() {
     let Node { home, .. } = node;
     let mut node = Node::start_in(home, "interrupted", &[]).await;
     assert!(node.client.space("guests", false).await.is_ok());
-    // One that was killed while it made the new store has left a part of that, which counts for
-    // nothing, whatever becomes of the old one.
+    // A repair that was killed midway leaves a partial new store. That store is never used,
+    // whatever happens to the old one.
     node.program.signal("TERM");
     node.program.ended().await;
     fs::rename(data.join("store"), data.join("store.repairing")).unwrap();

@@ -1,4 +1,4 @@
-//! Nodes that run, and the commands that talk to them.
+//! Running nodes, and the commands that connect to them.
 
 use std::{
     fs,
@@ -71,7 +71,7 @@ async fn status_and_peers_are_shown_as_json_and_as_tables() {
     assert!(table.contains("shown") && table.contains(alice.client.url()));
     let key = stdout(&output(&mut alice.aether(&["key", "show"])));
     assert_eq!(key.trim(), status["peer"].as_str().unwrap());
-    // Another home finds the node by its URL.
+    // A command with another home folder reaches the node by its URL.
     let mut elsewhere = bob.aether(&["status", "-o", "json"]);
     let elsewhere = output(elsewhere.env("AETHER_API", alice.client.url()));
     assert_eq!(serde_json::from_str::<Value>(&stdout(&elsewhere)).unwrap()["peer"], status["peer"]);
@@ -103,7 +103,7 @@ async fn a_signal_stops_the_node_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_node_is_told_from_none_and_starts_again() {
+async fn a_dead_node_is_distinguished_from_none_and_starts_again() {
     let mut node = Node::start("dead", &[]).await;
     let peer = node.client.status().await.unwrap().peer;
     node.program.signal("KILL");
@@ -117,7 +117,7 @@ async fn a_dead_node_is_told_from_none_and_starts_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_end_as_they_are_told() {
+async fn readers_stop_as_requested() {
     let node = Node::start("readers", &[]).await;
     let waited = ["topic", "subscribe", "t", "--timeout", "100ms"];
     assert!(output(&mut node.aether(&waited)).status.success());

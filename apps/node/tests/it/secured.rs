@@ -1,4 +1,4 @@
-//! Who may use the interface, and how it is kept from others.
+//! Authentication and transport security of the API.
 
 mod tls;
 mod tokens;
@@ -10,7 +10,7 @@ use std::{
 
 use crate::support::{aether, data, output, stderr, stdout};
 
-/// A token of the interface of the node in this home, as text.
+/// Issues an API token for the node in this home folder.
 pub(crate) fn token(home: &Path, role: &str) -> String {
     let made = output(aether(home).args(["api", "token", "--role", role]));
     assert!(made.status.success(), "{}", stderr(&made));
@@ -18,13 +18,13 @@ pub(crate) fn token(home: &Path, role: &str) -> String {
     stdout(&made).trim().to_owned()
 }
 
-/// What a command says that is run elsewhere, and knows of the node what these flags say.
+/// Runs a command in a fresh home folder, so that it knows the node only from its flags.
 fn elsewhere(arguments: &[&str]) -> Output {
     let home = tempfile::tempdir().expect("there is room");
     output(aether(home.path()).args(arguments))
 }
 
-/// The file in which a node keeps the certificate that it made itself.
+/// Returns the path of a node's self-signed certificate.
 fn own_certificate(home: &Path) -> PathBuf {
     data(home).join("api-tls.pem")
 }

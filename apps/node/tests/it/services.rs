@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Node, failure, output, stdout, until};
 
-/// A program that serves, in the node's mesh.
+/// Starts an embedded node that runs a service in the node's mesh.
 async fn serving(mesh: &str, node: &Node) -> aether_mesh::Node {
     let seed = &node.client.status().await.expect("it runs").addresses[0];
     let program = aether_mesh::Node::builder(Preset::Local).mesh(mesh).seed(seed);
@@ -28,7 +28,7 @@ async fn serving(mesh: &str, node: &Node) -> aether_mesh::Node {
     program
 }
 
-// The program's node goes on while commands are waited for.
+// Multi-threaded, so that the embedded node keeps running while the test blocks on commands.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_are_listed_and_called() {
     let node = Node::start("service calls", &[]).await;

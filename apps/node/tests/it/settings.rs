@@ -1,4 +1,4 @@
-//! `aether config` and `aether key`, and which source of settings wins.
+//! `aether config`, `aether key`, and the precedence of settings.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -48,7 +48,7 @@ async fn a_flag_wins_over_a_variable_over_the_file() {
     let file = home.path().join(".config/aether/config.toml");
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(&file, "mesh = \"file\"\n[roles]\nrelay = true\n").unwrap();
-    // The harness gives --mesh; the role is the file's.
+    // The harness passes --mesh; the role comes from the file.
     let node = Node::start_in(home, "flag", &["--rendezvous"]).await;
     let status = node.client.status().await.unwrap();
     assert_eq!(status.mesh.name, "flag");

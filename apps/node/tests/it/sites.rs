@@ -1,4 +1,4 @@
-//! `aether cdn`: a site that is served while its node is killed again and again.
+//! `aether cdn`: serving a site while its node is repeatedly killed.
 
 use std::{
     fs,
@@ -13,16 +13,16 @@ use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::support::{Node, data, failure, http, output, stdout};
 
-/// How often the node is killed. `AETHER_KILLS` says another number.
+/// The number of times that the node is killed, unless `AETHER_KILLS` overrides it.
 const KILLS: usize = 4;
 
-/// What is at a path: small at some, and large at others.
+/// Returns the content of a page: small for some paths, large for others.
 fn page(path: &str) -> String {
     let times = if path.ends_with('0') { 40_000 } else { 10 };
     format!("{path}\n").repeat(times)
 }
 
-/// A web server in this process, and how often it was asked.
+/// Starts an in-process web server, and returns its URL and request counter.
 async fn origin(tasks: &mut JoinSet<()>) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it listens"));
@@ -33,7 +33,7 @@ async fn origin(tasks: &mut JoinSet<()>) -> (String, Arc<AtomicUsize>) {
         ([("cache-control", "max-age=3600"), ("surrogate-key", "all")], page(uri.path()))
     };
     tasks.spawn(async move {
-        // It ends with the test.
+        // The server stops with the test.
         let _ = axum::serve(listener, Router::new().fallback(answer)).await;
     });
     (url, asked)
@@ -61,14 +61,14 @@ async fn a_killed_edge_comes_back_with_what_it_had() {
         for number in 0..40 {
             get(&site, number).await.unwrap();
         }
-        // What came last may not be on disk yet; what came before the last kill is.
+        // The latest responses may not be on disk yet, but those from before the last kill are.
         let before = asked.load(Ordering::Relaxed);
         let mut hits = 0;
         for number in 0..40 {
             hits += usize::from(get(&site, number).await.unwrap());
         }
         assert_eq!((hits, asked.load(Ordering::Relaxed)), (40, before), "after {kill} kills");
-        // It is killed while it stores more.
+        // Kill the node while it is caching more pages.
         let storing = async {
             for number in 100 * (kill + 1).. {
                 if get(&site, number).await.is_err() {
@@ -83,7 +83,7 @@ async fn a_killed_edge_comes_back_with_what_it_had() {
         tokio::join!(storing, killed);
         let Node { program, home, .. } = node;
         drop(program);
-        // It says where the killed one was.
+        // The stale file still has the killed node's address.
         fs::remove_file(data(home.path()).join("api.json")).unwrap();
         node = Node::start_in(home, "a site", &flags).await;
         site = node.client.site(None).await.unwrap().url;
@@ -169,7 +169,7 @@ async fn a_node_serves_several_sites() {
     };
     assert_eq!(get("blog.example").await, (200, page("/a")));
     assert_eq!(get("other.example").await.0, 502, "the first has no source yet");
-    // The blog keeps what it has when the first forgets all.
+    // Purging the first site leaves the blog's cache intact.
     let purged = output(&mut node.aether(&["cdn", "purge", "--all"]));
     assert!(stdout(&purged).ends_with("; 0 stored responses are forgotten\n"), "{purged:?}");
     let none = failure(&output(&mut node.aether(&["cdn", "status", "--host", "nowhere"])), 1);

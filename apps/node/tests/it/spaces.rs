@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::support::{Node, failure, http, output, stderr, stdout, until, within};
 
-/// Two nodes in a space, and its name.
-pub(crate) async fn together(mesh: &str) -> (Node, Node) {
+/// Starts two nodes that share a space named `guests`.
+pub(crate) async fn space_pair(mesh: &str) -> (Node, Node) {
     let (first, second) = Node::pair(mesh).await;
     let done = output(&mut first.aether(&["space", "create", "guests"]));
     assert!(done.status.success(), "{done:?}");
@@ -25,7 +25,7 @@ async fn value(node: &Node, key: &str) -> Option<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_node_puts_another_gets() {
-    let (first, second) = together("maps").await;
+    let (first, second) = space_pair("maps").await;
     let run = |node: &Node, arguments: &[&str]| {
         let arguments = [&["map"], arguments].concat();
         output(&mut node.aether(&arguments))
@@ -111,7 +111,7 @@ async fn a_file_is_imported_whole_or_not_at_all_and_so_is_a_map_exported() {
     assert_eq!(stderr(&done), "1 keys put\n");
     let row = "{\"age\":36,\"email\":\"ada@example.org\"}\n";
     assert_eq!(stdout(&run(&["get", "s", "m", "ada@example.org"])), row);
-    // It has a value that is no text, so there is no file, and no part of one.
+    // One value isn't text, so the export fails and leaves no file, not even a partial one.
     failure(&run(&["export", "s", "m", "out.csv", "--text"]), 1);
     let names = std::fs::read_dir(node.home.path()).unwrap().map(|it| it.unwrap().file_name());
     let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
@@ -119,7 +119,7 @@ async fn a_file_is_imported_whole_or_not_at_all_and_so_is_a_map_exported() {
     assert_eq!(names, [".local", "cut.csv", "cut.jsonl", "members.txt"]);
 }
 
-/// Keys that URLs, shells, terminals and tables are hard on.
+/// Keys that are tricky for URLs, shells, terminals and tables.
 const KEYS: [&str; 14] = [
     " ", " ada ", "a/b", "%2F", "a?b#c", "+", "=1", "'", "\t", "a\nb", "\u{e9}", "e\u{301}", "007",
     "A",
@@ -208,7 +208,7 @@ async fn a_watch_goes_on_where_it_ended() {
     let MapEvent::Begun { position: begin } = begun else { panic!("{begun:?}") };
     node.client.write_map(&space, "m", &batch(&["a", "b"])).await.unwrap();
     node.client.write_map(&space, "m", &batch(&["c"])).await.unwrap();
-    // The ids are what a browser would send when it comes back.
+    // A browser sends these event ids when it reconnects.
     let url = format!("{}/v1/spaces/{space}/events/m", node.client.url());
     let request = http().get(url).header("last-event-id", begin);
     let mut response = request.send().await.unwrap();
@@ -219,7 +219,7 @@ async fn a_watch_goes_on_where_it_ended() {
     }
     let ids: Vec<u64> =
         text.lines().filter_map(|line| line.strip_prefix("id: ")?.parse().ok()).collect();
-    // Of a and b, written together, the first has the id from before: both come again behind it.
+    // Keys a and b were written together, so a has the previous id: resuming replays both.
     assert_eq!(ids, [begin, begin, begin + 1, begin + 2], "{text}");
     let mut rest = node.client.watch_map(&space, "m", Some(begin + 1)).await.unwrap();
     within("the begin", rest.next()).await.unwrap().unwrap();
@@ -252,7 +252,7 @@ async fn who_is_granted_a_role_reads_and_writes_until_it_is_taken_back() {
     assert!(run(&second, &["map", "put", "guests", "ages", "bob", "42"]).status.success());
     until("the other's value", || async { value(&first, "bob").await.is_some() }).await;
     assert!(run(&first, &["space", "expel", "guests", &peer]).status.success());
-    // It isn't told that it was removed, and what it writes from now on nobody takes.
+    // The expelled node isn't notified, and no peer accepts its later writes.
     run(&second, &["map", "put", "guests", "ages", "eve", "1"]);
     assert!(run(&first, &["map", "put", "guests", "ages", "late", "2"]).status.success());
     let again = run(&first, &["space", "grant", "guests", &peer, "reader"]);

@@ -1,4 +1,4 @@
-//! What all tests here share: the real program in a folder of its own, on free ports.
+//! Shared test helpers, which run the real program in its own folder, on free ports.
 
 use std::{
     future::Future,
@@ -12,10 +12,10 @@ use aether_node::{ApiFile, Client};
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 use tempfile::TempDir;
 
-/// A deadline that only a defect reaches.
+/// A deadline that only a bug exceeds.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Waits for a future, and says what was waited for if it doesn't come.
+/// Awaits a future, and panics with `what` if it exceeds the deadline.
 pub(crate) async fn within<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(DEADLINE, future).await {
         Ok(output) => output,
@@ -37,7 +37,7 @@ where
     .await;
 }
 
-/// The program, in a home of its own and without the tester's variables.
+/// Returns a command for the program, with its own home folder and without the user's variables.
 pub(crate) fn aether(home: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_aether"));
     for (name, _) in std::env::vars_os() {
@@ -50,7 +50,7 @@ pub(crate) fn aether(home: &Path) -> Command {
     command
 }
 
-/// A plain HTTP client that needs nothing of this machine, no certificates to trust either.
+/// Returns a plain HTTP client that needs nothing from this machine, not even root certificates.
 pub(crate) fn http() -> reqwest::Client {
     let provider = aws_lc_rs::default_provider().into();
     let tls = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -60,7 +60,7 @@ pub(crate) fn http() -> reqwest::Client {
     http.build().expect("all of that can be had")
 }
 
-/// Runs the program to its end.
+/// Runs the program to completion.
 pub(crate) fn output(command: &mut Command) -> Output {
     command.output().expect("the program starts")
 }
@@ -73,7 +73,7 @@ pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).expect("the output is UTF-8")
 }
 
-/// Asserts that the program failed with this code and one plain message, and gives the message.
+/// Asserts that the program failed with this code and one plain message, and returns the message.
 pub(crate) fn failure(output: &Output, code: i32) -> String {
     let message = stderr(output);
     assert_eq!(output.status.code(), Some(code), "{message}");
@@ -82,7 +82,7 @@ pub(crate) fn failure(output: &Output, code: i32) -> String {
     message
 }
 
-/// A running program that ends with the test.
+/// A running program, killed on drop.
 pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {
@@ -97,14 +97,14 @@ impl Running {
         Self(command.spawn().expect("the program starts"))
     }
 
-    /// Sends a signal by the system's own tool: the standard library has only the hardest one.
+    /// Sends a signal with the `kill` tool, since the standard library only offers SIGKILL.
     pub(crate) fn signal(&self, name: &str) {
         let pid = self.0.id().to_string();
         let sent = Command::new("kill").args(["-s", name, &pid]).status();
         assert!(sent.expect("kill is there").success());
     }
 
-    /// Waits for the end.
+    /// Waits for the program to exit.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         within("the program to end", async {
             loop {
@@ -117,7 +117,7 @@ impl Running {
         .await
     }
 
-    /// Its standard output, line by line.
+    /// Returns a line reader for the program's stdout.
     pub(crate) fn lines(&mut self) -> BufReader<ChildStdout> {
         BufReader::new(self.0.stdout.take().expect("the output is piped"))
     }
@@ -129,7 +129,7 @@ impl Running {
     }
 }
 
-/// Reads one line of a program's output, away from the runtime.
+/// Reads one line of a program's output without blocking the runtime.
 pub(crate) async fn read_line(
     mut from: BufReader<ChildStdout>,
 ) -> (String, BufReader<ChildStdout>) {
@@ -149,7 +149,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node of the mesh with this name, with more flags.
+    /// Starts a node in the named mesh, with additional flags.
     pub(crate) async fn start(mesh: &str, flags: &[&str]) -> Self {
         Self::start_in(tempfile::tempdir().expect("there is room"), mesh, flags).await
     }
@@ -174,14 +174,14 @@ impl Node {
             }
         })
         .await;
-        // What it logs from now on is read, so that it never waits for room in the pipe.
+        // Drain the rest of the log, so that the node never blocks on a full pipe.
         let mut log = program.0.stderr.take().expect("piped");
         std::thread::spawn(move || std::io::copy(&mut log, &mut std::io::sink()));
         let client = file.client().expect("the file names the interface");
         Self { program, client, home }
     }
 
-    /// Two connected nodes, each listing the other as a member.
+    /// Starts two connected nodes, each listing the other as a member.
     pub(crate) async fn pair(mesh: &str) -> (Self, Self) {
         let first = Self::start(mesh, &[]).await;
         let seed = first.client.status().await.expect("it runs").addresses[0].to_string();
@@ -196,7 +196,7 @@ impl Node {
         (first, second)
     }
 
-    /// A command for this node.
+    /// Returns a command that targets this node.
     pub(crate) fn aether(&self, arguments: &[&str]) -> Command {
         let mut command = aether(self.home.path());
         command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -1,4 +1,4 @@
-//! Programs that share a node, and what a node can't fulfil.
+//! Topics: several clients that share a node, and requests that a node can't fulfil.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -81,7 +81,7 @@ async fn who_publishes_more_than_fits_hears_that_nobody_reads() {
     let lines = futures::stream::iter(lines.collect::<Vec<_>>());
     let failed = within("the answer", node.client.publish("t", lines, 0, Duration::ZERO)).await;
     let Err(ClientError::Refused(problem)) = failed else { panic!("{failed:?}") };
-    // 4 MiB fit.
+    // The node buffers 4 MiB.
     assert_eq!((problem.status, problem.published), (504, Some(69)), "{problem:?}");
     assert!(problem.detail.contains("nobody reads it"), "{problem:?}");
 }

@@ -1,26 +1,26 @@
-//! Whether scripts can trust what commands that write say, and how they end.
+//! Checks that scripts can trust the output and exit codes of commands that write.
 
 use std::{ffi::OsStr, io::Write as _, os::unix::ffi::OsStrExt as _, process::Stdio};
 
 use crate::support::{Node, Running, aether, failure, output, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_publishes_the_rest_is_told_where_it_begins() {
+async fn a_partial_publish_reports_where_to_resume() {
     let node = Node::start("writes topic", &[]).await;
     let mut command = node.aether(&["topic", "publish", "news"]);
     let mut program = command.stdin(Stdio::piped()).spawn().unwrap();
     let mut input = program.stdin.take().unwrap();
     let lines = format!("one\ntwo\n{}\nfour\n", "long".repeat(200_000));
-    // It may end before it has read all.
+    // The program may exit before reading all input.
     let _ = input.write_all(lines.as_bytes());
     drop(input);
-    let said = failure(&program.wait_with_output().unwrap(), 1);
-    assert!(said.contains("2 published, and no more"), "{said}");
+    let message = failure(&program.wait_with_output().unwrap(), 1);
+    assert!(message.contains("2 published, and no more"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_blob_that_has_not_come_is_not_reported_as_had() {
-    // It takes the request, and never answers.
+    // A server that accepts the request and never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let home = tempfile::tempdir().unwrap();
@@ -37,7 +37,7 @@ fn a_path_that_json_has_no_text_for_is_refused() {
     let name = home.path().join(OsStr::from_bytes(b"caf\xe9"));
     std::fs::write(&name, "menu").unwrap();
     let mut add = aether(home.path());
-    let said =
+    let message =
         failure(&output(add.args(["blob", "add", "--api", "http://127.0.0.1:1"]).arg(&name)), 2);
-    assert!(said.contains("choose another name"), "{said}");
+    assert!(message.contains("choose another name"), "{message}");
 }

@@ -8,7 +8,7 @@ use crate::{Applied, Evidence, EvidenceError, Finality, Inclusion, SignedVote, V
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Keys in the order of the validators that they make.
+/// Returns keys in validator order, and their validator set.
 fn keys(first: u8) -> (Vec<SecretKey>, Validators) {
     let mut keys: Vec<_> =
         (first..first + 4).map(|seed| SecretKey::from_bytes([seed; 32])).collect();
@@ -58,7 +58,7 @@ fn finalize(header: &Header, group: &GroupId) -> Vote {
     Vote { epoch: header.epoch, view: header.view, choice }
 }
 
-/// What is signed doesn't change: a change is a new version.
+/// The signed bytes are stable: any change needs a new version.
 #[test]
 fn names_are_as_ever() {
     let (keys, set) = keys(1);

@@ -1,4 +1,4 @@
-//! Authors who edit one document at once and hand each other their changes as bytes.
+//! Authors that edit one document concurrently and exchange encoded changes.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::edits::random_edit;
 
 pub(crate) const ROOT: ObjId = ObjId::Root;
 
-/// An author, with what a reader makes of the patches alone.
+/// An author, with a mirror of the content built only from patches.
 pub(crate) struct Author {
     pub(crate) body: Body,
     mirror: Content,
@@ -33,7 +33,7 @@ impl Author {
         self.body.view().unwrap().content(ObjId::Root).unwrap()
     }
 
-    /// Feeds the mirror, and asserts that it shows what the document holds.
+    /// Applies patches to the mirror and asserts that it matches the document.
     pub(crate) fn mirror(&mut self, patches: &[Patch]) {
         for patch in patches {
             let applied = self.mirror.apply(patch, self.body.settings().unit);
@@ -73,11 +73,11 @@ impl Author {
     }
 }
 
-/// Several of them.
+/// A set of authors.
 pub(crate) struct World {
     pub(crate) rng: ChaCha12Rng,
     pub(crate) authors: Vec<Author>,
-    /// All changes, in the order in which they were made.
+    /// All changes, in creation order.
     pub(crate) log: Vec<(ActorId, Committed)>,
 }
 
@@ -89,14 +89,14 @@ impl World {
         Self { rng, authors: (1..=count).map(|by| Author::new(by, unit)).collect(), log: vec![] }
     }
 
-    /// Makes a change of what an author has pending.
+    /// Commits an author's pending edits.
     pub(crate) fn commit(&mut self, at: usize) {
         let author = &mut self.authors[at];
         let change = author.commit();
         self.log.extend(change.map(|change| (author.body.settings().actor, change)));
     }
 
-    /// Gives an author some changes that it lacks, each behind those it builds on.
+    /// Delivers some of an author's missing changes, in causal order.
     pub(crate) fn receive(&mut self, at: usize, most: usize) {
         self.commit(at);
         let mut there = self.known(at);
@@ -124,7 +124,7 @@ impl World {
         known.filter(|hash| index.contains(hash)).collect()
     }
 
-    /// A few edits by one author, one change, or changes for one author.
+    /// Performs a random step for one author: a few edits, a commit, or a delivery.
     pub(crate) fn step(&mut self) {
         let at = self.rng.random_range(0..self.authors.len());
         match self.rng.random_range(0..10) {
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// Everybody gets everything.
+    /// Delivers all changes to all authors.
     pub(crate) fn settle(&mut self) {
         (0..self.authors.len()).for_each(|at| self.commit(at));
         (0..self.authors.len()).for_each(|at| self.receive(at, usize::MAX));

@@ -1,4 +1,4 @@
-//! Copies: all that is shown, and nothing of how it came about.
+//! Copies preserve all visible content and none of the history.
 
 use aether_crdt::proto::document::{
     Kind,
@@ -18,7 +18,7 @@ fn source() -> Source {
     Source { space: "space".into(), document: "old".into(), version: vec!["12ab".into()] }
 }
 
-/// Writes all of a copy. Returns how many changes that took.
+/// Writes an entire copy. Returns the number of changes needed.
 fn copied(from: &Author, to: &mut Author) -> usize {
     let mut copy = Copy::new(&from.body.view().unwrap(), source()).unwrap();
     let mut changes = 0;
@@ -30,13 +30,13 @@ fn copied(from: &Author, to: &mut Author) -> usize {
     changes
 }
 
-/// What is shown, without the link: content, and the spans of each text by its path.
+/// Returns the content without the source link, and the spans of each text by path.
 fn shown(author: &Author) -> (Content, Vec<Vec<Span>>) {
     let view = author.body.view().unwrap();
     let texts = objects(&view).into_iter().filter(|(kind, ..)| *kind == Kind::Text);
     let texts = texts.map(|(_, text, _)| {
         let spans = view.spans(text).unwrap().into_iter();
-        // An empty one stands for nothing.
+        // Ignore empty spans.
         spans.filter(|span| !matches!(span, Span::Text { text, .. } if text.is_empty())).collect()
     });
     let texts = texts.collect();
@@ -91,7 +91,7 @@ fn a_copy_replaces_what_the_document_began_with_and_keeps_its_objects() {
     let view = new.body.view().unwrap();
     assert_eq!(view.get(ROOT, "text").unwrap().unwrap().object(), Some(text));
     assert_eq!(view.get(ROOT, "list").unwrap().unwrap().object(), Some(list));
-    // A copy of the copy is one of that.
+    // A copy can be copied in turn.
     let mut third = Author::new(3, TextUnit::CodePoint);
     copied(&new, &mut third);
     assert_eq!(shown(&third), shown(&old));

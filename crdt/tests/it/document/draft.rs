@@ -1,4 +1,4 @@
-//! Drafts: what others don't see until it is merged, and what becomes of it then.
+//! Drafts: isolation before a merge, and the result of merging.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ use super::{authors::ROOT, edits::random_edit};
 const WALL: Wall = Wall::from_millis(1_800_000_000_000);
 const NOW: Time = Time::from_millis(7);
 
-/// A lane for drafts.
-const LANE: ActorId = ActorId([77; 16]);
+/// The actor for drafts.
+const DRAFT_ACTOR: ActorId = ActorId([77; 16]);
 
 fn document(by: u8) -> Document {
     let actor = ActorId([by; 16]);
@@ -76,11 +76,11 @@ fn heads(document: &mut Document) -> Vec<ChangeHash> {
 
 fn drafted(document: &mut Document, at: Option<&[ChangeHash]>) -> Draft {
     let mut draft = document.draft(at).unwrap();
-    draft.write_as(LANE).unwrap();
+    draft.write_as(DRAFT_ACTOR).unwrap();
     draft
 }
 
-/// Two with a text.
+/// Creates two documents that share a text.
 fn pair(text: &str) -> (Document, Document, ObjId) {
     let (mut one, mut other) = (document(1), document(2));
     let (object, changes) = edit(&mut one, |edit| {
@@ -109,7 +109,7 @@ fn nobody_sees_a_draft_until_it_is_merged() {
     let (changes, origins) = outputs(&mut one);
     assert_eq!(origins, [Origin::Local]);
     assert_eq!(changes.len(), 1);
-    assert_eq!(changes[0].0, LANE);
+    assert_eq!(changes[0].0, DRAFT_ACTOR);
     give(&mut other, &changes);
     assert_eq!(text(&other, object), "goodbye world");
     assert_eq!(one.merge(NOW, &mut draft), Some(Ok(false)), "there is nothing new");
@@ -183,7 +183,7 @@ fn a_draft_of_an_older_version_builds_on_that() {
 }
 
 #[test]
-fn what_differs_from_the_base_is_told() {
+fn what_differs_from_the_base_is_reported() {
     for seed in 0..60 {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut one = document(1);
@@ -205,7 +205,7 @@ fn what_differs_from_the_base_is_told() {
     }
 }
 
-/// The promise: it is what another author would have made of it.
+/// The main guarantee: a merged draft equals the same edits by a concurrent author.
 #[test]
 fn a_merged_draft_is_what_another_author_would_have_written() {
     for seed in 0..60 {
@@ -220,9 +220,9 @@ fn a_merged_draft_is_what_another_author_would_have_written() {
         let mut draft = drafted(&mut one, None);
         let (mut mine, mut here) = (rng.clone(), ChaCha12Rng::seed_from_u64(seed + 1_000));
         draft.edit(WALL, |edit| random(&mut mine, 8, edit)).unwrap();
-        // Another author, under the draft's actor, who makes the same edits of the same document.
+        // Another author makes the same edits to the same document, as the draft's actor.
         let mut settings = *another.body().unwrap().settings();
-        settings.actor = LANE;
+        settings.actor = DRAFT_ACTOR;
         let mut config = Config::new(settings);
         config.coalesce = Duration::ZERO;
         let mut author = Document::new(config);

@@ -1,4 +1,4 @@
-//! Random edits, each of which is in order.
+//! Random valid edits.
 
 use aether_crdt::proto::document::{
     Kind,
@@ -15,7 +15,7 @@ const TEXTS: [&str; 6] = ["x", "hello", "ä€", "👩‍👩‍👧 ok", "aaaa"
 const NAMES: [&str; 3] = ["bold", "link", "comment:7"];
 const EXPAND: [Expand; 4] = [Expand::Before, Expand::After, Expand::Both, Expand::None];
 
-/// All objects that can be seen, with their depths.
+/// Returns all visible objects with their depths.
 pub(crate) fn objects(view: &View<'_>) -> Vec<(Kind, ObjId, u32)> {
     let mut found = vec![(Kind::Map, ObjId::Root, 0)];
     let mut at = 0;
@@ -120,7 +120,7 @@ fn in_list(
     }
 }
 
-/// A place between two characters.
+/// Picks a random character boundary.
 pub(crate) fn place(rng: &mut ChaCha12Rng, text: &str, unit: TextUnit) -> usize {
     let chars = text.chars().count();
     let chars = rng.random_range(0..=chars);

@@ -1,4 +1,4 @@
-//! What an edit refuses, and anchors from anywhere.
+//! Rejected edits and untrusted anchors.
 
 use aether_crdt::proto::document::{
     ActorId, Kind, MAX_COUNTER, MAX_INCREMENT, MAX_KEY, MAX_MARK_NAME, MAX_MARK_VALUE, MAX_MARKS,
@@ -193,7 +193,7 @@ fn a_full_document_refuses_edits() {
 }
 
 #[test]
-fn a_stranger_is_told_what_is_wrong_and_damaged_files_do_not_open() {
+fn a_stranger_learns_what_is_wrong_and_damaged_files_do_not_open() {
     let Objects { mut body, list, .. } = objects(TextUnit::CodePoint);
     let view = body.view().unwrap();
     assert_eq!(view.kind(nowhere()), Err(ViewError::NotFound));
@@ -282,7 +282,7 @@ fn elements_keep_their_names_and_their_order_in_every_version() {
     assert_eq!(view.elements(ROOT), Err(ViewError::WrongType));
 }
 
-/// The same anchor in another object.
+/// Encodes the same anchor with a different object.
 fn swapped(anchor: &Anchor, object: ObjId) -> Vec<u8> {
     let mut bytes = anchor.to_bytes();
     let ObjId::Made(made) = object else { panic!() };

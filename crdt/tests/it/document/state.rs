@@ -1,11 +1,11 @@
-//! A document's life: what is gathered, what waits, what is void, set aside, put to sleep.
+//! The document lifecycle: batching, waiting and void changes, setting aside, and sleep.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use aether_core::Time;
 use aether_crdt::proto::{
     document::{
-        ActorId, Change, ChangeHash, Kind, Rule, Why,
+        ActorId, Change, ChangeHash, Kind, Rule, VoidReason,
         body::{Committed, Settings},
         content::{Content, ObjId, Scalar, TextUnit},
         edit::{Edit, EditError},
@@ -118,7 +118,7 @@ fn what_came_too_early_waits_and_pending_edits_are_flushed_before_it_is_applied(
 }
 
 #[test]
-fn waiting_changes_take_no_more_room_than_they_may() {
+fn waiting_changes_take_no_more_capacity_than_they_may() {
     let mut one = Document::new(config(1));
     let mut changes = Vec::new();
     for _ in 0..3 {
@@ -129,8 +129,8 @@ fn waiting_changes_take_no_more_room_than_they_may() {
         one.flush();
         changes.extend(appended(&mut one));
     }
-    let room = changes[2].1.bytes.len() + 10;
-    let mut two = Document::new(Config { max_waiting: room, ..config(2) });
+    let capacity = changes[2].1.bytes.len() + 10;
+    let mut two = Document::new(Config { max_waiting: capacity, ..config(2) });
     assert_eq!(give(&mut two, &changes[2]), Received::Waiting);
     assert_eq!(give(&mut two, &changes[1]), Received::Full);
     assert_eq!(give(&mut two, &changes[0]), Received::Taken);
@@ -138,8 +138,8 @@ fn waiting_changes_take_no_more_room_than_they_may() {
     assert_eq!(two.waiting(), 0);
 }
 
-/// A change that is void, and one that builds on it.
-fn lies(deps: &[ChangeHash]) -> [(ActorId, Committed); 2] {
+/// Creates a void change and a change that depends on it.
+fn void_changes(deps: &[ChangeHash]) -> [(ActorId, Committed); 2] {
     let lie = |by: u8, deps: Vec<[u8; 32]>| {
         let op = crate::chunks::Op::put("x");
         let parts = Parts { actor: vec![by; 16], start_op: 9_999, deps, ..Parts::of(&[op]) };
@@ -155,7 +155,7 @@ fn lies(deps: &[ChangeHash]) -> [(ActorId, Committed); 2] {
 
 #[test]
 fn a_void_change_and_what_builds_on_it_are_reported_once_in_either_order() {
-    let [first, second] = lies(&[]);
+    let [first, second] = void_changes(&[]);
     for order in [[&first, &second], [&second, &first]] {
         let mut document = Document::new(config(1));
         for change in order {
@@ -165,9 +165,11 @@ fn a_void_change_and_what_builds_on_it_are_reported_once_in_either_order() {
             assert!(matches!(give(&mut document, change), Received::Void(_)));
         });
         let reported = outputs(&mut document);
-        let why = Why::Start(9_999, 1);
-        let expected =
-            [Output::Void(first.1.hash, why), Output::Void(second.1.hash, Why::Dep(first.1.hash))];
+        let why = VoidReason::Start(9_999, 1);
+        let expected = [
+            Output::Void(first.1.hash, why),
+            Output::Void(second.1.hash, VoidReason::Dep(first.1.hash)),
+        ];
         assert_eq!(reported, expected);
         assert_eq!((document.waiting(), why.rule()), (0, Rule::B3));
     }
@@ -222,7 +224,7 @@ fn a_document_sleeps_with_all_that_it_had_and_wakes_with_it() {
         edit.splice_text(text, 0, 0, "asleep")
     });
     let before = content(&document);
-    let [_, orphan] = lies(&[]);
+    let [_, orphan] = void_changes(&[]);
     give(&mut document, &orphan);
     let slept = document.sleep().unwrap();
     assert_eq!(appended(&mut document).len(), 1, "what was pending is flushed");
@@ -249,7 +251,7 @@ fn edits_go_on_behind_own_changes_that_the_file_lacks() {
     edit(&mut document, Time::ZERO, |edit| edit.put(ROOT, "a", 2_u64));
     document.flush();
     let changes = appended(&mut document);
-    // A crash: the feed has more than the file.
+    // After a crash, the feed is ahead of the snapshot.
     let mut document = Document::asleep(config(1));
     document.wake(&old.file).unwrap();
     assert_eq!(give(&mut document, &changes[1]), Received::Taken);
@@ -285,15 +287,15 @@ fn edits_go_on_as_another_actor_when_ones_own_are_set_aside() {
     document.flush();
     let own = appended(&mut document);
     assert_eq!((own.len(), own[0].0), (1, fresh));
-    // It counts again, and what waited is there.
+    // The change is effective again, and its waiting dependents are applied.
     assert_eq!(give(&mut document, &theirs[0]), Received::Taken);
     document.settle();
     let keys = document.view().unwrap().keys(ROOT).unwrap();
     assert_eq!(keys, ["again", "own", "theirs"]);
 }
 
-/// Feeds a document with changes in random order, with rebuilds, sleeps and edits of its mirror
-/// between, so that in the end all but `gone` count.
+/// Feeds changes to a document in random order, interleaved with rebuilds, sleeps and mirror
+/// updates, until all but `gone` are effective.
 fn feed(
     rng: &mut ChaCha12Rng,
     changes: &[(ActorId, Committed)],
@@ -309,7 +311,7 @@ fn feed(
         match rng.random_range(0..12) {
             0 => document.settle(),
             1 => {
-                // Sets aside one that will count again.
+                // Set aside a change that will become effective again.
                 let hash = changes[rng.random_range(0..changes.len())].1.hash;
                 document.set_aside(&[hash].into(), ActorId([101; 16]));
                 aside.insert(hash);
@@ -350,7 +352,7 @@ fn what_is_applied_depends_on_what_counts_and_on_nothing_else() {
         world.settle();
         let mut changes = world.log.clone();
         let some: Vec<_> = changes.iter().take(2).map(|(_, change)| change.hash).collect();
-        changes.extend(lies(&some[..1]));
+        changes.extend(void_changes(&some[..1]));
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         let mut gone = BTreeSet::new();
         for _ in 0..rng.random_range(0..3) {
@@ -370,7 +372,7 @@ fn what_is_applied_depends_on_what_counts_and_on_nothing_else() {
 }
 
 #[test]
-fn edits_and_undo_of_a_document_are_told_by_patches() {
+fn edits_and_undo_of_a_document_are_reported_by_patches() {
     let mut rng = ChaCha12Rng::seed_from_u64(5);
     let mut document = Document::new(config(1));
     let mut mirror = Content::map();
@@ -393,7 +395,7 @@ fn edits_and_undo_of_a_document_are_told_by_patches() {
     }
 }
 
-/// Two branches of an author who forked: two changes with one number, and one that builds on each.
+/// Creates two branches of a fork: two changes with the same number, each with a dependent.
 fn branches(values: [u64; 2]) -> [Vec<(ActorId, Committed)>; 2] {
     values.map(|value| {
         let mut document = Document::new(config(1));
@@ -415,7 +417,7 @@ fn of_two_branches_the_one_that_counts_is_shown_whichever_came_first() {
         let mut document = Document::new(config(9));
         for branch in [came, 1 - came] {
             for change in &all[branch] {
-                // Until other entries count, the second of a number is void, or waits for one.
+                // Until a recount, the second change with a number is void, or waits for one.
                 give(&mut document, change);
             }
             document.settle();
@@ -460,7 +462,7 @@ fn of_an_edit_in_parts_others_are_shown_all_or_nothing() {
         two.settle();
         assert_eq!(content(&two), Content::Map([].into()), "the last may never come");
     }
-    // Also where each change is applied when it comes.
+    // The same holds when each change is applied on arrival.
     two = Document::new(Config { gather: Duration::ZERO, ..config(2) });
     let received: Vec<_> = changes.iter().map(|change| give(&mut two, change)).collect();
     assert_eq!(received, [Received::Waiting, Received::Waiting, Received::Taken]);

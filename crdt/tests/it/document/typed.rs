@@ -1,4 +1,4 @@
-//! Documents as values of the program's own types.
+//! Documents mapped to application types.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use aether_crdt::proto::document::{
     content::{Content, Node, ObjId, Scalar, TextUnit},
     edit::{Edit, EditError},
     template::Template,
-    typed::{Counter, Misshapen, Text, TypedError},
+    typed::{Counter, ShapeError, Text, TypedError},
     undo::History,
     view::ViewError,
     weight::DEFAULT_LIMIT,
@@ -72,7 +72,7 @@ fn update(author: &mut Author, update: impl FnOnce(&mut Board)) {
     author.edit(edit).unwrap();
 }
 
-/// Two authors with the same board.
+/// Creates two authors with the same board.
 fn pair(board: &Board) -> (Author, Author) {
     let (mut one, mut other) =
         (Author::new(1, TextUnit::CodePoint), Author::new(2, TextUnit::CodePoint));
@@ -82,8 +82,8 @@ fn pair(board: &Board) -> (Author, Author) {
     (one, other)
 }
 
-/// Each gets what the other did.
-fn meet(one: &mut Author, other: &mut Author) {
+/// Exchanges both authors' changes.
+fn exchange(one: &mut Author, other: &mut Author) {
     let own = |author: &mut Author| {
         author.commit().map(|change| (author.body.settings().actor, change)).into_iter().collect()
     };
@@ -138,7 +138,7 @@ fn what_two_do_to_different_fields_and_items_stays() {
         board.cards[1].text.insert_str(0, "dark ");
         board.cards.push(card(4, "salt"));
     });
-    meet(&mut one, &mut other);
+    exchange(&mut one, &mut other);
     let expected = Board {
         title: "new".into(),
         intro: "goodbye wörld 👩‍👩‍👧 again".into(),
@@ -163,7 +163,7 @@ fn an_item_that_is_deleted_takes_nothing_else_with_it() {
     let (mut one, mut other) = pair(&begun);
     update(&mut one, |board| drop(board.cards.remove(1)));
     update(&mut other, |board| board.cards[3].text.insert_str(0, "sea "));
-    meet(&mut one, &mut other);
+    exchange(&mut one, &mut other);
     let cards = read(&one).cards;
     assert_eq!(cards, [card(1, "milk"), card(3, "tea"), card(4, "sea salt")]);
 }
@@ -214,7 +214,7 @@ fn conflicts_stay_until_their_field_is_written() {
     let (mut one, mut other) = pair(&board());
     update(&mut one, |board| board.title = "one".into());
     update(&mut other, |board| board.title = "other".into());
-    meet(&mut one, &mut other);
+    exchange(&mut one, &mut other);
     let titles = |author: &Author| author.body.view().unwrap().conflicts(ROOT, "title").unwrap();
     assert_eq!(titles(&one).len(), 2);
     update(&mut one, |board| board.due = Some(9));
@@ -229,7 +229,7 @@ fn another_shape_is_an_error_that_says_where() {
     let view = one.body.view().unwrap();
     let list = view.get(ROOT, "cards").unwrap().unwrap().object().unwrap();
     let place = |error: TypedError| match error {
-        TypedError::Shape(Misshapen { place, reason }) => (place, reason),
+        TypedError::Shape(ShapeError { place, reason }) => (place, reason),
         error => panic!("{error:?}"),
     };
     let second = view.get(list, 1).unwrap().unwrap().object().unwrap();
@@ -280,7 +280,7 @@ fn edits_refuse_of_a_type_what_they_refuse_of_everyone() {
     });
     assert_eq!(counter, EditError::TooLarge);
     assert_eq!(read(&one), board(), "all or nothing");
-    // What was made is what others take: what they refuse, a body refuses of itself.
+    // Peers accept whatever was committed, since a body applies the same rules to itself.
     assert!(one.body.commit(1).unwrap().is_none());
 }
 
@@ -344,7 +344,7 @@ fn a_template_of_a_value_is_the_same_everywhere() {
     assert_eq!(body.view().unwrap().hydrate::<Board>().unwrap(), board());
 }
 
-/// autosurgeon's own types, which know less.
+/// autosurgeon's own, more limited types.
 #[test]
 fn texts_and_counters_of_autosurgeon_work() {
     #[derive(Hydrate, Reconcile)]
@@ -370,7 +370,7 @@ fn texts_and_counters_of_autosurgeon_work() {
         one.edit(edit).unwrap();
         let note: Note = one.body.view().unwrap().hydrate().unwrap();
         assert_eq!((note.body.as_str(), note.count.value()), ("a👩‍👩‍👧o!", 5));
-        // What was read of another version isn't written over a newer one.
+        // A value read from an older version isn't written over a newer one.
         let text = one.body.view().unwrap().get(ROOT, "body").unwrap();
         let Some(Node::Object(Kind::Text, text)) = text else { panic!() };
         let mut stale = note;

@@ -1,4 +1,4 @@
-//! Undo and redo: exact where nobody else writes, and never another's work where somebody does.
+//! Undo and redo are exact for a single author, and never affect other authors' work.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ use super::{
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Everything that is shown: content, and the marks of each text by its path.
+/// Returns the visible content, and the marks of each text by path.
 fn shown(author: &Author) -> (Content, Vec<Vec<Mark>>) {
     let view = author.body.view().unwrap();
     let texts = objects(&view).into_iter().filter(|(kind, ..)| *kind == Kind::Text);
@@ -79,13 +79,13 @@ fn without_others_undoing_all_restores_every_state_and_redoing_returns_to_it() {
             }
         }
         assert_eq!(states.len(), one.history.len() + 1);
-        // Down, up, half down, up again, and down: to the same states each time.
+        // Undo all, redo, undo half, redo, undo all: the states are the same each time.
         for turn in 0..5 {
             while one.history.len() > if turn == 2 { states.len() / 2 } else { 0 } && turn % 2 == 0
             {
                 let before = one.history.len();
                 assert!(one.undo());
-                // Units without effect, such as a mark over the same mark, are passed over.
+                // Groups without effect, such as a mark over the same mark, are skipped.
                 states.drain(one.history.len() + 1..before);
                 assert_eq!(shown(&one.author), states[one.history.len()], "seed {seed}");
             }
@@ -102,13 +102,13 @@ fn without_others_undoing_all_restores_every_state_and_redoing_returns_to_it() {
     }
 }
 
-/// A character that nobody else types.
+/// Returns a unique character.
 fn tag(author: usize, count: usize) -> char {
     let base = u32::try_from(author * 4_000 + count).unwrap();
     char::from_u32(0xf0000 + base).unwrap()
 }
 
-/// What is known of a character: who deleted it, and whether its author has undone it.
+/// The state of a character: who deleted it, and whether its author has undone it.
 #[derive(Default)]
 struct Typed {
     author: usize,
@@ -123,15 +123,15 @@ fn text_of(author: &Author) -> ObjId {
     }
 }
 
-/// The characters of each unit.
+/// The characters of each undo group.
 type Units = Vec<Vec<char>>;
 
-/// Authors who type characters of their own into one text, delete any, undo and redo.
+/// Authors that type unique characters into one text, delete any, undo and redo.
 struct Typists {
     world: World,
     histories: Vec<History>,
     typed: BTreeMap<char, Typed>,
-    /// For each author's units, what they typed: those that can be undone, and those undone.
+    /// Per author, the characters of the groups on the undo and redo stacks.
     units: Vec<(Units, Units)>,
     now: Time,
 }
@@ -170,7 +170,7 @@ impl Typists {
         self.units[at].1.clear();
     }
 
-    /// Deletes one character for good: it isn't noted.
+    /// Deletes one character permanently, without recording it for undo.
     fn delete_one(&mut self, at: usize) {
         let author = &mut self.world.authors[at];
         let (text, unit) = (text_of(author), author.body.settings().unit);
@@ -186,8 +186,8 @@ impl Typists {
         self.typed.get_mut(&char).unwrap().deleted = true;
     }
 
-    /// Undoes or redoes a unit, and notes it. Units of which nothing is left are passed over.
-    fn turn(&mut self, at: usize, undo: bool) {
+    /// Undoes or redoes a group and updates the model. Groups with nothing left are skipped.
+    fn undo_or_redo(&mut self, at: usize, undo: bool) {
         let (author, history) = (&mut self.world.authors[at], &mut self.histories[at]);
         let before = author.body.view().unwrap().text(text_of(author)).unwrap();
         let edited = if undo {
@@ -213,7 +213,7 @@ impl Typists {
                 break;
             }
         }
-        // Nobody else's character came or went.
+        // No other author's character appeared or disappeared.
         for (char, typed) in &self.typed {
             if typed.author != at {
                 assert_eq!(before.contains(*char), after.contains(*char));
@@ -233,10 +233,10 @@ fn what_is_undone_is_ones_own_and_what_others_deleted_stays_deleted() {
                 0..4 => typists.type_some(at),
                 4 | 5 => typists.delete_one(at),
                 6 | 7 => {
-                    typists.turn(at, true);
+                    typists.undo_or_redo(at, true);
                     turns += 1;
                 }
-                8 => typists.turn(at, false),
+                8 => typists.undo_or_redo(at, false),
                 9 => typists.world.commit(at),
                 _ => typists.world.receive(at, 5),
             }
@@ -290,7 +290,7 @@ fn edits_of_one_object_in_quick_succession_are_one_unit_unless_a_barrier_stands_
     assert!(!one.redo());
 }
 
-/// A text, and somebody who edits it without a pause.
+/// Creates a text and an author that edits it without pausing.
 fn typist() -> (Undoer, ObjId) {
     let mut one = Undoer::new(1, TextUnit::CodePoint);
     let mut text = ROOT;
@@ -322,7 +322,7 @@ fn what_is_typed_without_a_pause_is_one_step_wherever_it_stands() {
 fn a_unit_and_a_history_have_an_end() {
     let (mut one, text) = typist();
     let now = one.now;
-    // Each pair is a step and a step, and what it deleted.
+    // Each pair costs two steps plus the deleted elements.
     let cost = 62;
     for _ in 0..MAX_STEPS * 3 / 2 / cost {
         one.now = now;

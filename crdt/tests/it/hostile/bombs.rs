@@ -1,4 +1,4 @@
-//! Few bytes that claim much.
+//! Decompression bombs: small inputs that claim huge counts.
 
 use aether_crdt::proto::document::{
     Column, ColumnError, DecodeError, MAX_CHUNK, MAX_OPERATIONS, Rule,
@@ -7,14 +7,14 @@ use aether_crdt::proto::document::{
 use super::{OBJECT, decode, leb, refused, refused_ops};
 use crate::chunks::{AUTHOR, Op, Parts, seal, unsigned};
 
-/// A run of so many `value`.
+/// Encodes a run of `count` times `value`.
 fn run(count: u64, value: u64) -> Vec<u8> {
     let mut out = leb(count as i64);
     unsigned(value, &mut out);
     out
 }
 
-/// A change whose columns claim `count` inserts of null behind the head of an object.
+/// Builds a change whose columns claim `count` inserts of null at the head of an object.
 fn bomb(count: u64) -> Parts {
     let mut parts = Parts::of(&[Op::insert(OBJECT)]);
     let mut head = leb(count as i64);
@@ -86,8 +86,8 @@ fn a_change_of_more_than_a_mebibyte_is_refused() {
 }
 
 #[test]
-fn a_count_that_the_bytes_cannot_hold_is_refused_without_making_room_for_it() {
-    // Number of actors, then of columns, as large as they come.
+fn a_count_that_the_bytes_cannot_hold_is_refused_without_allocating_for_it() {
+    // The largest possible number of actors, then of columns.
     let mut body = vec![0, 16];
     body.extend(AUTHOR);
     body.extend([1, 1, 0, 0]);

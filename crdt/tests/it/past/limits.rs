@@ -1,21 +1,21 @@
-//! B9: weight, lanes, and hashes that begin with zero.
+//! B9: weight, number of actors, and hashes that start with zero.
 
 use aether_crdt::proto::document::{
-    ActorId, Change, Index, Why,
+    ActorId, Change, Index, VoidReason,
     weight::{DEFAULT_LIMIT, MAX_LANES},
 };
 
 use super::{NEXT, Past, TEXT, begin, behind, change, end, past};
 use crate::chunks::{Op, Parts};
 
-fn judge(index: &Index, parts: &Parts, limit: u64) -> Result<u64, Why> {
+fn judge(index: &Index, parts: &Parts, limit: u64) -> Result<u64, VoidReason> {
     let bytes = parts.bytes();
     let actor = ActorId(parts.actor.clone().try_into().unwrap());
     let change = Change::decode(&bytes, &actor).unwrap();
     index.judge(&change, limit, |_| true).map(|accepted| accepted.total_weight())
 }
 
-/// What the change of [`past`] weighs: twelve operations, three objects, a mark.
+/// The weight of the change in [`past`]: twelve operations, three objects, one mark.
 const FIRST: u64 = 2 + 12 + 3 * 4 + 64;
 
 #[test]
@@ -40,27 +40,27 @@ fn a_change_fits_into_the_limit_to_the_last_unit() {
     let second = past.add(&change(2, 1, next, &[first], &[Op::put("a")]));
     let third = change(1, 2, next + 1, &[first, second], &[Op::put("b")]);
     assert_eq!(judge(&past.index, &third, FIRST + 6), Ok(FIRST + 6));
-    assert_eq!(judge(&past.index, &third, FIRST + 5), Err(Why::Weight(FIRST + 6)));
-    // One that doesn't build on the second doesn't carry its weight.
+    assert_eq!(judge(&past.index, &third, FIRST + 5), Err(VoidReason::Weight(FIRST + 6)));
+    // A change that doesn't depend on the second doesn't include its weight.
     let beside = change(3, 1, next, &[first], &[Op::put("b")]);
     assert_eq!(judge(&past.index, &beside, FIRST + 3), Ok(FIRST + 3));
-    assert_eq!(judge(&past.index, &beside, FIRST + 2), Err(Why::Weight(FIRST + 3)));
+    assert_eq!(judge(&past.index, &beside, FIRST + 2), Err(VoidReason::Weight(FIRST + 3)));
 }
 
-/// A change by the lane of this number, on its own.
-fn lane(number: usize) -> Parts {
+/// Builds an independent change by the actor with this number.
+fn change_by(number: usize) -> Parts {
     let mut actor = vec![0; 16];
     actor[..8].copy_from_slice(&(number as u64).to_be_bytes());
     Parts { actor, ..change(0, 1, 1, &[], &[Op::put("a")]) }
 }
 
 #[test]
-fn a_change_builds_on_so_many_lanes_and_no_more() {
+fn a_change_builds_on_so_many_slots_and_no_more() {
     let mut index = Index::default();
     let mut deps = Vec::new();
     for number in 0..MAX_LANES {
-        let bytes = lane(number).bytes();
-        let actor = ActorId(lane(number).actor.try_into().unwrap());
+        let bytes = change_by(number).bytes();
+        let actor = ActorId(change_by(number).actor.try_into().unwrap());
         let first = Change::decode(&bytes, &actor).unwrap();
         let accepted = index.judge(&first, DEFAULT_LIMIT, |_| true).unwrap();
         assert_eq!(accepted.total_weight(), 3);
@@ -68,19 +68,19 @@ fn a_change_builds_on_so_many_lanes_and_no_more() {
         deps.push(first.hash.0);
     }
     deps.sort_unstable();
-    let beside = lane(MAX_LANES);
+    let beside = change_by(MAX_LANES);
     assert_eq!(judge(&index, &beside, 3), Ok(3), "it builds on no other");
     let on_all = Parts { deps: deps.clone(), start_op: 2, ..beside };
-    assert_eq!(judge(&index, &on_all, u64::MAX), Err(Why::Lanes(MAX_LANES + 1)));
+    assert_eq!(judge(&index, &on_all, u64::MAX), Err(VoidReason::Lanes(MAX_LANES + 1)));
     let on_most = Parts { deps: deps[1..].to_vec(), ..on_all.clone() };
     let before = 3 * (MAX_LANES as u64 - 1);
     assert_eq!(judge(&index, &on_most, u64::MAX), Ok(before + 3 + MAX_LANES as u64 / 256));
-    let own = Parts { seq: 2, actor: lane(5).actor, ..on_all };
+    let own = Parts { seq: 2, actor: change_by(5).actor, ..on_all };
     assert_eq!(judge(&index, &own, u64::MAX), Ok(3 * MAX_LANES as u64 + 3 + 16));
 }
 
-/// The author's next change, by whose time its hash begins with zero, or doesn't.
-fn ground(seq: u64, deps: &[[u8; 32]], zero: bool) -> (Parts, [u8; 32]) {
+/// Grinds the time of the author's next change until its hash does or doesn't start with zero.
+fn grind(seq: u64, deps: &[[u8; 32]], zero: bool) -> (Parts, [u8; 32]) {
     for time in 0_u16..8_192 {
         let mut parts = change(1, seq, seq, deps, &[Op::put("a")]);
         parts.time = match time {
@@ -101,16 +101,16 @@ fn who_grinds_hashes_that_begin_with_zero_is_stopped() {
     let Past { mut index, .. } = Past::default();
     let mut deps = Vec::new();
     let mut add = |index: &mut Index, seq, zero| {
-        let (parts, hash) = ground(seq, &deps, zero);
+        let (parts, hash) = grind(seq, &deps, zero);
         let accepted = super::judge(index, &parts.bytes())?;
         index.apply(accepted);
         deps = vec![hash];
         Ok(())
     };
     (1..=16).for_each(|seq| add(&mut index, seq, true).unwrap());
-    assert_eq!(add(&mut index, 17, true), Err(Why::Fragments));
+    assert_eq!(add(&mut index, 17, true), Err(VoidReason::Fragments));
     (17..32).for_each(|seq| add(&mut index, seq, false).unwrap());
     assert_eq!(add(&mut index, 32, true), Ok(()));
-    assert_eq!(add(&mut index, 33, true), Err(Why::Fragments));
+    assert_eq!(add(&mut index, 33, true), Err(VoidReason::Fragments));
     assert_eq!(add(&mut index, 33, false), Ok(()));
 }

@@ -1,13 +1,13 @@
-//! B8: a mark ends behind where it begins.
+//! B8: a mark ends after it starts.
 
-use aether_crdt::proto::document::Why;
+use aether_crdt::proto::document::VoidReason;
 
 use super::{A, B, BEGIN, C, END, NEXT, TEXT, begin, behind, end, letter, verdict};
 use crate::chunks::{Id, Op};
 
 const OWN: Id = (NEXT, 0);
 
-fn mark(from: Option<Id>, to: Option<Id>) -> Result<(), Why> {
+fn mark(from: Option<Id>, to: Option<Id>) -> Result<(), VoidReason> {
     let place = |element: Option<Id>| match element {
         Some(element) => behind(TEXT, element),
         None => Op::insert(TEXT),
@@ -48,13 +48,13 @@ fn a_mark_that_ends_before_its_begin_is_void() {
         (Some(END), Some(B)),
         (Some(C), Some(END)),
     ] {
-        assert_eq!(mark(from, to), Err(Why::Mark(1)), "{from:?} {to:?}");
+        assert_eq!(mark(from, to), Err(VoidReason::Mark(1)), "{from:?} {to:?}");
     }
 }
 
 #[test]
 fn letters_of_the_same_change_are_in_order_too() {
-    // The x stands right behind the a: before the b, and before the mark that was there.
+    // The x directly follows the a, before the b and before the existing mark.
     let with = |from, to| {
         let typed = letter(behind(TEXT, A), "x");
         verdict(&[typed, begin(behind(TEXT, from)), end(behind(TEXT, to))])
@@ -63,6 +63,6 @@ fn letters_of_the_same_change_are_in_order_too() {
         assert_eq!(with(from, to), Ok(()), "{from:?} {to:?}");
     }
     for (from, to) in [(B, OWN), (OWN, A), (BEGIN, OWN), (OWN, OWN), (C, OWN)] {
-        assert_eq!(with(from, to), Err(Why::Mark(2)), "{from:?} {to:?}");
+        assert_eq!(with(from, to), Err(VoidReason::Mark(2)), "{from:?} {to:?}");
     }
 }

@@ -1,6 +1,6 @@
-//! B1 to B3: what a change builds on, and how it counts.
+//! B1 to B3: a change's dependencies and numbering.
 
-use aether_crdt::proto::document::{ActorId, Change, ChangeHash, Index, Why};
+use aether_crdt::proto::document::{ActorId, Change, ChangeHash, Index, VoidReason};
 
 use super::{NEXT, Past, S, change, past};
 use crate::chunks::{Op, Parts};
@@ -15,7 +15,7 @@ fn a_dependency_must_be_an_effective_change() {
     let next: u64 = NEXT.into();
     assert_eq!(past.verdict(&change(1, 2, next, &[first], &put())), Ok(()));
     let unknown = [9; 32];
-    let why = Why::Dep(ChangeHash(unknown));
+    let why = VoidReason::Dep(ChangeHash(unknown));
     assert_eq!(past.verdict(&change(1, 2, next, &[first, unknown], &put())), Err(why));
     assert_eq!(past.verdict(&change(2, 1, next, &[unknown], &put())), Err(why));
 }
@@ -25,7 +25,7 @@ fn a_dependency_that_the_entry_does_not_name_is_none() {
     let (past, first) = past();
     let bytes = change(2, 1, NEXT.into(), &[first], &put()).bytes();
     let next = Change::decode(&bytes, &ActorId([2; 16])).unwrap();
-    let why = Why::Dep(ChangeHash(first));
+    let why = VoidReason::Dep(ChangeHash(first));
     let judged = past.index.judge(&next, u64::MAX, |dep| dep.0 != first);
     assert_eq!(judged.map(|_| ()), Err(why));
     let judged = past.index.judge(&next, u64::MAX, |dep| dep.0 == first);
@@ -41,7 +41,7 @@ fn a_gap_in_the_sequence_is_void_and_so_is_a_repetition() {
     assert_eq!(with(1, 2), Ok(()));
     assert_eq!(with(2, 1), Ok(()));
     for (by, seq) in [(1, 0), (1, 1), (1, 3), (1, u64::MAX), (2, 0), (2, 2), (2, 1 << 32 | 1)] {
-        assert_eq!(with(by, seq), Err(Why::Seq), "{by} {seq}");
+        assert_eq!(with(by, seq), Err(VoidReason::Seq), "{by} {seq}");
     }
 }
 
@@ -52,11 +52,11 @@ fn a_change_depends_on_the_one_before_it() {
     let second = past.add(&change(2, 1, next, &[first], &put()));
     let with =
         |by, seq, start, deps: &[[u8; 32]]| past.verdict(&change(by, seq, start, deps, &put()));
-    // Not even if it is in the past all the same: Automerge always names it.
-    assert_eq!(with(1, 2, next + 1, &[second]), Err(Why::Previous));
+    // Being in the past isn't enough: Automerge always lists it as a direct dependency.
+    assert_eq!(with(1, 2, next + 1, &[second]), Err(VoidReason::Previous));
     assert_eq!(with(1, 2, next + 1, &[first, second]), Ok(()));
-    assert_eq!(with(2, 2, next, &[first]), Err(Why::Previous));
-    assert_eq!(with(2, 2, 1, &[]), Err(Why::Previous));
+    assert_eq!(with(2, 2, next, &[first]), Err(VoidReason::Previous));
+    assert_eq!(with(2, 2, 1, &[]), Err(VoidReason::Previous));
     assert_eq!(with(2, 2, next + 1, &[second]), Ok(()));
 }
 
@@ -67,10 +67,10 @@ fn operations_are_numbered_from_the_end_of_the_past() {
     let with = |start| past.verdict(&change(2, 1, start, &[first], &put()));
     assert_eq!(with(next), Ok(()));
     for start in [1, next - 1, next + 1, (1 << 31) - 1] {
-        assert_eq!(with(start), Err(Why::Start(start as u32, NEXT)));
+        assert_eq!(with(start), Err(VoidReason::Start(start as u32, NEXT)));
     }
     assert_eq!(past.verdict(&change(2, 1, 1, &[], &put())), Ok(()));
-    let why = Why::Start(NEXT, 1);
+    let why = VoidReason::Start(NEXT, 1);
     assert_eq!(past.verdict(&change(2, 1, next, &[], &put())), Err(why));
 }
 
@@ -84,8 +84,8 @@ fn what_was_written_at_once_is_not_in_the_past() {
         Parts { others: vec![vec![1; 16]], ..change(2, 1, start, deps, &[over]) }
     };
     assert_eq!(past.verdict(&foreign(&[own], next + 1, NEXT)), Ok(()));
-    assert_eq!(past.verdict(&foreign(&[first], next, NEXT)), Err(Why::Pred(0)));
-    assert_eq!(past.verdict(&foreign(&[], 1, NEXT)), Err(Why::Pred(0)));
+    assert_eq!(past.verdict(&foreign(&[first], next, NEXT)), Err(VoidReason::Pred(0)));
+    assert_eq!(past.verdict(&foreign(&[], 1, NEXT)), Err(VoidReason::Pred(0)));
     let third = past.add(&change(3, 1, next, &[first], &[Op::put("c")]));
     let over = Op::put("c").over(&[(NEXT, 1)]);
     let others = vec![vec![3; 16]];
@@ -93,7 +93,7 @@ fn what_was_written_at_once_is_not_in_the_past() {
         let over = std::slice::from_ref(&over);
         Parts { others: others.clone(), ..change(4, 1, next + 1, deps, over) }
     };
-    assert_eq!(past.verdict(&fourth(&[own])), Err(Why::Pred(0)));
+    assert_eq!(past.verdict(&fourth(&[own])), Err(VoidReason::Pred(0)));
     assert_eq!(past.verdict(&fourth(&[third])), Ok(()));
     assert_eq!(past.verdict(&fourth(&[own, third])), Ok(()));
 }
@@ -115,10 +115,10 @@ fn a_void_change_leaves_no_trace_and_voids_what_builds_on_it() {
     let (mut past, first) = past();
     let next: u64 = NEXT.into();
     let void = change(1, 2, next, &[first], &[Op::put("new"), Op::put("s").over(&[(9, 0)])]);
-    assert_eq!(past.verdict(&void), Err(Why::Pred(1)));
+    assert_eq!(past.verdict(&void), Err(VoidReason::Pred(1)));
     let hash = automerge::Change::try_from(&void.bytes()[..]).unwrap().hash().0;
     let after = change(1, 3, next + 2, &[hash], &put());
-    assert_eq!(past.verdict(&after), Err(Why::Dep(ChangeHash(hash))));
+    assert_eq!(past.verdict(&after), Err(VoidReason::Dep(ChangeHash(hash))));
     past.add(&change(1, 2, next, &[first], &[Op::put("new")]));
     assert_eq!(past.index.len(), 2);
 }

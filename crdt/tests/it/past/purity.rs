@@ -1,5 +1,4 @@
-//! Whatever order changes come in, as long as each is behind those it builds on: honest ones pass,
-//! and the same ones are void.
+//! In any causal order, honest changes are accepted and the same changes are void.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ use rand_chacha::ChaCha12Rng;
 use super::judge;
 use crate::{chunks::Parts, script::World};
 
-/// Judges changes in a random order that has each behind those it builds on. Returns the void ones.
+/// Validates changes in a random causal order. Returns the void ones.
 fn void(rng: &mut ChaCha12Rng, changes: &[Change]) -> BTreeSet<ChangeHash> {
     let mut waiting: BTreeMap<ChangeHash, &Change> =
         changes.iter().map(|change| (change.hash(), change)).collect();
@@ -57,7 +56,7 @@ fn every_honest_change_passes_on_every_replica_in_every_order() {
     assert!(changes > 4_000, "only {changes}");
 }
 
-/// A change as somebody wrote it who hadn't written before, on what `deps` says.
+/// Rewrites a change as a new author's first, with the given dependencies.
 fn stranger(by: u8, like: &Change, deps: Vec<[u8; 32]>) -> Option<Change> {
     let parts = Parts::parse(like.raw_bytes());
     let parts = Parts { actor: vec![by; 16], seq: 1, deps, ..parts };
@@ -77,7 +76,7 @@ fn fifty_orders_make_the_same_changes_void() {
         let mut changes = honest.clone();
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         for by in 1..=12 {
-            // It names what its own past may lack, and others build on it.
+            // The change may reference operations outside its past, and others depend on it.
             let like = &honest[rng.random_range(0..honest.len())];
             let deps = like.deps().iter().map(|dep| dep.0).collect();
             let Some(lie) = stranger(by, like, deps) else { continue };

@@ -1,4 +1,4 @@
-//! What must hold at every moment, and in the end.
+//! Invariants and final checks.
 
 use std::{
     cell::RefCell,
@@ -8,24 +8,24 @@ use std::{
 
 use aether_core::Hash;
 use aether_crdt::proto::{
-    book::Book,
     id::{EntryId, FeedId, Position},
     map,
     replica::{Replica, Warning},
+    store::EntryStore,
     sync::{Row, digest},
 };
 use aether_sim::{Mixed, NodeId, Run, Scenario, World};
 
 use super::{
-    Event, Guests,
+    Event, SpaceSim,
     host::{Host, Rows},
 };
 
-/// What users asked to be added, and were told is added.
+/// The additions that users attempted, and those that were acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) attempted: BTreeSet<Vec<u8>>,
-    /// What users were told is written, by whom, and which keys with it were added to the log.
+    /// The acknowledged entries, each with its writer and the keys that it added to the log.
     pub(super) written: BTreeMap<EntryId, (NodeId, Vec<Vec<u8>>)>,
 }
 
@@ -35,22 +35,24 @@ impl Model {
     }
 }
 
-/// A world in which nobody honest is blamed or framed, and nothing is said that isn't synced.
-pub(super) fn world(run: Run, scenario: Scenario, guests: &Guests) -> World<Guests> {
-    let mut world = World::new(run, scenario, guests.clone());
-    let (subject, model) = (guests.clone(), Rc::clone(&guests.model));
+/// A world that checks that no honest node is blamed or framed, and only synced data is sent.
+pub(super) fn world(run: Run, scenario: Scenario, sim: &SpaceSim) -> World<SpaceSim> {
+    let mut world = World::new(run, scenario, sim.clone());
+    let (subject, model) = (sim.clone(), Rc::clone(&sim.model));
     let mut outrun = BTreeSet::new();
     world.invariant("nobody honest is blamed, and what is said is synced", move |world| {
         for (node, event) in world.observed() {
-            let life = (*node, world.life(*node));
+            let incarnation = (*node, world.life(*node));
             look(world, &subject, *node, event, &model)?;
-            if matches!(event, Event::Outrun) && !outrun.insert(life) {
-                return Err(format!("{node} takes its disk for an old copy twice in one life"));
+            if matches!(event, Event::Outrun) && !outrun.insert(incarnation) {
+                return Err(format!(
+                    "{node} takes its disk for an old copy twice in one incarnation"
+                ));
             }
         }
         Ok(())
     });
-    // What each node held when it had synced something, by its digest.
+    // The entries that each node held after a sync, by digest.
     let mut known: BTreeMap<Hash, BTreeSet<EntryId>> = BTreeMap::new();
     let mut last: BTreeMap<NodeId, (Position, BTreeMap<FeedId, Row>)> = BTreeMap::new();
     world.invariant("equal digests mean equal entries", move |world| {
@@ -79,21 +81,21 @@ pub(super) fn world(run: Run, scenario: Scenario, guests: &Guests) -> World<Gues
 }
 
 fn look(
-    world: &World<Guests>,
-    guests: &Guests,
+    world: &World<SpaceSim>,
+    sim: &SpaceSim,
     node: NodeId,
     event: &Event,
     model: &RefCell<Model>,
 ) -> Result<(), String> {
     match event {
         Event::Violated(what) => return Err(format!("{node}: {what}, which isn't synced")),
-        Event::Faulted(by, fault) if guests.liar != Some(*by) => {
+        Event::Faulted(by, fault) if sim.liar != Some(*by) => {
             return Err(format!("{node} blames {by} for {fault:?}"));
         }
         Event::Faulted(..) => world.sometimes("liar found out"),
         Event::Forked(feed, evidence) => {
-            let author = guests.ids[&feed.author];
-            if guests.liar != Some(author) {
+            let author = sim.ids[&feed.author];
+            if sim.liar != Some(author) {
                 return Err(format!("{node} says that {author} forked its feed"));
             }
             world.sometimes("fork seen");
@@ -101,8 +103,8 @@ fn look(
                 world.sometimes("fork at number 1 seen");
             }
         }
-        Event::Warned(Warning::Twin) if guests.twins.is_some() => world.sometimes("twin found"),
-        Event::Warned(Warning::Twin) if guests.liar.is_none() => {
+        Event::Warned(Warning::Twin) if sim.twins.is_some() => world.sometimes("twin found"),
+        Event::Warned(Warning::Twin) if sim.liar.is_none() => {
             return Err(format!("{node} takes itself for another with its key"));
         }
         Event::Warned(warning) => world.sometimes(match warning {
@@ -110,7 +112,7 @@ fn look(
             Warning::Waiting { .. } => "own entries wait",
             _ => "others' entries wait",
         }),
-        Event::Outrun if guests.liar.is_none() => {
+        Event::Outrun if sim.liar.is_none() => {
             return Err(format!("{node} takes its disk for an old copy"));
         }
         Event::Outrun => world.sometimes("liar ended a feed"),
@@ -121,47 +123,47 @@ fn look(
     Ok(())
 }
 
-/// All that a replica keeps.
+/// All entries that a replica retains.
 pub(super) fn entries(host: &Host) -> BTreeSet<EntryId> {
-    let book = host.replica.book();
-    let all = book.order(Position::ZERO).map(|row| {
+    let store = host.replica.book();
+    let all = store.order(Position::ZERO).map(|row| {
         let Ok((_, local, tip)) = row;
-        EntryId { feed: book.catalog().at(local).id(), number: tip.number, hash: tip.hash }
+        EntryId { feed: store.catalog().at(local).id(), number: tip.number, hash: tip.hash }
     });
     all.collect()
 }
 
-pub(super) fn all_agree(world: &World<Guests>, guests: &Guests) -> bool {
-    // Rows speak of what is synced, and collections show what isn't yet, too.
-    let is_still = |replica: &Replica<Rows>| {
-        let book = replica.book();
-        replica.is_synced() && book.stale().is_empty() && !book.is_dropping()
+pub(super) fn all_agree(world: &World<SpaceSim>, sim: &SpaceSim) -> bool {
+    // Rows cover only synced data, while collections also show unsynced data.
+    let is_idle = |replica: &Replica<Rows>| {
+        let store = replica.book();
+        replica.is_synced() && store.stale().is_empty() && !store.is_dropping()
     };
-    let mut all = guests.honest(world).map(|host| &host.replica);
+    let mut all = sim.honest(world).map(|host| &host.replica);
     let Some(first) = all.next() else { return true };
-    is_still(first) && all.all(|other| other.rows() == first.rows() && is_still(other))
+    is_idle(first) && all.all(|other| other.rows() == first.rows() && is_idle(other))
 }
 
-/// What a replica's collections show.
+/// The state hash of a replica's collections.
 fn state(host: &Host) -> Hash {
-    let book = host.replica.book();
-    let Ok(hash) = map::state_hash(book.rows(), book.catalog());
+    let store = host.replica.book();
+    let Ok(hash) = map::state_hash(store.rows(), store.catalog());
     hash
 }
 
-/// Collections are a function of which entries are kept: the same on all, and the same as on one
-/// that takes them in one after the other.
-pub(super) fn check_state(world: &World<Guests>, guests: &Guests) {
-    let states: BTreeSet<Hash> = guests.honest(world).map(state).collect();
+/// Checks that collections are a function of the retained entries: equal on all replicas, and on
+/// one that ingests them sequentially.
+pub(super) fn check_state(world: &World<SpaceSim>, sim: &SpaceSim) {
+    let states: BTreeSet<Hash> = sim.honest(world).map(state).collect();
     assert_eq!(states.len(), 1, "replicas with the same entries show different collections");
-    for host in guests.honest(world) {
-        let Ok(mut fresh) = Book::open(Rows::new());
-        let book = host.replica.book();
-        for row in book.order(Position::ZERO) {
+    for host in sim.honest(world) {
+        let Ok(mut fresh) = EntryStore::open(Rows::new());
+        let store = host.replica.book();
+        for row in store.order(Position::ZERO) {
             let Ok((_, local, tip)) = row;
-            let Ok(entry) = book.entry(local, tip);
+            let Ok(entry) = store.entry(local, tip);
             let entry = entry.expect("what has a place is kept");
-            let Ok(taken) = fresh.take(&entry, book.catalog().at(local).authority());
+            let Ok(taken) = fresh.take(&entry, store.catalog().at(local).authority());
             assert!(taken.placed.is_kept(), "{:?} is {:?}", entry.header().id(), taken.placed);
         }
         for collection in fresh.stale().clone() {
@@ -172,22 +174,22 @@ pub(super) fn check_state(world: &World<Guests>, guests: &Guests) {
     }
 }
 
-/// What was acknowledged is final, and what is final was attempted.
-pub(super) fn check_written(world: &World<Guests>, guests: &Guests) {
-    let model = guests.model.borrow();
-    for host in guests.honest(world) {
+/// Checks that acknowledged ⊆ final ⊆ attempted.
+pub(super) fn check_written(world: &World<SpaceSim>, sim: &SpaceSim) {
+    let model = sim.model.borrow();
+    for host in sim.honest(world) {
         let held = entries(host);
         for (id, (node, _)) in &model.written {
             assert!(held.contains(id), "{node} wrote {id:?}, which is lost");
         }
         for known in host.replica.book().catalog().feeds() {
-            // A liar's forks are known to all: that is part of the rows, and so of the digest.
+            // All replicas know of the forks: they are part of the rows, and so of the digest.
             if known.feed().tips().len() > 1 {
-                world.sometimes("both lanes of a fork kept");
+                world.sometimes("both branches of a fork kept");
             }
         }
-        let book = host.replica.book();
-        let all = map::scan(&super::workload::log(), map::Keys::All, book.rows());
+        let store = host.replica.book();
+        let all = map::scan(&super::workload::log(), map::Keys::All, store.rows());
         let last: BTreeSet<Vec<u8>> = all
             .map(|row| {
                 let Ok((key, _)) = row;
@@ -200,11 +202,11 @@ pub(super) fn check_written(world: &World<Guests>, guests: &Guests) {
     }
 }
 
-/// Beside each key that is added, one is added to a counter, in the same write.
+/// Checks the counter, which is incremented in the same write as each added key.
 fn check_tally(host: &Host, model: &Model) {
-    let book = host.replica.book();
+    let store = host.replica.book();
     let tally = super::workload::tally();
-    let Ok(sum) = map::counter::value(&tally, b"", book.rows());
+    let Ok(sum) = map::counter::value(&tally, b"", store.rows());
     let count = |keys: &BTreeSet<Vec<u8>>| i128::try_from(keys.len()).expect("few");
     let bounds = count(&model.acknowledged())..=count(&model.attempted);
     assert!(bounds.contains(&sum), "{sum} is counted, and not within {bounds:?}");

@@ -1,5 +1,5 @@
-//! A host: a replica over a disk, wired as a driver wires it. It checks on the way that nothing is
-//! said of what isn't synced.
+//! A simulated host: a replica over a disk, wired as in the driver. It also checks that messages
+//! cover only synced data.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -9,8 +9,7 @@ use std::{
 use super::workload::log;
 use aether_core::{Protocol, PublicKey, Time, wire::Reader};
 use aether_crdt::proto::{
-    access::Standing,
-    book::Known,
+    access::FeedStatus,
     compact,
     entry::{Draft, Header, Run},
     feed::Evidence,
@@ -18,13 +17,14 @@ use aether_crdt::proto::{
     map::{Edit, Feeds as _},
     replica::{self, Change, Fault, Replica, Warning, WriteError},
     rows::Changes,
+    store::FeedRecord,
     sync::{Message, read_rows},
     time::Wall,
 };
 
-/// The key of the log of own tips on a disk. No row begins with this byte.
+/// The disk key of the log of local tips. No row starts with this byte.
 pub(crate) const OWN: [u8; 1] = [255];
-/// The same of the owner's key.
+/// The same for the owner's key.
 pub(crate) const OWNER: [u8; 1] = [254];
 
 pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -43,24 +43,24 @@ pub(crate) enum Input {
     },
     Edit(Vec<Edit>),
     Change(PublicKey, Change),
-    /// Discards what is dead; or else, drawn from this, anything.
+    /// Discards dead payloads or, given a seed, arbitrary ones.
     Discard(Option<u64>),
     Compare(PublicKey),
-    /// Somebody sets the wall clock.
+    /// Sets the wall clock.
     Clock(Wall),
     Persisted(u64),
     Timeout,
 }
 
-/// What travels: a message within a stream, which has a number, or the stream's begin or end.
+/// A packet of a numbered stream: a message, or the stream's start or end.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
     pub(crate) stream: u64,
-    pub(crate) what: What,
+    pub(crate) what: PacketBody,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum PacketBody {
     Begin,
     End,
     Message(Vec<u8>),
@@ -69,9 +69,9 @@ pub(crate) enum What {
 impl Packet {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (kind, rest) = match &self.what {
-            What::Begin => (0, &[][..]),
-            What::End => (1, &[][..]),
-            What::Message(bytes) => (2, &bytes[..]),
+            PacketBody::Begin => (0, &[][..]),
+            PacketBody::End => (1, &[][..]),
+            PacketBody::Message(bytes) => (2, &bytes[..]),
         };
         [&self.stream.to_be_bytes()[..], &[kind], rest].concat()
     }
@@ -80,9 +80,9 @@ impl Packet {
         let mut reader = Reader::new(bytes);
         let (stream, kind) = (reader.u64().ok()?, reader.u8().ok()?);
         let what = match kind {
-            0 => What::Begin,
-            1 => What::End,
-            _ => What::Message(reader.rest().to_vec()),
+            0 => PacketBody::Begin,
+            1 => PacketBody::End,
+            _ => PacketBody::Message(reader.rest().to_vec()),
         };
         Some(Self { stream, what })
     }
@@ -99,14 +99,14 @@ pub(crate) enum Output {
         changes: Changes,
         own: Vec<EntryId>,
     },
-    /// What was written, and which keys with it were added to the log.
+    /// The written entry, and the keys that it added to the log.
     Written(Option<EntryId>, Vec<Vec<u8>>),
     Refused(WriteError),
     Forked(FeedId, Evidence),
     Outrun,
     Warned(Warning),
     Faulted(PublicKey, Fault),
-    /// Something was said that isn't so.
+    /// The replica sent a false claim.
     Violated(String),
     Sometimes(&'static str),
 }
@@ -157,15 +157,15 @@ impl Host {
         }
     }
 
-    /// Begins a stream to a peer, if that is this end's part.
+    /// Opens a stream to a peer, if it is this side's turn.
     fn open(&mut self, now: Time, peer: PublicKey) {
         let opens = self.opens(peer);
         let stream = self.streams.entry(peer).or_default();
         if opens {
-            // Also the streams of a copy that was dropped and opened anew have other numbers.
+            // Stream numbers stay unique even if a copy is dropped and reopened.
             stream.number = now.as_micros().max(stream.number + 1);
             (stream.is_open, stream.offered) = (true, BTreeMap::new());
-            let packet = Packet { stream: stream.number, what: What::Begin };
+            let packet = Packet { stream: stream.number, what: PacketBody::Begin };
             self.outputs.push_back(Output::Send { to: peer, packet });
             self.feed(now, replica::Input::Connected { peer, opens });
         }
@@ -176,17 +176,17 @@ impl Host {
         let Some(stream) = self.streams.get_mut(&from) else { return };
         let is_current = stream.is_open && stream.number == number;
         match what {
-            What::Begin if !opens => {
+            PacketBody::Begin if !opens => {
                 *stream = Stream { number, is_open: true, offered: BTreeMap::new() };
                 self.feed(now, replica::Input::Disconnected { peer: from });
                 self.feed(now, replica::Input::Connected { peer: from, opens });
             }
-            What::End if is_current => {
+            PacketBody::End if is_current => {
                 stream.is_open = false;
                 self.feed(now, replica::Input::Disconnected { peer: from });
                 self.open(now, from);
             }
-            What::Message(bytes) if is_current => {
+            PacketBody::Message(bytes) if is_current => {
                 if let Ok(Some(Message::Entry { n, header, .. })) = Message::decode(&bytes)
                     && let Ok(header) = Header::decode(&header)
                 {
@@ -204,7 +204,7 @@ impl Host {
                 self.check(to, &message);
                 let Some(stream) = self.streams.get(&to) else { return };
                 let packet =
-                    Packet { stream: stream.number, what: What::Message(message.encode()) };
+                    Packet { stream: stream.number, what: PacketBody::Message(message.encode()) };
                 self.outputs.push_back(Output::Send { to, packet });
             }
             replica::Output::Persist { generation, changes, own } => {
@@ -233,7 +233,7 @@ impl Host {
                 self.outputs.push_back(Output::Sometimes("discarded payloads dropped"));
             }
             replica::Output::Held { id, .. } => {
-                if !self.is_synced(&id) && !self.may_go(&id.feed) {
+                if !self.is_synced(&id) && !self.may_evict(&id.feed) {
                     self.violated(format!("{id:?} is said to be held"));
                 }
             }
@@ -243,7 +243,7 @@ impl Host {
             replica::Output::Close { peer, fault } => {
                 let stream = self.streams.entry(peer).or_default();
                 stream.is_open = false;
-                let packet = Packet { stream: stream.number, what: What::End };
+                let packet = Packet { stream: stream.number, what: PacketBody::End };
                 self.outputs.push_back(Output::Send { to: peer, packet });
                 match fault {
                     Some(fault) => self.outputs.push_back(Output::Faulted(peer, fault)),
@@ -260,16 +260,16 @@ impl Host {
         self.outputs.push_back(Output::Violated(what));
     }
 
-    /// Whether entries of a feed may go that were synced: it is forked, or stands no more.
-    fn may_go(&self, feed: &FeedId) -> bool {
-        let book = self.replica.book();
-        let stands = |known: &Known| {
-            self.replica.access().standing(*feed, known.authority()) == Standing::Open
+    /// Whether synced entries of a feed may be evicted: it is forked or revoked.
+    fn may_evict(&self, feed: &FeedId) -> bool {
+        let store = self.replica.book();
+        let stands = |known: &FeedRecord| {
+            self.replica.access().standing(*feed, known.authority()) == FeedStatus::Open
         };
-        book.evidence(feed).is_some() || !book.known(feed).is_some_and(stands)
+        store.evidence(feed).is_some() || !store.known(feed).is_some_and(stands)
     }
 
-    /// Whether the disk has an entry for certain.
+    /// Whether an entry is durable on the disk.
     fn is_synced(&mut self, id: &EntryId) -> bool {
         let Some(local) = self.replica.book().catalog().local(&id.feed) else { return false };
         let name = [&local.to_be_bytes()[..], &id.number.to_be_bytes(), id.hash.as_bytes()];
@@ -277,7 +277,7 @@ impl Host {
         self.replica.base_mut().contains_key(&row)
     }
 
-    /// Whether what is said is synced. What may have been evicted since isn't asked for.
+    /// Checks that a message covers only synced data. Skips entries that may have been evicted.
     fn check(&mut self, to: PublicKey, message: &Message) {
         match message {
             Message::Rows { rows, .. } => {
@@ -285,7 +285,7 @@ impl Host {
                 for row in rows {
                     for tip in row.tips() {
                         let id = EntryId { feed: row.feed(), number: tip.number, hash: tip.hash };
-                        if !self.is_synced(&id) && !self.may_go(&id.feed) {
+                        if !self.is_synced(&id) && !self.may_evict(&id.feed) {
                             self.violated(format!("a row says {id:?}"));
                         }
                     }
@@ -302,7 +302,7 @@ impl Host {
                 let rest = stream.offered.split_off(&(upto + 1));
                 let acked = std::mem::replace(&mut stream.offered, rest);
                 for (n, id) in acked {
-                    if !not.contains(&n) && !self.may_go(&id.feed) && !self.is_synced(&id) {
+                    if !not.contains(&n) && !self.may_evict(&id.feed) && !self.is_synced(&id) {
                         self.violated(format!("{id:?} is acknowledged"));
                     }
                 }
@@ -360,11 +360,11 @@ impl Protocol for Host {
             }
             Input::Discard(lie) => {
                 self.tokens += 1;
-                let (token, book) = (self.tokens, self.replica.book());
+                let (token, store) = (self.tokens, self.replica.book());
                 let runs = match lie {
-                    Some(salt) => anything(book.catalog().feeds(), salt),
+                    Some(salt) => arbitrary_runs(store.catalog().feeds(), salt),
                     None => {
-                        let Ok(found) = compact::find(book, |_, _| {});
+                        let Ok(found) = compact::find(store, |_, _| {});
                         found.runs
                     }
                 };
@@ -397,8 +397,8 @@ impl Protocol for Host {
     }
 }
 
-/// Entries of some feeds, whatever they hold.
-fn anything(feeds: &[Known], salt: u64) -> BTreeMap<FeedId, Vec<Run>> {
+/// Runs of entries in some feeds, regardless of their content.
+fn arbitrary_runs(feeds: &[FeedRecord], salt: u64) -> BTreeMap<FeedId, Vec<Run>> {
     let some = feeds.iter().skip(usize::try_from(salt % 3).unwrap_or(0)).step_by(3);
     let runs = some.filter_map(|known| {
         let top = known.feed().tips().into_iter().map(|tip| tip.number).max()?;

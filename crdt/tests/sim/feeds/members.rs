@@ -1,9 +1,9 @@
-//! A space whose members are granted their roles: by its owner's node, and by admins that are cut
-//! off from each other, among whom may be a liar.
+//! A space with granted roles, managed by the owner's node and by admins that are partitioned from
+//! each other, one of which may be Byzantine.
 
 use aether_core::Time;
 use aether_crdt::proto::{
-    access::{Access, Standing},
+    access::{Access, FeedStatus},
     feed::Shape,
     map,
     replica::Change,
@@ -12,12 +12,12 @@ use aether_crdt::proto::{
 
 use super::*;
 
-/// Whose key owns the space, and where it is.
+/// The node that has the owner's key.
 const FOUNDER: NodeId = NodeId(0);
 
-/// The first grants, and then others and removals, by whoever thinks of it.
-fn draw_changes(world: &mut World<Guests>, guests: &Guests, until: Time) {
-    let nodes = guests.keys.len();
+/// Schedules the initial grants, then further grants and removals by random nodes.
+fn draw_changes(world: &mut World<SpaceSim>, sim: &SpaceSim, until: Time) {
+    let nodes = sim.keys.len();
     for node in 0..nodes {
         let role = match node {
             0 => Role::Admin,
@@ -25,13 +25,13 @@ fn draw_changes(world: &mut World<Guests>, guests: &Guests, until: Time) {
         };
         let soon = Time::from_micros(world.draw().number(0..=until.as_micros() / 8));
         let at = if node == 0 { Time::from_micros(1) } else { soon };
-        let member = guests.key(NodeId(node));
+        let member = sim.key(NodeId(node));
         world.command_at(at, FOUNDER, Command::Change(member, Change::Grant(role)));
     }
     for _ in 0..world.draw().below(16) {
         let at = Time::from_micros(world.draw().number(until.as_micros() / 8..=until.as_micros()));
         let node = NodeId(if world.draw().chance(0.4) { 0 } else { world.draw().below(nodes) });
-        let member = guests.key(NodeId(world.draw().below(nodes)));
+        let member = sim.key(NodeId(world.draw().below(nodes)));
         let change = match world.draw().below(8) {
             0..=3 => Change::Remove,
             4 => Change::Grant(Role::Reader),
@@ -42,8 +42,8 @@ fn draw_changes(world: &mut World<Guests>, guests: &Guests, until: Time) {
     }
 }
 
-/// The owner compacts the space now and then, and in one of four stories lies about it.
-fn draw_discards(world: &mut World<Guests>, until: Time) {
+/// Schedules occasional compactions by the owner, which is Byzantine in one of four runs.
+fn draw_discards(world: &mut World<SpaceSim>, until: Time) {
     let is_liar = world.draw().chance(0.25);
     for _ in 0..world.draw().below(6) {
         let at = Time::from_micros(world.draw().number(until.as_micros() / 4..=until.as_micros()));
@@ -52,34 +52,34 @@ fn draw_discards(world: &mut World<Guests>, until: Time) {
     }
 }
 
-/// What each replica keeps is what access says, found anew from the operations that it keeps.
-fn check_access(world: &World<Guests>, guests: &Guests) {
-    for host in guests.honest(world) {
-        let book = host.replica.book();
-        let mut access = Access::new(guests.genesis.clone()).expect("a mode that is offered");
-        for header in book.operations() {
+/// Checks each replica's entries against an access state recomputed from its operations.
+fn check_access(world: &World<SpaceSim>, sim: &SpaceSim) {
+    for host in sim.honest(world) {
+        let store = host.replica.book();
+        let mut access = Access::new(sim.genesis.clone()).expect("a mode that is offered");
+        for header in store.operations() {
             let Ok(header) = header;
-            let known = book.known(&header.feed()).expect("what is kept is known");
+            let known = store.known(&header.feed()).expect("what is kept is known");
             access.insert(&header, known.authority()).expect("there is room");
         }
-        let mut members: Vec<PublicKey> = guests.keys.iter().map(SecretKey::public).collect();
+        let mut members: Vec<PublicKey> = sim.keys.iter().map(SecretKey::public).collect();
         while let Some(member) = members.pop() {
             for pending in access.pending(&member) {
-                let Ok(operations) = book.operations_to(&pending.pin);
+                let Ok(operations) = store.operations_to(&pending.pin);
                 let Some(operations) = operations else { continue };
                 members.extend(access.hold(&pending.pin, operations));
             }
         }
-        for known in book.catalog().feeds() {
-            let standing = access.standing(known.id(), known.authority());
+        for known in store.catalog().feeds() {
+            let status = access.standing(known.id(), known.authority());
             let (shape, tips) = (known.feed().shape(), known.feed().tips());
-            match standing {
-                Standing::Void(why) => {
+            match status {
+                FeedStatus::Void(why) => {
                     assert_eq!(tips, [], "{why}");
                     world.sometimes("feed void");
                 }
-                Standing::Open => assert!(matches!(shape, Shape::Open(_)), "it stands"),
-                Standing::Pinned(pinned) => {
+                FeedStatus::Open => assert!(matches!(shape, Shape::Open(_)), "it stands"),
+                FeedStatus::Pinned(pinned) => {
                     assert!(matches!(shape, Shape::Pinned(_)), "{:?} was removed", known.id());
                     let all = pinned.tips();
                     assert!(tips.iter().all(|tip| all.contains(tip)), "nothing else is kept");
@@ -96,16 +96,17 @@ fn check_access(world: &World<Guests>, guests: &Guests) {
     }
 }
 
-/// What users were told is written is held by all, unless its writer was removed or lost its grant.
-fn check_kept(world: &World<Guests>, guests: &Guests) {
-    let model = guests.model.borrow();
-    for host in guests.honest(world) {
+/// Checks that all replicas hold every acknowledged write, unless its writer was removed or lost
+/// its grant.
+fn check_kept(world: &World<SpaceSim>, sim: &SpaceSim) {
+    let model = sim.model.borrow();
+    for host in sim.honest(world) {
         let (held, replica) = (checks::entries(host), &host.replica);
         for (id, (node, _)) in &model.written {
             let of = |host: &Host| Some(host.replica.book().known(&id.feed)?.authority());
-            let authority = guests.honest(world).find_map(of).expect("its writer knows it");
-            let standing = replica.access().standing(id.feed, authority);
-            if standing == Standing::Open {
+            let authority = sim.honest(world).find_map(of).expect("its writer knows it");
+            let status = replica.access().standing(id.feed, authority);
+            if status == FeedStatus::Open {
                 assert!(held.contains(id), "{node} wrote {id:?}, which is lost");
             } else if !held.contains(id) {
                 world.sometimes("written and void");
@@ -114,38 +115,38 @@ fn check_kept(world: &World<Guests>, guests: &Guests) {
     }
 }
 
-/// Collections are what they are if they are made anew, and the same on all.
-fn check_collections(world: &World<Guests>, guests: &Guests) {
+/// Checks that collections are unchanged by a rebuild, and equal on all replicas.
+fn check_collections(world: &World<SpaceSim>, sim: &SpaceSim) {
     let mut states = std::collections::BTreeSet::new();
-    for host in guests.honest(world) {
-        let mut book = host.replica.book().clone();
-        let Ok(state) = map::state_hash(book.rows(), book.catalog());
+    for host in sim.honest(world) {
+        let mut store = host.replica.book().clone();
+        let Ok(state) = map::state_hash(store.rows(), store.catalog());
         states.insert(state);
         for collection in workload::collections() {
-            let Ok(()) = book.rebuild(&collection);
+            let Ok(()) = store.rebuild(&collection);
         }
-        let Ok(anew) = map::state_hash(book.rows(), book.catalog());
+        let Ok(anew) = map::state_hash(store.rows(), store.catalog());
         assert_eq!(state, anew, "made anew, the collections are others");
     }
     assert_eq!(states.len(), 1, "replicas with the same entries show different collections");
 }
 
-/// When the story is at its end, after all is healed.
+/// The time from healing to the end of the scenario.
 const END: Duration = Duration::from_secs(200);
 
-/// The liar goes, who else might remove others for ever; and all others may read in the end: who
-/// was removed is told nothing before, not even that. A liar with several grants may make a removal
-/// pending again, so the owner looks after it, and removes it once more.
-fn end(world: &mut World<Guests>, guests: &Guests, heals: Time) {
-    let honest = (0..guests.keys.len()).map(NodeId).filter(|node| guests.liar != Some(*node));
+/// Removes the Byzantine node, which could otherwise remove others forever, and lets all others
+/// read: a removed member receives nothing until then, not even its removal. A Byzantine node with
+/// several grants can make its removal pending again, so the owner checks and removes it once more.
+fn end(world: &mut World<SpaceSim>, sim: &SpaceSim, heals: Time) {
+    let honest = (0..sim.keys.len()).map(NodeId).filter(|node| sim.liar != Some(*node));
     let honest: Vec<NodeId> = honest.collect();
     for after in [30, 70, 110, 150] {
-        if let Some(liar) = guests.liar {
-            let change = Command::Change(guests.key(liar), Change::Remove);
+        if let Some(liar) = sim.liar {
+            let change = Command::Change(sim.key(liar), Change::Remove);
             world.command_at(heals + Duration::from_secs(after), FOUNDER, change);
         }
         for node in &honest {
-            let change = Command::Change(guests.key(*node), Change::Grant(Role::Reader));
+            let change = Command::Change(sim.key(*node), Change::Grant(Role::Reader));
             world.command_at(heals + Duration::from_secs(after + 20), FOUNDER, change);
         }
     }
@@ -157,27 +158,27 @@ fn members_come_and_go(name: &str, with_liar: bool, demanded: &[&'static str]) {
         let limits = Limits { nodes: 3..=6, ..Limits::streams() };
         let scenario = Scenario::draw(&mut run.draw, &limits);
         let liar = with_liar.then(|| NodeId(1 + run.draw.below(scenario.nodes - 1)));
-        let guests = Guests::granted(scenario.nodes, liar);
-        let mut world = world(run, scenario, &guests);
+        let sim = SpaceSim::granted(scenario.nodes, liar);
+        let mut world = world(run, scenario, &sim);
         let heals = world.heals();
-        draw_changes(&mut world, &guests, heals);
-        draw_writes(&mut world, &guests, heals);
+        draw_changes(&mut world, &sim, heals);
+        draw_writes(&mut world, &sim, heals);
         draw_discards(&mut world, heals);
         world.run_until(heals);
-        end(&mut world, &guests, heals);
+        end(&mut world, &sim, heals);
         world.run_until(heals + END);
         world.eventually("all hold the same", Duration::from_secs(1200), |world| {
-            all_agree(world, &guests)
+            all_agree(world, &sim)
         });
-        check_access(&world, &guests);
-        check_kept(&world, &guests);
-        check_collections(&world, &guests);
+        check_access(&world, &sim);
+        check_kept(&world, &sim);
+        check_collections(&world, &sim);
         world.finish()
     });
 }
 
-/// Grants and removals that don't know of each other, writers who are removed while they write, and
-/// admins who are, with all they admitted.
+/// Concurrent grants and removals, writers removed while they write, and admins removed along with
+/// everyone that they admitted.
 #[test]
 fn replicas_agree_while_members_come_and_go() {
     let demanded = [
@@ -192,7 +193,7 @@ fn replicas_agree_while_members_come_and_go() {
     members_come_and_go(name, false, &demanded);
 }
 
-/// And one of them, who may be made an admin, forks and lies, about access too.
+/// The same with a Byzantine member, possibly an admin, that forks and also falsifies access.
 #[test]
 fn replicas_agree_though_a_member_forks_and_lies() {
     let demanded = ["feed void", "feed pinned", "two chains pinned"];

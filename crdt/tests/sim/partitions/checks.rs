@@ -1,4 +1,4 @@
-//! What must hold at every moment, and in the end.
+//! Invariants checked at every step and at the end.
 
 use std::{
     cell::RefCell,
@@ -7,37 +7,37 @@ use std::{
 };
 
 use aether_crdt::proto::{
-    book::Book,
     id::{EntryId, Position},
     map,
     partitions::{Level, Placement, placement::items},
+    store::EntryStore,
 };
 use aether_sim::{NodeId, Run, Scenario, World};
 
 use super::{
-    Event, Guests,
-    node::{Place, entries},
+    Event, MapSim,
+    node::{SpaceIndex, entries},
 };
 use crate::feeds::host::{OWN, Rows};
 
-/// What users asked for, and were told.
+/// The users' requests and their results.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) attempted: BTreeSet<u32>,
-    /// Whether the list of members stays, so that quorums meet.
+    /// Whether membership is stable, so that quorums intersect.
     pub(super) is_strict: bool,
     acknowledged: BTreeSet<u32>,
-    /// Those of them that a quorum held.
+    /// The acknowledged keys that a quorum held.
     at_quorum: BTreeSet<u32>,
-    /// Entries that their writers were told are held, and by how many.
+    /// Acknowledged entries, with their partition and number of holders.
     held: BTreeMap<EntryId, (u16, usize)>,
-    /// Reads under way that have to show what was acknowledged before.
+    /// Reads in flight that must return an earlier acknowledged write.
     reads: BTreeSet<(NodeId, u32, u64)>,
 }
 
-pub(super) fn world(run: Run, scenario: Scenario, guests: &Guests) -> World<Guests> {
-    let mut world = World::new(run, scenario, guests.clone());
-    let (subject, model) = (guests.clone(), Rc::clone(&guests.model));
+pub(super) fn world(run: Run, scenario: Scenario, sim: &MapSim) -> World<MapSim> {
+    let mut world = World::new(run, scenario, sim.clone());
+    let (subject, model) = (sim.clone(), Rc::clone(&sim.model));
     world.invariant("what was acknowledged is held, and shown", move |world| {
         for (node, event) in world.observed() {
             look(world, &subject, *node, event, &model)?;
@@ -48,8 +48,8 @@ pub(super) fn world(run: Run, scenario: Scenario, guests: &Guests) -> World<Gues
 }
 
 fn look(
-    world: &World<Guests>,
-    guests: &Guests,
+    world: &World<MapSim>,
+    sim: &MapSim,
     node: NodeId,
     event: &Event,
     model: &RefCell<Model>,
@@ -70,12 +70,12 @@ fn look(
                 model.at_quorum.insert(*key);
             }
         }
-        Event::Asked(id, key) => {
+        Event::ReadStarted(id, key) => {
             if model.at_quorum.contains(key) {
                 model.reads.insert((node, world.life(node), *id));
             }
         }
-        Event::Got(id, key, is_there) => {
+        Event::ReadFinished(id, key, is_there) => {
             let is_due = model.reads.contains(&(node, world.life(node), *id));
             if is_due {
                 world.sometimes("read after a write");
@@ -87,14 +87,14 @@ fn look(
         Event::Dropped(partition, owners, dropped) => {
             for entry in dropped {
                 for owner in owners {
-                    let owner = guests.ids[owner];
+                    let owner = sim.ids[owner];
                     if !held_by(world, owner, *partition).contains(entry) {
                         return Err(format!("{node} drops {entry:?}, which {owner} lacks"));
                     }
                 }
             }
-            // A copy that is dropped was one too many. Fewer members hold what fewer can, and
-            // others that join have yet to fetch it.
+            // A dropped copy was surplus. Fewer members hold fewer copies, and joining members have
+            // yet to fetch theirs.
             for (entry, (_, count)) in model.held.iter_mut().filter(|(_, (of, _))| of == partition)
             {
                 if dropped.contains(entry) {
@@ -111,48 +111,48 @@ fn look(
     Ok(())
 }
 
-/// What a node holds of a partition, and keeps if it crashes now.
-fn held_by(world: &World<Guests>, node: NodeId, partition: u16) -> BTreeSet<EntryId> {
-    let place = Place::of(partition);
+/// Returns the entries of a partition that a node holds durably.
+fn held_by(world: &World<MapSim>, node: NodeId, partition: u16) -> BTreeSet<EntryId> {
+    let place = SpaceIndex::of(partition);
     if let Some(up) = world.node(node) {
         let host = up.hosts.get(&place);
         return host.map(|host| entries(&host.replica)).unwrap_or_default().into_iter().collect();
     }
     let rows = world.disk(node).iter().filter_map(|(key, value)| {
-        let (of, row) = Place::split(key);
+        let (of, row) = SpaceIndex::split(key);
         let is_row = of == place && !row.is_empty() && row != OWN;
         is_row.then(|| (row.to_vec(), value.to_vec()))
     });
     let rows: Rows = rows.collect();
-    let Ok(book) = Book::open(rows);
-    let all = book.order(Position::ZERO).map(|row| {
+    let Ok(store) = EntryStore::open(rows);
+    let all = store.order(Position::ZERO).map(|row| {
         let Ok((_, local, tip)) = row;
-        EntryId { feed: book.catalog().at(local).id(), number: tip.number, hash: tip.hash }
+        EntryId { feed: store.catalog().at(local).id(), number: tip.number, hash: tip.hash }
     });
     all.collect()
 }
 
-/// How many nodes hold an entry.
-fn holders(world: &World<Guests>, partition: u16, entry: &EntryId) -> usize {
+/// Returns the number of nodes that hold an entry.
+fn holders(world: &World<MapSim>, partition: u16, entry: &EntryId) -> usize {
     world.ids().filter(|node| held_by(world, *node, partition).contains(entry)).count()
 }
 
-/// Whether all agree on the members, each holds what it owns, wholly, and nothing else, and the
-/// owners of a partition hold the same.
-pub(super) fn is_settled(world: &World<Guests>, guests: &Guests) -> bool {
+/// Whether all nodes agree on the membership, each has complete copies of exactly the partitions it
+/// owns, and each partition's owners have converged.
+pub(super) fn is_settled(world: &World<MapSim>, sim: &MapSim) -> bool {
     let placements: Option<Vec<&Placement>> =
-        world.nodes().map(|(_, node)| node.keeper.placement()).collect();
+        world.nodes().map(|(_, node)| node.rebalancer.placement()).collect();
     let Some(placement) = placements.as_ref().and_then(|all| all.first()) else { return false };
     let agree = placements.iter().flatten().all(|other| other == placement);
     let is_kept = world.nodes().all(|(_, node)| {
-        let progress = node.keeper.progress();
+        let progress = node.rebalancer.progress();
         progress.whole == progress.owned && progress.parting == 0 && node.operations.is_empty()
     });
     agree
         && is_kept
         && placement.partitions().all(|partition| {
-            let place = Place::of(partition);
-            let owners = placement.owners(partition).iter().map(|owner| guests.ids[owner]);
+            let place = SpaceIndex::of(partition);
+            let owners = placement.owners(partition).iter().map(|owner| sim.ids[owner]);
             let hosts = owners.map(|owner| world.node(owner)?.hosts.get(&place));
             let rows: Option<Vec<_>> = hosts
                 .map(|host| {
@@ -164,17 +164,17 @@ pub(super) fn is_settled(world: &World<Guests>, guests: &Guests) -> bool {
         })
 }
 
-/// What was acknowledged is there in the end, and what is there was attempted.
-pub(super) fn check_end(world: &World<Guests>, guests: &Guests) {
-    let model = guests.model.borrow();
+/// Checks that acknowledged writes ⊆ final state ⊆ attempted writes.
+pub(super) fn check_end(world: &World<MapSim>, sim: &MapSim) {
+    let model = sim.model.borrow();
     let mut found = BTreeSet::new();
     for (_, node) in world.nodes() {
         for (place, host) in node.hosts.iter().filter(|(place, _)| place.partition().is_some()) {
-            let book = host.replica.book();
-            let placement = node.keeper.placement().expect("all have one");
-            for item in map::scan(&items(), map::Keys::All, book.rows()) {
+            let store = host.replica.book();
+            let placement = node.rebalancer.placement().expect("all have one");
+            for item in map::scan(&items(), map::Keys::All, store.rows()) {
                 let Ok((key, alive)) = item;
-                let Ok(elements) = alive.elements(book.rows(), book.catalog());
+                let Ok(elements) = alive.elements(store.rows(), store.catalog());
                 assert_eq!(Some(placement.partition_of(&key)), place.partition());
                 assert!(elements.iter().all(|element| element.value == key));
                 found.insert(u32::from_be_bytes(key.try_into().expect("four bytes")));

@@ -1,5 +1,5 @@
-//! A node: replicas of the control space and of partitions, a keeper and operations, wired as the
-//! driver wires them.
+//! A simulated node: replicas of the control space and partitions, a rebalancer and operations,
+//! wired as in the driver.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -8,10 +8,11 @@ use aether_crdt::proto::{
     id::{EntryId, Position},
     map::{Action, Edit, Element},
     partitions::{
-        Ask, Comparison, Context, Declined, Keeper, Level, Partitioning, Placement, Role, Said,
-        Standing, genesis_of, keeper,
+        Comparison, Context, Declined, Level, MapRequest, MapResponse, MemberStatus, Partitioning,
+        Placement, Rebalancer, Role, genesis_of,
         message::{named, read_all_rows, write_context, write_elements},
         placement::{config, items, members},
+        rebalancer,
     },
     replica::Replica,
     rows::Changes,
@@ -23,19 +24,19 @@ use minicbor::bytes::{ByteArray, ByteVec};
 
 use super::{
     Command, Event,
-    operation::{Coordinated, Operation, To},
+    operation::{Coordinated, Operation, ReplyTo},
     packet::Packet,
 };
 use crate::feeds::host::{self, Host, Rows};
 
-/// How long a member may take to compare.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
+/// How long to wait for a member's response to a comparison.
+const COMPARE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// A space of a node: the control space, or that of a partition.
+/// A space on a node: the control space, or a partition's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(pub(super) u16);
+pub(super) struct SpaceIndex(pub(super) u16);
 
-impl std::fmt::Debug for Place {
+impl std::fmt::Debug for SpaceIndex {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.partition() {
             None => f.write_str("control"),
@@ -44,7 +45,7 @@ impl std::fmt::Debug for Place {
     }
 }
 
-impl Place {
+impl SpaceIndex {
     pub(super) const CONTROL: Self = Self(0);
 
     pub(super) const fn of(partition: u16) -> Self {
@@ -59,7 +60,7 @@ impl Place {
         self.partition().map_or_else(|| control.clone(), |n| genesis_of(control, n))
     }
 
-    /// The key of a row on the node's disk.
+    /// Returns the key of a row on the node's disk.
     pub(super) fn key(self, row: &[u8]) -> Vec<u8> {
         [&self.0.to_be_bytes()[..], row].concat()
     }
@@ -81,35 +82,35 @@ pub(super) enum Input {
     Down(PublicKey),
     Packet { from: PublicKey, packet: Packet },
     Command(Command),
-    Persisted(Place, u64),
-    Opened(Place),
-    Dropped(Place),
+    Persisted(SpaceIndex, u64),
+    Opened(SpaceIndex),
+    Dropped(SpaceIndex),
     Timeout,
 }
 
 #[derive(Debug)]
 pub(super) enum Output {
     Send { to: PublicKey, packet: Packet },
-    Persist { place: Place, generation: u64, changes: Changes, own: Vec<EntryId> },
-    Open(Place),
-    Drop { place: Place, rows: Vec<Vec<u8>> },
+    Persist { place: SpaceIndex, generation: u64, changes: Changes, own: Vec<EntryId> },
+    Open(SpaceIndex),
+    Drop { place: SpaceIndex, rows: Vec<Vec<u8>> },
     Observed(Event),
     Sometimes(&'static str),
 }
 
-/// What a question to another node was for.
+/// The purpose of a request to another node.
 #[derive(Clone, Copy, Debug)]
-enum For {
-    Keeper { partition: u16, epoch: u64, digest: Hash },
+enum Purpose {
+    Rebalance { partition: u16, epoch: u64, digest: Hash },
     Operation(u64),
 }
 
-/// What follows once a write is synced here.
+/// The action to take once a write is synced locally.
 #[derive(Clone, Debug)]
 pub(super) enum Waiting {
     Nothing,
     Coordinate(Coordinated),
-    /// A user is told that a key is written.
+    /// Acknowledge the write of this key to the user.
     Hint(u32),
 }
 
@@ -121,19 +122,19 @@ pub(super) struct Node {
     partitioning: Partitioning,
     seed: [u8; 32],
     wall: (Time, Wall),
-    pub(super) hosts: BTreeMap<Place, Host>,
-    /// Copies that are frozen, and whether that was said.
-    frozen: BTreeMap<Place, bool>,
+    pub(super) hosts: BTreeMap<SpaceIndex, Host>,
+    /// The frozen copies, and whether each has been reported as frozen.
+    frozen: BTreeMap<SpaceIndex, bool>,
     peers: BTreeSet<PublicKey>,
-    /// What peers have.
-    offers: BTreeSet<(PublicKey, Place)>,
-    pub(super) keeper: Keeper,
-    /// What the control space had when its list of members was last read.
-    looked: Rows,
-    questions: BTreeMap<u64, (PublicKey, Time, For)>,
-    /// Writes that aren't synced here yet, by the order in which they were made.
-    writing: BTreeMap<Place, VecDeque<Waiting>>,
-    /// Writes that wait until others hold them.
+    /// The spaces that peers offer.
+    offers: BTreeSet<(PublicKey, SpaceIndex)>,
+    pub(super) rebalancer: Rebalancer,
+    /// The control space's rows when the member list was last read.
+    loaded: Rows,
+    requests: BTreeMap<u64, (PublicKey, Time, Purpose)>,
+    /// Writes not yet synced locally, in order.
+    writing: BTreeMap<SpaceIndex, VecDeque<Waiting>>,
+    /// Writes waiting for other owners' acknowledgements.
     coordinated: Vec<Coordinated>,
     pub(super) operations: BTreeMap<u64, Operation>,
     last: u64,
@@ -148,10 +149,10 @@ impl Node {
         partitioning: Partitioning,
     ) -> Self {
         let me = key.public();
-        // Answers to what was asked before a crash may still come: new questions have new numbers.
+        // Responses from before a crash may still arrive, so use fresh request numbers.
         let first = seed.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes) >> 1);
         Self {
-            keeper: Keeper::new(keeper::Config::default(), me),
+            rebalancer: Rebalancer::new(rebalancer::Config::default(), me),
             genesis,
             key,
             me,
@@ -162,8 +163,8 @@ impl Node {
             frozen: BTreeMap::new(),
             peers: BTreeSet::new(),
             offers: BTreeSet::new(),
-            looked: Rows::new(),
-            questions: BTreeMap::new(),
+            loaded: Rows::new(),
+            requests: BTreeMap::new(),
             writing: BTreeMap::new(),
             coordinated: Vec::new(),
             operations: BTreeMap::new(),
@@ -172,11 +173,11 @@ impl Node {
         }
     }
 
-    /// Begins with what the disk has.
-    pub(super) fn begin(&mut self, now: Time, wall: Wall, hosts: BTreeMap<Place, Host>) {
+    /// Starts the node from the state on disk.
+    pub(super) fn start(&mut self, now: Time, wall: Wall, hosts: BTreeMap<SpaceIndex, Host>) {
         self.wall = (now, wall);
         for partition in hosts.keys().filter_map(|place| place.partition()) {
-            self.keeper.handle(now, keeper::Input::Opened { partition });
+            self.rebalancer.handle(now, rebalancer::Input::Opened { partition });
         }
         self.hosts = hosts;
         self.settle(now);
@@ -186,7 +187,7 @@ impl Node {
         self.outputs.push_back(output);
     }
 
-    pub(super) fn is_frozen(&self, place: Place) -> bool {
+    pub(super) fn is_frozen(&self, place: SpaceIndex) -> bool {
         self.frozen.contains_key(&place)
     }
 
@@ -200,17 +201,17 @@ impl Node {
     }
 
     fn placement(&self) -> Option<&Placement> {
-        self.keeper.placement()
+        self.rebalancer.placement()
     }
 
-    fn host(&mut self, now: Time, place: Place, input: host::Input) {
+    fn host(&mut self, now: Time, place: SpaceIndex, input: host::Input) {
         if let Some(host) = self.hosts.get_mut(&place) {
             host.handle(now, input);
             self.drain(place);
         }
     }
 
-    fn drain(&mut self, place: Place) {
+    fn drain(&mut self, place: SpaceIndex) {
         while let Some(output) = self.hosts.get_mut(&place).and_then(Protocol::poll_output) {
             match output {
                 host::Output::Send { to, packet } => self.send(to, Packet::Space(place, packet)),
@@ -235,8 +236,8 @@ impl Node {
         self.outputs.push_back(Output::Observed(Event::Violated(what)));
     }
 
-    /// Tells peers of a space, and begins sessions with those who have it.
-    fn offer(&mut self, now: Time, place: Place) {
+    /// Offers a space to peers, and starts sessions with those that have it.
+    fn offer(&mut self, now: Time, place: SpaceIndex) {
         for peer in self.peers.clone() {
             self.send(peer, Packet::Offer(place));
         }
@@ -247,7 +248,7 @@ impl Node {
         }
     }
 
-    fn withdraw(&mut self, now: Time, place: Place) {
+    fn withdraw(&mut self, now: Time, place: SpaceIndex) {
         for peer in self.peers.clone() {
             self.send(peer, Packet::Withdraw(place));
             self.host(now, place, host::Input::Down(peer));
@@ -272,33 +273,41 @@ impl Node {
                     self.host(now, place, host::Input::Packet { from, packet });
                 }
             }
-            Packet::Ask(id, ask) => {
-                if let Some(said) = self.answer(now, From(from), ask, To::Peer(from, id)) {
-                    self.send(from, Packet::Said(id, said));
+            Packet::Ask(id, request) => {
+                if let Some(response) =
+                    self.on_request(now, Requester(from), request, ReplyTo::Peer(from, id))
+                {
+                    self.send(from, Packet::Said(id, response));
                 }
             }
-            Packet::Said(id, said) => {
-                if let Some((peer, _, what)) = self.questions.remove(&id) {
-                    self.heard(now, peer, what, Some(said));
+            Packet::Said(id, response) => {
+                if let Some((peer, _, what)) = self.requests.remove(&id) {
+                    self.on_response(now, peer, what, Some(response));
                 }
             }
         }
     }
 
-    /// A question was answered, or can't be any more.
-    fn heard(&mut self, now: Time, from: PublicKey, what: For, said: Option<Said>) {
+    /// Handles a response, or the failure of a request.
+    fn on_response(
+        &mut self,
+        now: Time,
+        from: PublicKey,
+        what: Purpose,
+        response: Option<MapResponse>,
+    ) {
         match what {
-            For::Operation(id) => self.operation_heard(now, id, from, said),
-            For::Keeper { partition, epoch, digest } => {
-                let input = match said {
-                    Some(Said::Compared {
+            Purpose::Operation(id) => self.on_operation_response(now, id, from, response),
+            Purpose::Rebalance { partition, epoch, digest } => {
+                let input = match response {
+                    Some(MapResponse::Compared {
                         same_view,
                         owns,
                         has_copy,
                         covers_yours: covers_ours,
                         covers_mine: covers_theirs,
                     }) => {
-                        let said = Comparison {
+                        let response = Comparison {
                             same_view,
                             owns,
                             has_copy,
@@ -306,26 +315,38 @@ impl Node {
                             covers_theirs,
                             digest,
                         };
-                        keeper::Input::Said { partition, from, epoch, said }
+                        rebalancer::Input::Said { partition, from, epoch, said: response }
                     }
-                    _ => keeper::Input::Unreached { partition, from, epoch },
+                    _ => rebalancer::Input::Unreached { partition, from, epoch },
                 };
-                self.keeper.handle(now, input);
+                self.rebalancer.handle(now, input);
             }
         }
     }
 
-    pub(super) fn ask(&mut self, until: Time, peer: PublicKey, ask: Ask, operation: u64) {
+    pub(super) fn ask(
+        &mut self,
+        until: Time,
+        peer: PublicKey,
+        request: MapRequest,
+        operation: u64,
+    ) {
         let id = self.number();
-        self.questions.insert(id, (peer, until, For::Operation(operation)));
-        self.send(peer, Packet::Ask(id, ask));
+        self.requests.insert(id, (peer, until, Purpose::Operation(operation)));
+        self.send(peer, Packet::Ask(id, request));
     }
 
-    /// Answers a question, now or, if nothing is given, later.
-    pub(super) fn answer(&mut self, now: Time, from: From, ask: Ask, to: To) -> Option<Said> {
-        match ask {
-            Ask::Write { partition, key, value, level } => {
-                let role = self.keeper.role(partition);
+    /// Handles a request. Returns `None` if the response is deferred.
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        from: Requester,
+        request: MapRequest,
+        to: ReplyTo,
+    ) -> Option<MapResponse> {
+        match request {
+            MapRequest::Write { partition, key, value, level } => {
+                let role = self.rebalancer.role(partition);
                 if role != (Role::Owner { is_whole: true }) {
                     return Some(Declined::NotOwner.into());
                 }
@@ -336,16 +357,16 @@ impl Node {
                 self.edit(now, partition, key.into(), value.map(Into::into), write);
                 None
             }
-            Ask::Get { partition, key } => Some(self.get(partition, &key)),
-            Ask::Compare { partition, view, rows } => {
+            MapRequest::Get { partition, key } => Some(self.get(partition, &key)),
+            MapRequest::Compare { partition, view, rows } => {
                 let rows = read_all_rows(&rows).expect("honest rows are in order");
                 Some(self.compare(now, from, partition, Hash::from_bytes(view.into()), &rows))
             }
-            Ask::Hasten { partition, peer } => {
-                self.host(now, Place::of(partition), host::Input::Compare(named(&peer)));
-                Some(Said::Hastened {})
+            MapRequest::Hasten { partition, peer } => {
+                self.host(now, SpaceIndex::of(partition), host::Input::Compare(named(&peer)));
+                Some(MapResponse::Hastened {})
             }
-            Ask::Scan { .. } => Some(Declined::Failed.into()),
+            MapRequest::Scan { .. } => Some(Declined::Failed.into()),
         }
     }
 
@@ -358,14 +379,14 @@ impl Node {
         value: Option<Vec<u8>>,
         write: Waiting,
     ) {
-        let place = Place::of(partition);
+        let place = SpaceIndex::of(partition);
         self.writing.entry(place).or_default().push_back(write);
         let action = value.map_or(Action::Remove, Action::Put);
         let edit = Edit::new(items(), key, action).expect("within the limits");
         self.host(now, place, host::Input::Edit(vec![edit]));
     }
 
-    fn written(&mut self, place: Place, entry: Option<EntryId>) {
+    fn written(&mut self, place: SpaceIndex, entry: Option<EntryId>) {
         match self.writing.get_mut(&place).and_then(VecDeque::pop_front) {
             Some(Waiting::Coordinate(write)) => {
                 self.coordinated.push(Coordinated { entry, ..write });
@@ -378,9 +399,9 @@ impl Node {
         }
     }
 
-    /// What is synced of a copy, its context first.
+    /// Reads a key from the synced state of a copy, context first.
     fn synced(&mut self, partition: u16, key: &[u8]) -> Option<(Context, Vec<Element>)> {
-        let host = self.hosts.get_mut(&Place::of(partition))?;
+        let host = self.hosts.get_mut(&SpaceIndex::of(partition))?;
         let rows: Rows = host.replica.base_mut().clone();
         let context = host.replica.held().collect();
         let Ok(elements) =
@@ -388,8 +409,8 @@ impl Node {
         Some((context, elements))
     }
 
-    fn get(&mut self, partition: u16, key: &[u8]) -> Said {
-        let owns = match self.keeper.role(partition) {
+    fn get(&mut self, partition: u16, key: &[u8]) -> MapResponse {
+        let owns = match self.rebalancer.role(partition) {
             Role::Owner { is_whole: true } => true,
             Role::Former { was_whole: true } => false,
             _ => return Declined::NotWhole.into(),
@@ -400,7 +421,7 @@ impl Node {
         let Some((context, elements)) = self.synced(partition, key) else {
             return Declined::Failed.into();
         };
-        Said::Answer {
+        MapResponse::Answer {
             view: ByteArray::from(*view.as_bytes()),
             owns,
             context: ByteVec::from(write_context(&context)),
@@ -408,100 +429,109 @@ impl Node {
         }
     }
 
-    fn compare(&mut self, now: Time, from: From, partition: u16, view: Hash, rows: &[Row]) -> Said {
-        let owns = matches!(self.keeper.role(partition), Role::Owner { .. });
+    fn compare(
+        &mut self,
+        now: Time,
+        from: Requester,
+        partition: u16,
+        view: Hash,
+        rows: &[Row],
+    ) -> MapResponse {
+        let owns = matches!(self.rebalancer.role(partition), Role::Owner { .. });
         let same_view = self.placement().is_some_and(|placement| placement.view() == view);
-        let place = Place::of(partition);
+        let place = SpaceIndex::of(partition);
         let Some(host) = self.hosts.get_mut(&place) else {
             let (has_copy, covers_yours, covers_mine) = (false, false, false);
-            return Said::Compared { same_view, owns, has_copy, covers_yours, covers_mine };
+            return MapResponse::Compared { same_view, owns, has_copy, covers_yours, covers_mine };
         };
         let Ok(covers_yours) = host.replica.covers(rows);
         let covers_mine = is_covered(&host.replica, rows);
         if !covers_yours {
             self.host(now, place, host::Input::Compare(from.0));
         }
-        Said::Compared { same_view, owns, has_copy: true, covers_yours, covers_mine }
+        MapResponse::Compared { same_view, owns, has_copy: true, covers_yours, covers_mine }
     }
 
     fn on_command(&mut self, now: Time, command: Command) {
         let edit = match command {
             Command::Found => Edit::new(config(), [], Action::Put(self.partitioning.encode())),
-            Command::Stand(standing) => {
+            Command::SetStatus(status) => {
                 let is_last = self.placement().is_none_or(|placement| {
                     let others = placement.members().iter().filter(|(peer, _)| **peer != self.me);
-                    others.filter(|(_, standing)| **standing == Standing::Joined).count() == 0
+                    others.filter(|(_, status)| **status == MemberStatus::Joined).count() == 0
                 });
-                if standing != Some(Standing::Joined) && is_last {
+                if status != Some(MemberStatus::Joined) && is_last {
                     return;
                 }
-                let to_byte = |standing: Standing| Action::Put(vec![standing.to_byte()]);
-                let action = standing.map_or(Action::Remove, to_byte);
+                let to_byte = |status: MemberStatus| Action::Put(vec![status.to_byte()]);
+                let action = status.map_or(Action::Remove, to_byte);
                 Edit::new(members(), *self.me.as_bytes(), action)
             }
             Command::Put(key, level) => return self.put(now, key, level),
             Command::Get(key, level) => return self.read(now, key, level),
         };
         let edit = edit.expect("within the limits");
-        self.writing.entry(Place::CONTROL).or_default().push_back(Waiting::Nothing);
-        self.host(now, Place::CONTROL, host::Input::Edit(vec![edit]));
+        self.writing.entry(SpaceIndex::CONTROL).or_default().push_back(Waiting::Nothing);
+        self.host(now, SpaceIndex::CONTROL, host::Input::Edit(vec![edit]));
     }
 
-    /// Looks at the list of members as it is synced.
-    fn look(&mut self, now: Time) {
-        let control = self.hosts.get_mut(&Place::CONTROL).expect("it is always there");
-        if *control.replica.base_mut() == self.looked {
+    /// Reloads the member list from the synced state.
+    fn reload(&mut self, now: Time) {
+        let control = self.hosts.get_mut(&SpaceIndex::CONTROL).expect("it is always there");
+        if *control.replica.base_mut() == self.loaded {
             return;
         }
-        self.looked.clone_from(control.replica.base_mut());
+        self.loaded.clone_from(control.replica.base_mut());
         let catalog = control.replica.book().catalog();
-        let Ok(read) = Placement::read(self.genesis.space_id(), &self.looked, catalog);
+        let Ok(read) = Placement::read(self.genesis.space_id(), &self.loaded, catalog);
         if let Some(placement) = read.filter(|placement| Some(placement) != self.placement()) {
-            self.keeper.handle(now, keeper::Input::View(Box::new(placement)));
+            self.rebalancer.handle(now, rebalancer::Input::View(Box::new(placement)));
         }
     }
 
-    fn keep(&mut self, now: Time, output: keeper::Output) {
+    fn keep(&mut self, now: Time, output: rebalancer::Output) {
         match output {
-            keeper::Output::Open { partition } => {
-                self.outputs.push_back(Output::Open(Place::of(partition)));
+            rebalancer::Output::Open { partition } => {
+                self.outputs.push_back(Output::Open(SpaceIndex::of(partition)));
             }
-            keeper::Output::Ask { partition, peer, epoch } => {
+            rebalancer::Output::Ask { partition, peer, epoch } => {
                 let view = self.placement().map(Placement::view).expect("it has one");
-                let Some(host) = self.hosts.get_mut(&Place::of(partition)) else { return };
+                let Some(host) = self.hosts.get_mut(&SpaceIndex::of(partition)) else { return };
                 let digest = host.replica.digest();
                 let rows: Vec<Row> = host.replica.rows().values().cloned().collect();
-                let (id, what) = (self.number(), For::Keeper { partition, epoch, digest });
+                let (id, what) = (self.number(), Purpose::Rebalance { partition, epoch, digest });
                 let is_there = self.peers.contains(&peer);
-                let until = if is_there { now + PATIENCE } else { now };
-                self.questions.insert(id, (peer, until, what));
-                self.send(peer, Packet::Ask(id, Ask::compare(partition, &view, &rows)));
+                let until = if is_there { now + COMPARE_TIMEOUT } else { now };
+                self.requests.insert(id, (peer, until, what));
+                self.send(peer, Packet::Ask(id, MapRequest::compare(partition, &view, &rows)));
             }
-            keeper::Output::Compare { partition, peer } => {
-                self.host(now, Place::of(partition), host::Input::Compare(peer));
+            rebalancer::Output::Compare { partition, peer } => {
+                self.host(now, SpaceIndex::of(partition), host::Input::Compare(peer));
             }
-            keeper::Output::Freeze { partition } => {
-                self.frozen.insert(Place::of(partition), false);
-                self.withdraw(now, Place::of(partition));
+            rebalancer::Output::Freeze { partition } => {
+                self.frozen.insert(SpaceIndex::of(partition), false);
+                self.withdraw(now, SpaceIndex::of(partition));
             }
-            keeper::Output::Thaw { partition } => {
+            rebalancer::Output::Thaw { partition } => {
                 self.outputs.push_back(Output::Sometimes("frost ended"));
-                if self.frozen.remove(&Place::of(partition)).is_some() {
-                    self.offer(now, Place::of(partition));
+                if self.frozen.remove(&SpaceIndex::of(partition)).is_some() {
+                    self.offer(now, SpaceIndex::of(partition));
                 }
             }
-            keeper::Output::Drop { partition, digest } => self.drop_copy(now, partition, digest),
+            rebalancer::Output::Drop { partition, digest } => {
+                self.drop_copy(now, partition, digest)
+            }
         }
     }
 
     fn drop_copy(&mut self, now: Time, partition: u16, digest: Hash) {
-        let place = Place::of(partition);
+        let place = SpaceIndex::of(partition);
         let owners = self.placement().map(|placement| placement.owners(partition).to_vec());
         let is_just = self.frozen.contains_key(&place)
             && self.hosts.get_mut(&place).is_some_and(|host| host.replica.digest() == digest);
         if !is_just {
             self.violated("what is frozen has changed".to_owned());
-            return self.keeper.handle(now, keeper::Input::Kept { partition });
+            return self.rebalancer.handle(now, rebalancer::Input::Kept { partition });
         }
         let Some(mut host) = self.hosts.remove(&place) else { return };
         let entries = entries(&host.replica);
@@ -512,28 +542,28 @@ impl Node {
         self.outputs.push_back(Output::Drop { place, rows });
     }
 
-    /// Says of copies that are to be frozen that they are.
+    /// Reports the copies that have finished freezing.
     fn freeze(&mut self, now: Time) {
-        for (place, is_said) in &mut self.frozen {
+        for (place, is_reported) in &mut self.frozen {
             let Some(host) = self.hosts.get_mut(place) else { continue };
             let is_idle = self.writing.get(place).is_none_or(VecDeque::is_empty);
-            if !*is_said && is_idle && host.replica.is_synced() {
-                *is_said = true;
+            if !*is_reported && is_idle && host.replica.is_synced() {
+                *is_reported = true;
                 let partition = place.partition().expect("the control space isn't frozen");
                 let digest = host.replica.digest();
-                self.keeper.handle(now, keeper::Input::Frozen { partition, digest });
+                self.rebalancer.handle(now, rebalancer::Input::Frozen { partition, digest });
             }
         }
     }
 
-    /// Answers for writes that enough owners hold by now.
-    fn count(&mut self, now: Time) {
-        let Some(placement) = self.keeper.placement().cloned() else { return };
+    /// Acknowledges the writes that enough owners now hold.
+    fn ack_writes(&mut self, now: Time) {
+        let Some(placement) = self.rebalancer.placement().cloned() else { return };
         let mut waiting = Vec::new();
         for mut write in std::mem::take(&mut self.coordinated) {
             let (partition, entry) = (write.partition, write.entry.expect("a put is an entry"));
             let owners = placement.owners(partition);
-            if let Some(host) = self.hosts.get(&Place::of(partition)) {
+            if let Some(host) = self.hosts.get(&SpaceIndex::of(partition)) {
                 let holds = |owner: &&PublicKey| host.replica.is_held_by(owner, &entry);
                 write.held.extend(owners.iter().filter(holds).copied());
                 write.held.insert(self.me);
@@ -547,34 +577,34 @@ impl Node {
                 self.outputs.push_back(Output::Sometimes("write held by a quorum"));
             }
             self.outputs.push_back(Output::Observed(Event::Held(partition, entry, held)));
-            let said = Said::Written { held: u16::try_from(held).expect("few") };
+            let response = MapResponse::Written { held: u16::try_from(held).expect("few") };
             match write.to {
-                To::Peer(peer, id) => self.send(peer, Packet::Said(id, said)),
-                To::Own(id) => self.operation_heard(now, id, self.me, Some(said)),
+                ReplyTo::Peer(peer, id) => self.send(peer, Packet::Said(id, response)),
+                ReplyTo::Own(id) => self.on_operation_response(now, id, self.me, Some(response)),
             }
         }
         self.coordinated.extend(waiting);
     }
 
-    /// Does all that follows from what has happened.
+    /// Processes all pending work.
     fn settle(&mut self, now: Time) {
-        self.look(now);
-        self.count(now);
+        self.reload(now);
+        self.ack_writes(now);
         loop {
             self.freeze(now);
-            match self.keeper.poll_output() {
+            match self.rebalancer.poll_output() {
                 Some(output) => self.keep(now, output),
                 None => break,
             }
         }
         let is_leaving = self.placement().and_then(|all| all.members().get(&self.me));
-        let progress = self.keeper.progress();
-        let control = self.writing.get(&Place::CONTROL).is_none_or(VecDeque::is_empty);
-        if is_leaving == Some(&Standing::Leaving)
+        let progress = self.rebalancer.progress();
+        let control = self.writing.get(&SpaceIndex::CONTROL).is_none_or(VecDeque::is_empty);
+        if is_leaving == Some(&MemberStatus::Leaving)
             && progress.owned + progress.parting == 0
             && control
         {
-            self.on_command(now, Command::Stand(None));
+            self.on_command(now, Command::SetStatus(None));
         }
     }
 
@@ -584,14 +614,14 @@ impl Node {
         for place in due.map(|(place, _)| *place).collect::<Vec<_>>() {
             self.host(now, place, host::Input::Timeout);
         }
-        let late = self.questions.iter().filter(|(_, (_, until, _))| *until <= now);
+        let late = self.requests.iter().filter(|(_, (_, until, _))| *until <= now);
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if let Some((peer, _, what)) = self.questions.remove(&id) {
-                self.heard(now, peer, what, None);
+            if let Some((peer, _, what)) = self.requests.remove(&id) {
+                self.on_response(now, peer, what, None);
             }
         }
         self.tick_operations(now);
-        self.keeper.handle(now, keeper::Input::Timeout);
+        self.rebalancer.handle(now, rebalancer::Input::Timeout);
     }
 
     fn on_down(&mut self, now: Time, peer: PublicKey) {
@@ -600,15 +630,15 @@ impl Node {
         for place in self.hosts.keys().copied().collect::<Vec<_>>() {
             self.host(now, place, host::Input::Down(peer));
         }
-        let lost = self.questions.iter().filter(|(_, (of, ..))| *of == peer);
+        let lost = self.requests.iter().filter(|(_, (of, ..))| *of == peer);
         for id in lost.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if let Some((peer, _, what)) = self.questions.remove(&id) {
-                self.heard(now, peer, what, None);
+            if let Some((peer, _, what)) = self.requests.remove(&id) {
+                self.on_response(now, peer, what, None);
             }
         }
     }
 
-    fn on_opened(&mut self, now: Time, place: Place) {
+    fn on_opened(&mut self, now: Time, place: SpaceIndex) {
         let wall = self.wall.1.as_millis() + now.since(self.wall.0).as_millis() as u64;
         self.last += 1;
         let mut seed = place.seed(self.seed);
@@ -623,28 +653,28 @@ impl Node {
             self.hosts.insert(place, host);
             self.offer(now, place);
         }
-        self.keeper.handle(now, keeper::Input::Opened { partition });
+        self.rebalancer.handle(now, rebalancer::Input::Opened { partition });
         self.take_hints(now, partition);
     }
 }
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct From(pub(super) PublicKey);
+pub(super) struct Requester(pub(super) PublicKey);
 
-/// All that is synced of a replica, by name.
+/// Returns the ids of a replica's synced entries.
 pub(super) fn entries(replica: &Replica<Rows>) -> Vec<EntryId> {
-    let book = replica.book();
-    let all = book.order(Position::ZERO).filter_map(|row| {
+    let store = replica.book();
+    let all = store.order(Position::ZERO).filter_map(|row| {
         let Ok((position, local, tip)) = row;
         let id =
-            EntryId { feed: book.catalog().at(local).id(), number: tip.number, hash: tip.hash };
+            EntryId { feed: store.catalog().at(local).id(), number: tip.number, hash: tip.hash };
         (position <= replica.synced()).then_some(id)
     });
     all.collect()
 }
 
-/// Whether rows say all that a replica holds.
+/// Whether `rows` cover everything that a replica holds.
 fn is_covered(replica: &Replica<Rows>, rows: &[Row]) -> bool {
     let theirs = |row: &Row| rows.iter().find(|theirs| theirs.feed() == row.feed());
     replica
@@ -677,7 +707,7 @@ impl Protocol for Node {
             Input::Dropped(place) => {
                 self.frozen.remove(&place);
                 let partition = place.partition().expect("the control space isn't dropped");
-                self.keeper.handle(now, keeper::Input::Dropped { partition });
+                self.rebalancer.handle(now, rebalancer::Input::Dropped { partition });
             }
             Input::Timeout => self.on_timeout(now),
         }
@@ -690,8 +720,8 @@ impl Protocol for Node {
 
     fn poll_timeout(&self) -> Option<Time> {
         let hosts = self.hosts.values().filter_map(Protocol::poll_timeout);
-        let questions = self.questions.values().map(|(_, until, _)| *until);
+        let questions = self.requests.values().map(|(_, until, _)| *until);
         let operations = self.operations.values().filter_map(Operation::poll_timeout);
-        hosts.chain(questions).chain(operations).chain(self.keeper.poll_timeout()).min()
+        hosts.chain(questions).chain(operations).chain(self.rebalancer.poll_timeout()).min()
     }
 }

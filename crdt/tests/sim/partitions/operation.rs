@@ -1,4 +1,4 @@
-//! Operations of users: puts and reads, gathered as handles gather them.
+//! User operations: puts and reads, gathered the same way as by handles.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -6,7 +6,7 @@ use aether_core::{Hash, Protocol as _, PublicKey, Time};
 use aether_crdt::proto::{
     id::EntryId,
     partitions::{
-        Answer, Ask, Gather, Level, Placement, Said,
+        Answer, Gather, Level, MapRequest, MapResponse, Placement,
         gather::{Config, Input, Output},
         join,
     },
@@ -15,14 +15,14 @@ use minicbor::bytes::{ByteArray, ByteVec};
 
 use super::{
     Event,
-    node::{self, From, Node, Place, Waiting},
+    node::{self, Node, Requester, SpaceIndex, Waiting},
 };
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Who is told of a write.
+/// The recipient of a write's acknowledgement.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum To {
+pub(super) enum ReplyTo {
     Peer(PublicKey, u64),
     Own(u64),
 }
@@ -33,9 +33,9 @@ pub(super) struct Coordinated {
     pub(super) partition: u16,
     pub(super) level: Level,
     pub(super) entry: Option<EntryId>,
-    /// Who said that it holds it.
+    /// The nodes that have acknowledged the write.
     pub(super) held: BTreeSet<PublicKey>,
-    pub(super) to: To,
+    pub(super) to: ReplyTo,
 }
 
 #[derive(Debug)]
@@ -43,14 +43,14 @@ pub(super) struct Operation {
     key: u32,
     level: Level,
     partition: u16,
-    ask: Ask,
+    ask: MapRequest,
     view: Hash,
     deadline: Time,
-    what: What,
+    what: OperationKind,
 }
 
 #[derive(Debug)]
-enum What {
+enum OperationKind {
     Put(Gather<()>),
     /// A hint, for which a copy is being opened.
     Hint,
@@ -60,9 +60,9 @@ enum What {
 impl Operation {
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         match &self.what {
-            What::Put(gather) => gather.poll_timeout(),
-            What::Hint => None,
-            What::Get(gather) => gather.poll_timeout(),
+            OperationKind::Put(gather) => gather.poll_timeout(),
+            OperationKind::Hint => None,
+            OperationKind::Get(gather) => gather.poll_timeout(),
         }
     }
 }
@@ -82,13 +82,13 @@ impl Node {
             rounds: (level == Level::One).then_some(1),
             deadline,
         };
-        let ask = Ask::Write {
+        let ask = MapRequest::Write {
             partition,
             key: ByteVec::from(bytes(key)),
             value: Some(ByteVec::from(bytes(key))),
             level: level.to_byte(),
         };
-        let (view, what) = (placement.view(), What::Put(Gather::new(config, owners)));
+        let (view, what) = (placement.view(), OperationKind::Put(Gather::new(config, owners)));
         self.begin_operation(now, Operation { key, level, partition, ask, view, deadline, what });
     }
 
@@ -102,14 +102,14 @@ impl Node {
             rounds: None,
             deadline,
         };
-        let ask = Ask::Get { partition, key: ByteVec::from(bytes(key)) };
-        let (view, what) = (placement.view(), What::Get(Gather::new(config, owners)));
+        let ask = MapRequest::Get { partition, key: ByteVec::from(bytes(key)) };
+        let (view, what) = (placement.view(), OperationKind::Get(Gather::new(config, owners)));
         let operation = Operation { key, level, partition, ask, view, deadline, what };
         self.begin_operation(now, operation);
     }
 
     fn owners(&self, key: u32) -> Option<(Placement, u16, Vec<PublicKey>)> {
-        let placement = self.keeper.placement()?.clone();
+        let placement = self.rebalancer.placement()?.clone();
         let partition = placement.partition_of(&bytes(key));
         let mut owners = placement.owners(partition).to_vec();
         owners.sort_by_key(|owner| *owner != self.me);
@@ -121,15 +121,15 @@ impl Node {
         self.turn(now, id, None);
     }
 
-    /// Somebody has answered, or declined.
-    pub(super) fn operation_heard(
+    /// Handles a node's response or refusal.
+    pub(super) fn on_operation_response(
         &mut self,
         now: Time,
         id: u64,
         from: PublicKey,
-        said: Option<Said>,
+        response: Option<MapResponse>,
     ) {
-        self.turn(now, id, Some((from, said)));
+        self.turn(now, id, Some((from, response)));
     }
 
     pub(super) fn tick_operations(&mut self, now: Time) {
@@ -142,16 +142,17 @@ impl Node {
         }
     }
 
-    fn turn(&mut self, now: Time, id: u64, mut heard: Option<(PublicKey, Option<Said>)>) {
+    fn turn(&mut self, now: Time, id: u64, mut received: Option<(PublicKey, Option<MapResponse>)>) {
         loop {
             let Some(mut operation) = self.operations.remove(&id) else { return };
             let ask = match &mut operation.what {
-                What::Hint => None,
-                What::Put(gather) => {
-                    let input = heard.take().map_or(Input::Timeout, |(from, said)| match said {
-                        Some(Said::Written { .. }) => Input::Said(from, ()),
-                        _ => Input::Declined(from),
-                    });
+                OperationKind::Hint => None,
+                OperationKind::Put(gather) => {
+                    let input =
+                        received.take().map_or(Input::Timeout, |(from, response)| match response {
+                            Some(MapResponse::Written { .. }) => Input::Said(from, ()),
+                            _ => Input::Declined(from),
+                        });
                     gather.handle(now, input);
                     match gather.poll_output() {
                         Some(Output::Ask(peer)) => Some(peer),
@@ -159,8 +160,8 @@ impl Node {
                             return self.observe(Event::Put(operation.key, operation.level));
                         }
                         Some(Output::Short(_)) if operation.level == Level::One => {
-                            operation.what = What::Hint;
-                            let place = Place::of(operation.partition);
+                            operation.what = OperationKind::Hint;
+                            let place = SpaceIndex::of(operation.partition);
                             self.operations.insert(id, operation);
                             return self.hint(now, place);
                         }
@@ -168,10 +169,10 @@ impl Node {
                         None => None,
                     }
                 }
-                What::Get(gather) => {
+                OperationKind::Get(gather) => {
                     let view = operation.view;
-                    let input = heard.take().map_or(Input::Timeout, |(from, said)| {
-                        match said.as_ref().and_then(Said::answer) {
+                    let input = received.take().map_or(Input::Timeout, |(from, response)| {
+                        match response.as_ref().and_then(MapResponse::answer) {
                             Some((theirs, true, answer)) if theirs == view => {
                                 Input::Said(from, answer)
                             }
@@ -196,11 +197,13 @@ impl Node {
             let Some(peer) = ask else { return };
             if peer != self.me {
                 self.ask(until, peer, question, id);
-                // More may be to be asked.
+                // More requests may be due.
                 continue;
             }
-            if let Some(said) = self.answer(now, From(self.me), question, To::Own(id)) {
-                heard = Some((self.me, Some(said)));
+            if let Some(response) =
+                self.on_request(now, Requester(self.me), question, ReplyTo::Own(id))
+            {
+                received = Some((self.me, Some(response)));
             }
         }
     }
@@ -212,20 +215,20 @@ impl Node {
             self.sometimes("read repaired");
             for (with, _) in answers.iter().filter(|(with, _)| *with != answers[*place].0) {
                 let peer = ByteArray::from(*with.as_bytes());
-                let ask = Ask::Hasten { partition: operation.partition, peer };
+                let ask = MapRequest::Hasten { partition: operation.partition, peer };
                 if answers[*place].0 == self.me {
-                    self.answer(now, From(self.me), ask, To::Own(0));
+                    self.on_request(now, Requester(self.me), ask, ReplyTo::Own(0));
                 } else {
-                    // Nobody waits for what comes of it.
+                    // The response is ignored.
                     self.ask(now, answers[*place].0, ask, 0);
                 }
             }
         }
-        self.observe(Event::Got(id, operation.key, !joined.elements.is_empty()));
+        self.observe(Event::ReadFinished(id, operation.key, !joined.elements.is_empty()));
     }
 
-    /// Takes a write for owners who can't be reached.
-    fn hint(&mut self, now: Time, place: Place) {
+    /// Stores a write as a hint for unreachable owners.
+    fn hint(&mut self, now: Time, place: SpaceIndex) {
         let partition = place.partition().expect("keys are of partitions");
         match self.hosts.contains_key(&place) {
             true => self.take_hints(now, partition),
@@ -233,16 +236,16 @@ impl Node {
         }
     }
 
-    /// A copy is open: what waits for that is written to it.
+    /// Writes the hints that were waiting for a copy to open.
     pub(super) fn take_hints(&mut self, now: Time, partition: u16) {
         let waits = |operation: &Operation| {
-            operation.partition == partition && matches!(operation.what, What::Hint)
+            operation.partition == partition && matches!(operation.what, OperationKind::Hint)
         };
         let ids = self.operations.iter().filter(|(_, operation)| waits(operation));
         for id in ids.map(|(id, _)| *id).collect::<Vec<_>>() {
             let Some(operation) = self.operations.remove(&id) else { continue };
-            // What is frozen takes nothing, and the user is told that it failed.
-            if self.is_frozen(Place::of(partition)) {
+            // A frozen copy accepts nothing, so the user's write fails.
+            if self.is_frozen(SpaceIndex::of(partition)) {
                 continue;
             }
             let (key, value) = (bytes(operation.key), Some(bytes(operation.key)));
@@ -251,7 +254,7 @@ impl Node {
     }
 }
 
-/// What the node does for operations.
+/// Helpers for operations.
 impl Node {
     fn observe(&mut self, event: Event) {
         self.push(node::Output::Observed(event));
@@ -261,14 +264,14 @@ impl Node {
         self.push(node::Output::Sometimes(name));
     }
 
-    fn open(&mut self, place: Place) {
+    fn open(&mut self, place: SpaceIndex) {
         self.push(node::Output::Open(place));
     }
 
     fn new_operation(&mut self, operation: Operation) -> u64 {
         let (id, key) = (self.number(), operation.key);
-        if matches!(operation.what, What::Get(_)) {
-            self.observe(Event::Asked(id, key));
+        if matches!(operation.what, OperationKind::Get(_)) {
+            self.observe(Event::ReadStarted(id, key));
         }
         self.operations.insert(id, operation);
         id

@@ -1,20 +1,20 @@
-//! What travels between two nodes: offers of spaces, what their replicas say, questions, answers.
+//! Packets between nodes: space offers, replication messages, requests and responses.
 
 use aether_core::wire::{Reader, Writer};
-use aether_crdt::proto::partitions::{Ask, Said};
+use aether_crdt::proto::partitions::{MapRequest, MapResponse};
 
-use super::node::Place;
+use super::node::SpaceIndex;
 use crate::feeds::host;
 
 #[derive(Clone, Debug)]
 pub(super) enum Packet {
-    /// I have a space, and begin a session in it.
-    Offer(Place),
-    /// I take that back.
-    Withdraw(Place),
-    Space(Place, host::Packet),
-    Ask(u64, Ask),
-    Said(u64, Said),
+    /// The sender has a space and starts a session in it.
+    Offer(SpaceIndex),
+    /// The sender withdraws its offer.
+    Withdraw(SpaceIndex),
+    Space(SpaceIndex, host::Packet),
+    Ask(u64, MapRequest),
+    Said(u64, MapResponse),
 }
 
 impl Packet {
@@ -25,7 +25,7 @@ impl Packet {
             Self::Withdraw(place) => writer.u8(1).u16(place.0),
             Self::Space(place, packet) => writer.u8(2).u16(place.0).slice(&packet.encode()),
             Self::Ask(id, ask) => writer.u8(3).u64(*id).slice(&ask.encode()),
-            Self::Said(id, said) => writer.u8(4).u64(*id).slice(&said.encode()),
+            Self::Said(id, response) => writer.u8(4).u64(*id).slice(&response.encode()),
         };
         writer.finish()
     }
@@ -34,7 +34,7 @@ impl Packet {
         let mut reader = Reader::new(bytes);
         let kind = reader.u8().ok()?;
         if kind < 3 {
-            let place = Place(reader.u16().ok()?);
+            let place = SpaceIndex(reader.u16().ok()?);
             return Some(match kind {
                 0 => Self::Offer(place),
                 1 => Self::Withdraw(place),
@@ -43,8 +43,8 @@ impl Packet {
         }
         let id = reader.u64().ok()?;
         Some(match kind {
-            3 => Self::Ask(id, Ask::decode(reader.rest()).ok()?),
-            _ => Self::Said(id, Said::decode(reader.rest()).ok()?),
+            3 => Self::Ask(id, MapRequest::decode(reader.rest()).ok()?),
+            _ => Self::Said(id, MapResponse::decode(reader.rest()).ok()?),
         })
     }
 
@@ -54,7 +54,7 @@ impl Packet {
             Self::Withdraw(place) => format!("withdraw {place:?}"),
             Self::Space(place, packet) => format!("{place:?} {}", packet.encode().len()),
             Self::Ask(id, ask) => format!("{id} {ask:?}"),
-            Self::Said(id, said) => format!("{id} {said:?}"),
+            Self::Said(id, response) => format!("{id} {response:?}"),
         }
     }
 }

@@ -2,14 +2,15 @@ use proptest::{prelude::*, strategy::ValueTree as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::*;
-use crate::{
-    blobs::{BlobStatus, Options, serving::piece_head},
-    proto::blob::{GROUP, groups_of},
+use crate::blobs::{
+    BlobStatus, Options,
+    proto::{GROUP, groups_of},
+    serving::piece_head,
 };
 
 const PEER: PublicKey = PublicKey::from_bytes([7; 32]);
 
-/// Ours, theirs, and a blob that only they hold.
+/// A local and a remote store, and a blob that only the remote one holds.
 struct Pair {
     ours: BlobStore,
     theirs: BlobStore,
@@ -39,20 +40,21 @@ impl Pair {
         last_group(self.size())..groups_of(self.size())
     }
 
-    /// A stream to a provider: its end, the way to ask, and what is told.
+    /// Starts a provider stream. Returns its remote end, request queue and reported inputs.
     fn stream(&self) -> (DuplexStream, mpsc::Sender<ToProvider>, mpsc::Receiver<(u64, Input)>) {
         let (pipe, end) = tokio::io::duplex(1 << 20);
         let (queue, asked) = mpsc::channel(QUEUE);
-        let (told, inputs) = mpsc::channel(64);
+        let (sender, inputs) = mpsc::channel(64);
         let (network, _) = mpsc::channel(1);
         let protocol = StreamProtocol::new("/blob");
-        let parts = Parts { id: self.id, store: self.ours.clone(), network, protocol, told };
+        let parts =
+            Parts { id: self.id, store: self.ours.clone(), network, protocol, inputs: sender };
         #[expect(clippy::disallowed_methods, reason = "ends with its queue")]
         tokio::spawn(run_on(Box::new(pipe), parts, PEER, 1, asked));
         (end, queue, inputs)
     }
 
-    /// What we hold is right, wherever it is.
+    /// Checks that all locally held data is correct.
     fn check(&self) -> u64 {
         let held = match self.ours.status(&self.id) {
             BlobStatus::Absent => Vec::new(),
@@ -81,29 +83,29 @@ async fn ask(pair: &Pair, queue: &mpsc::Sender<ToProvider>, ask: u32, groups: Ra
     queue.send(ToProvider::Ask { ask, size: pair.size(), groups }).await.unwrap();
 }
 
-/// What is told, once our asks are known: the provider reads them first.
-async fn asked(end: &mut DuplexStream, bytes: usize) {
+/// Reads the local side's requests, as a provider does before it replies.
+async fn read_requests(end: &mut DuplexStream, bytes: usize) {
     let mut buffer = vec![0; bytes];
     end.read_exact(&mut buffer).await.unwrap();
 }
 
-/// Bytes of the frame that names the blob, and of an ask of one run.
+/// Sizes of the frame that names the blob, and of a request for one run.
 const GET: usize = 4 + 1 + 32;
 const ASK: usize = 4 + 1 + 4 + 2 + 16;
 
 #[tokio::test]
-async fn pieces_are_verified_written_and_told_in_order() {
+async fn pieces_are_verified_written_and_reported_in_order() {
     let pair = Pair::new(18 * GROUP as usize + 5);
     let (mut end, queue, mut inputs) = pair.stream();
     ask(&pair, &queue, 1, pair.last()).await;
     ask(&pair, &queue, 2, 0..18).await;
-    asked(&mut end, GET + 2 * ASK).await;
+    read_requests(&mut end, GET + 2 * ASK).await;
     send(&mut end, 1, &pair.piece(pair.last())).await;
     send(&mut end, 2, &pair.piece(0..16)).await;
     send(&mut end, 2, &pair.piece(16..18)).await;
     for (ask, groups) in [(1, 18..19), (2, 0..16), (2, 16..18)] {
-        let told = inputs.recv().await.unwrap();
-        assert_eq!(told, (1, Input::Verified { peer: PEER, ask, groups }));
+        let reported = inputs.recv().await.unwrap();
+        assert_eq!(reported, (1, Input::Verified { peer: PEER, ask, groups }));
     }
     assert_eq!(pair.ours.status(&pair.id), BlobStatus::Complete { size: pair.size() });
     drop(end);
@@ -111,11 +113,11 @@ async fn pieces_are_verified_written_and_told_in_order() {
 }
 
 #[tokio::test]
-async fn what_follows_a_piece_is_told_behind_it() {
+async fn what_follows_a_piece_is_reported_behind_it() {
     let pair = Pair::new(3 * GROUP as usize);
     let (mut end, queue, mut inputs) = pair.stream();
     ask(&pair, &queue, 1, pair.last()).await;
-    asked(&mut end, GET + ASK).await;
+    read_requests(&mut end, GET + ASK).await;
     send(&mut end, 1, &pair.piece(pair.last())).await;
     let mut bytes = Vec::new();
     Frame::NotHeld.encode(&mut bytes);
@@ -123,8 +125,8 @@ async fn what_follows_a_piece_is_told_behind_it() {
     drop(end);
     let groups = pair.last();
     let verified = Input::Verified { peer: PEER, ask: 1, groups };
-    for told in [verified, Input::NotHeld { peer: PEER }, Input::Lost { peer: PEER }] {
-        assert_eq!(inputs.recv().await.unwrap(), (1, told));
+    for reported in [verified, Input::NotHeld { peer: PEER }, Input::Lost { peer: PEER }] {
+        assert_eq!(inputs.recv().await.unwrap(), (1, reported));
     }
 }
 
@@ -136,13 +138,13 @@ async fn cancelled_asks_are_dropped_unread() {
     ask(&pair, &queue, 2, 0..2).await;
     queue.send(ToProvider::Cancel { ask: 2 }).await.unwrap();
     ask(&pair, &queue, 3, 2..3).await;
-    asked(&mut end, GET + 3 * ASK + 9).await;
+    read_requests(&mut end, GET + 3 * ASK + 9).await;
     send(&mut end, 1, &pair.piece(pair.last())).await;
     send(&mut end, 2, b"whatever").await;
     send(&mut end, 3, &pair.piece(2..3)).await;
     for (ask, groups) in [(1, pair.last()), (3, 2..3)] {
-        let told = inputs.recv().await.unwrap();
-        assert_eq!(told, (1, Input::Verified { peer: PEER, ask, groups }));
+        let reported = inputs.recv().await.unwrap();
+        assert_eq!(reported, (1, Input::Verified { peer: PEER, ask, groups }));
     }
     assert_eq!(pair.check(), 2);
 }
@@ -157,12 +159,12 @@ async fn what_was_not_asked_breaks_the_protocol() {
     assert_eq!(pair.check(), 0);
 }
 
-/// One transfer of which the `piece`-th piece has a flipped bit, at a place drawn from `at`.
+/// Runs a transfer with one bit flipped in piece number `piece`, at an offset derived from `at`.
 async fn tampered(pair: &Pair, piece: usize, at: u64) {
     let (mut end, queue, mut inputs) = pair.stream();
     ask(pair, &queue, 1, pair.last()).await;
     ask(pair, &queue, 2, 0..last_group(pair.size())).await;
-    asked(&mut end, GET + 2 * ASK).await;
+    read_requests(&mut end, GET + 2 * ASK).await;
     let groups = [pair.last(), 0..16, 16..last_group(pair.size())];
     for (number, groups) in groups.into_iter().enumerate() {
         let mut encoding = pair.piece(groups);
@@ -176,16 +178,16 @@ async fn tampered(pair: &Pair, piece: usize, at: u64) {
     loop {
         match inputs.recv().await.unwrap().1 {
             Input::Verified { .. } => verified += 1,
-            told => {
-                assert_eq!(told, Input::Wrong { peer: PEER, fault: Blame::WrongBytes });
+            reported => {
+                assert_eq!(reported, Input::Wrong { peer: PEER, fault: Blame::WrongBytes });
                 break;
             }
         }
     }
     assert_eq!(verified, piece, "all before the tampered piece, and nothing behind it");
-    // What came before the flipped bit in its piece may be held, and is right.
+    // Groups before the flipped bit in that piece may be held, and must be correct.
     assert!(pair.check() < groups_of(pair.size()));
-    // Nothing else is told, and the stream is closed.
+    // Nothing else is reported, and the stream is closed.
     assert_eq!(inputs.recv().await, None);
 }
 

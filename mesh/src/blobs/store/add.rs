@@ -1,4 +1,4 @@
-//! Adding content: copied, hashed on the way, synced, and only then named.
+//! Adding content: it is hashed while being copied, synced, and only then renamed into place.
 
 use std::{
     fs::{self, File},
@@ -10,45 +10,45 @@ use aether_core::BlobId;
 
 use super::{
     BlobStore, Progress,
-    blob::InUse,
+    blob::BlobGuard,
     collection::{Collection, CollectionError, Entry},
     error::{AddError, FileError},
-    folder::Temporary,
-    index::{Room, on_disk},
+    folder::TempFile,
+    index::{Reservation, on_disk},
     tree::{self, Builder, GROUP, MAX_SIZE},
 };
 
-/// Read and hashed at once; whole groups.
+/// Bytes read and hashed at a time; a multiple of the group size.
 const BUFFER: usize = 16 * GROUP as usize;
 
-/// Content that was added. It's in use as long as this is there: pin it before this is dropped, if
-/// it must not be evicted.
+/// A guard for newly added content, which stays in use while the guard exists. To prevent eviction,
+/// pin the blob before dropping the guard.
 #[derive(Debug)]
 pub struct Added {
-    in_use: InUse,
-    /// Of a folder: its files.
-    children: Vec<InUse>,
+    in_use: BlobGuard,
+    /// The files, if a folder was added.
+    children: Vec<BlobGuard>,
     size: u64,
     is_collection: bool,
 }
 
 impl Added {
-    /// What it is called.
+    /// Returns the blob's id.
     pub fn id(&self) -> BlobId {
         *self.in_use.id()
     }
 
-    /// Size of the blob in bytes; of a folder, that of its collection.
+    /// Returns the blob's size in bytes. For a folder, this is the size of the collection blob.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// Whether it's a folder, as a collection.
+    /// Whether a folder was added, as a collection.
     pub fn is_collection(&self) -> bool {
         self.is_collection
     }
 
-    /// How many files were added: 1, or those of the folder.
+    /// Returns the number of files added: 1, or the number in the folder.
     pub fn files(&self) -> usize {
         if self.is_collection { self.children.len() } else { 1 }
     }
@@ -60,25 +60,25 @@ impl BlobStore {
         self.add_reader(&mut &bytes[..], &mut |_| {})
     }
 
-    /// Adds all that a reader gives, in bounded memory. Content and outboard are synced when this
-    /// returns; until then nothing of it is there for others.
+    /// Adds a reader's entire content, using bounded memory. Content and outboard are synced when
+    /// this returns, and invisible to other callers until then.
     pub fn add_reader(
         &self,
         reader: &mut dyn Read,
         progress: Progress<'_>,
     ) -> Result<Added, AddError> {
-        let mut room = Room::new(self.inner.clone());
+        let mut reservation = Reservation::new(self.inner.clone());
         let mut content = self.inner.folder.temporary()?;
-        let (id, size) = self.copy_in(reader, &mut content, &mut room, progress)?;
-        let in_use = InUse::any(&self.inner, id);
-        in_use.install(content, size, &mut room)?;
+        let (id, size) = self.copy_in(reader, &mut content, &mut reservation, progress)?;
+        let in_use = BlobGuard::get_or_create(&self.inner, id);
+        in_use.install(content, size, &mut reservation)?;
         Ok(Added { in_use, children: Vec::new(), size, is_collection: false })
     }
 
-    /// Adds a file, or a folder with all files in it as a [`Collection`]. Symbolic links and
-    /// whatever else isn't a file or a folder are refused, so that nothing is left out in silence.
+    /// Adds a file, or a folder and all its files as a [`Collection`]. Symbolic links and other
+    /// special files are rejected rather than silently skipped.
     ///
-    /// `progress` hears how many bytes were read so far.
+    /// `progress` receives the number of bytes read so far.
     pub fn add_path(&self, path: &Path, progress: Progress<'_>) -> Result<Added, AddError> {
         let kind = fs::symlink_metadata(path).map_err(FileError::at(path.to_owned()))?;
         if kind.is_file() {
@@ -117,8 +117,8 @@ impl BlobStore {
     fn copy_in(
         &self,
         reader: &mut dyn Read,
-        content: &mut Temporary,
-        room: &mut Room,
+        content: &mut TempFile,
+        reservation: &mut Reservation,
         progress: Progress<'_>,
     ) -> Result<(BlobId, u64), AddError> {
         let mut builder = Builder::new(0, &self.inner.folder.tmp());
@@ -133,7 +133,7 @@ impl BlobStore {
                 if size > MAX_SIZE {
                     return Err(AddError::TooLarge);
                 }
-                reserve(room, size)?;
+                reserve(reservation, size)?;
                 let written = content.file.write_all(data).and_then(|()| {
                     let mut groups = data.chunks(GROUP as usize).collect::<Vec<_>>();
                     if groups.is_empty() {
@@ -153,30 +153,30 @@ impl BlobStore {
         Ok((BlobId::from_bytes(*root.as_bytes()), size))
     }
 
-    /// Stores the content of a blob of one group.
+    /// Stores the content of a single-group blob.
     pub(super) fn install_bytes(
         &self,
-        in_use: &InUse,
+        in_use: &BlobGuard,
         data: &[u8],
-        room: &mut Room,
+        reservation: &mut Reservation,
     ) -> Result<(), FileError> {
         let mut content = self.inner.folder.temporary()?;
         let written = content.file.write_all(data).and_then(|()| content.file.sync_all());
         written.map_err(FileError::at(content.path().to_owned()))?;
-        in_use.install(content, data.len() as u64, room)
+        in_use.install(content, data.len() as u64, reservation)
     }
 }
 
-/// Makes room for a blob that has so many bytes by now.
-fn reserve(room: &mut Room, size: u64) -> Result<(), AddError> {
+/// Grows the reservation to cover a blob of `size` bytes.
+fn reserve(reservation: &mut Reservation, size: u64) -> Result<(), AddError> {
     let total = on_disk(size + tree::outboard_len(size));
-    if total > room.left() {
-        room.grow(total - room.left())?;
+    if total > reservation.remaining() {
+        reservation.grow(total - reservation.remaining())?;
     }
     Ok(())
 }
 
-/// The outboard follows the content, and both are synced.
+/// Appends the outboard to the content and syncs both.
 fn finish(builder: Builder, content: &mut File) -> io::Result<blake3::Hash> {
     let (root, mut outboard) = builder.finish(true)?;
     content.seek(SeekFrom::End(0))?;
@@ -185,7 +185,7 @@ fn finish(builder: Builder, content: &mut File) -> io::Result<blake3::Hash> {
     Ok(root)
 }
 
-/// Reads until the buffer is full or nothing more comes.
+/// Reads until the buffer is full or the reader ends.
 fn fill(reader: &mut dyn Read, buffer: &mut [u8]) -> io::Result<usize> {
     let mut len = 0;
     while len < buffer.len() {
@@ -199,7 +199,7 @@ fn fill(reader: &mut dyn Read, buffer: &mut [u8]) -> io::Result<usize> {
     Ok(len)
 }
 
-/// The names of all files in a folder, with those of its folders before them.
+/// Recursively collects the relative paths of all files in a folder.
 fn list(path: &Path, prefix: &str, names: &mut Vec<String>) -> Result<(), AddError> {
     for entry in fs::read_dir(path).map_err(FileError::at(path.to_owned()))? {
         let entry = entry.map_err(FileError::at(path.to_owned()))?;

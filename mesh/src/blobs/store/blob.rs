@@ -1,4 +1,4 @@
-//! One blob: what is held of it, its open files, and who uses it.
+//! The state of one blob: its stored groups, open files and users.
 
 use std::{
     fs::File,
@@ -13,39 +13,38 @@ use aether_store::files::FileExt as _;
 use blake3::Hash;
 
 use super::{
-    Inner,
-    behind::Behind,
+    Inner, bitmap,
     error::{FileError, ReadError},
-    folder::{Kind, note_use},
-    held,
+    folder::{Kind, touch},
     index::on_disk,
     runs::Runs,
     tree::{self, PAIR},
+    writeback::Writeback,
 };
 
-/// What is held of a blob.
+/// The storage state of a blob.
 #[derive(Debug)]
 pub(super) enum State {
-    /// Nothing.
+    /// Nothing is stored.
     Absent,
-    Part(Part),
-    Whole {
+    Partial(PartialBlob),
+    Complete {
         size: u64,
     },
 }
 
 #[derive(Debug)]
-pub(super) struct Part {
-    /// As claimed; proved if the last group is held.
+pub(super) struct PartialBlob {
+    /// The claimed size, which is proved if the last group is held.
     pub(super) size: u64,
     pub(super) held: Runs,
-    /// Whether `held` needn't be checked after a reboot.
+    /// Whether `held` is trusted, rather than awaiting verification after a reboot.
     pub(super) is_checked: bool,
-    /// Somebody is making a whole blob of it.
+    /// Whether a thread is converting this into a complete blob.
     pub(super) is_finishing: bool,
 }
 
-impl Part {
+impl PartialBlob {
     pub(super) fn new(size: u64) -> Self {
         Self { size, held: Runs::default(), is_checked: true, is_finishing: false }
     }
@@ -60,25 +59,25 @@ impl Part {
 }
 
 impl State {
-    /// Bytes that it takes on disk, about; 0 only if nothing is held.
+    /// Returns the approximate disk usage in bytes, which is 0 only if nothing is held.
     pub(super) fn charge(&self) -> u64 {
         match self {
             Self::Absent => 0,
-            Self::Part(part) if part.held.count() == 0 => 0,
-            Self::Part(part) => {
+            Self::Partial(part) if part.held.count() == 0 => 0,
+            Self::Partial(part) => {
                 let groups = part.held.count();
-                on_disk(groups * (tree::GROUP + PAIR)) + on_disk(held::HEADER + groups / 8)
+                on_disk(groups * (tree::GROUP + PAIR)) + on_disk(bitmap::HEADER + groups / 8)
             }
-            // An empty file isn't free either.
-            Self::Whole { size } => on_disk((size + tree::outboard_len(*size)).max(1)),
+            // Even an empty file uses disk space.
+            Self::Complete { size } => on_disk((size + tree::outboard_len(*size)).max(1)),
         }
     }
 
     fn size(&self) -> Option<u64> {
         match self {
             Self::Absent => None,
-            Self::Part(part) => Some(part.size),
-            Self::Whole { size } => Some(*size),
+            Self::Partial(part) => Some(part.size),
+            Self::Complete { size } => Some(*size),
         }
     }
 }
@@ -87,10 +86,10 @@ impl State {
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) data: File,
-    /// Of a partial blob: the outboard and the bits.
+    /// The outboard and bitmap files of a partial blob.
     pub(super) part: Option<(File, File)>,
     pub(super) path: PathBuf,
-    pub(super) behind: Behind,
+    pub(super) writeback: Writeback,
 }
 
 impl Files {
@@ -98,7 +97,7 @@ impl Files {
         FileError::at(self.path.clone())
     }
 
-    /// Reads from the outboard of a blob of this size; what isn't there is zeros, which never
+    /// Reads from the outboard of a blob of `size` bytes. Missing data reads as zeros, which never
     /// verify.
     pub(super) fn read_pairs(&self, size: u64, bytes: &mut [u8], at: u64) -> io::Result<()> {
         let (file, at) = match &self.part {
@@ -109,7 +108,7 @@ impl Files {
     }
 }
 
-/// What is beyond the file's end is zeros.
+/// Reads at an offset, filling with zeros beyond the end of the file.
 pub(super) fn read_or_zeros(file: &File, mut bytes: &mut [u8], mut at: u64) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.read_at(bytes, at) {
@@ -128,18 +127,18 @@ pub(super) fn read_or_zeros(file: &File, mut bytes: &mut [u8], mut at: u64) -> i
     Ok(())
 }
 
-/// What can be read of a blob.
+/// The files and metadata needed to read a blob.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) files: Arc<Files>,
     pub(super) size: u64,
     pub(super) root: Hash,
-    /// For what doesn't fit in memory.
+    /// The folder for data that doesn't fit in memory.
     pub(super) tmp: PathBuf,
 }
 
 #[derive(Debug)]
-pub(super) struct Inside {
+pub(super) struct BlobInner {
     pub(super) state: State,
     /// Open while the blob is in use.
     pub(super) files: Option<Arc<Files>>,
@@ -148,72 +147,72 @@ pub(super) struct Inside {
 #[derive(Debug)]
 pub(super) struct Blob {
     pub(super) id: BlobId,
-    inside: Mutex<Inside>,
-    /// Told when a blob that was being finished is no more.
+    inner: Mutex<BlobInner>,
+    /// Notified when an attempt to finish the blob ends.
     finished: Condvar,
 }
 
 impl Blob {
     pub(super) fn new(id: BlobId, state: State) -> Arc<Self> {
-        let inside = Mutex::new(Inside { state, files: None });
-        Arc::new(Self { id, inside, finished: Condvar::new() })
+        let inner = Mutex::new(BlobInner { state, files: None });
+        Arc::new(Self { id, inner, finished: Condvar::new() })
     }
 
-    /// Locks the blob. Whoever has this may lock the index, never the other way round.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the blob. Lock order: the blob before the index, never the reverse.
+    pub(super) fn lock(&self) -> MutexGuard<'_, BlobInner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the blob once nobody is making it whole.
-    pub(super) fn lock_finished(&self) -> MutexGuard<'_, Inside> {
-        let is_finishing = |inside: &mut Inside| match &inside.state {
-            State::Part(part) => part.is_full() && part.is_finishing,
-            State::Absent | State::Whole { .. } => false,
+    /// Locks the blob once no other thread is finishing it.
+    pub(super) fn lock_finished(&self) -> MutexGuard<'_, BlobInner> {
+        let is_finishing = |inner: &mut BlobInner| match &inner.state {
+            State::Partial(part) => part.is_full() && part.is_finishing,
+            State::Absent | State::Complete { .. } => false,
         };
-        let inside = self.finished.wait_while(self.lock(), is_finishing);
-        inside.unwrap_or_else(PoisonError::into_inner)
+        let inner = self.finished.wait_while(self.lock(), is_finishing);
+        inner.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who waits in [`lock_finished`](Self::lock_finished) looks again.
-    pub(super) fn tell_finished(&self) {
+    /// Wakes the threads waiting in [`lock_finished`](Self::lock_finished).
+    pub(super) fn notify_finished(&self) {
         self.finished.notify_all();
     }
 }
 
-/// A blob that is in use: it is not evicted, and its files stay open.
+/// A guard that marks a blob as in use: it isn't evicted, and its files stay open.
 #[derive(Debug)]
-pub(super) struct InUse {
+pub(super) struct BlobGuard {
     pub(super) store: Arc<Inner>,
     pub(super) blob: Arc<Blob>,
 }
 
-impl Clone for InUse {
+impl Clone for BlobGuard {
     fn clone(&self) -> Self {
         let blob = self.store.index().acquire(&self.blob.id);
         Self { store: self.store.clone(), blob: blob.expect("a blob in use has a slot") }
     }
 }
 
-impl Drop for InUse {
+impl Drop for BlobGuard {
     fn drop(&mut self) {
-        let (is_last, doomed) = self.store.index().release(&self.blob.id, &self.store.folder);
+        let (is_last, trash) = self.store.index().release(&self.blob.id, &self.store.folder);
         if is_last {
-            // Should somebody begin to use it right now, the files are opened once more.
+            // If another thread starts using the blob right now, the files are reopened.
             self.blob.lock().files = None;
         }
-        drop(doomed);
+        drop(trash);
     }
 }
 
-impl InUse {
-    /// `None` if nothing is known of the blob.
+impl BlobGuard {
+    /// Acquires a blob, or returns `None` if it isn't in the index.
     pub(super) fn existing(store: &Arc<Inner>, id: &BlobId) -> Option<Self> {
         let blob = store.index().acquire(id)?;
         Some(Self { store: store.clone(), blob })
     }
 
-    /// Makes a slot for the blob if it has none.
-    pub(super) fn any(store: &Arc<Inner>, id: BlobId) -> Self {
+    /// Acquires a blob, creating its slot if necessary.
+    pub(super) fn get_or_create(store: &Arc<Inner>, id: BlobId) -> Self {
         let mut index = store.index();
         let blob = index.acquire(&id).unwrap_or_else(|| {
             let blob = Blob::new(id, State::Absent);
@@ -236,34 +235,34 @@ impl InUse {
         Hash::from_bytes(*self.id().as_bytes())
     }
 
-    /// The size, as far as it's known.
+    /// Returns the claimed or proved size.
     pub(super) fn size(&self) -> Result<u64, ReadError> {
         self.blob.lock().state.size().ok_or(ReadError::Absent)
     }
 
-    /// Opens the files if they aren't yet. Those of a partial blob are made if there are none.
-    pub(super) fn open(&self, inside: &mut Inside) -> Result<Arc<Files>, FileError> {
-        if let Some(files) = &inside.files {
+    /// Opens the files unless they are open, creating those of a partial blob if necessary.
+    pub(super) fn open(&self, inner: &mut BlobInner) -> Result<Arc<Files>, FileError> {
+        if let Some(files) = &inner.files {
             return Ok(files.clone());
         }
-        let files = Arc::new(match &inside.state {
-            State::Whole { .. } | State::Absent => self.open_whole()?,
-            State::Part(part) => self.open_part(part)?,
+        let files = Arc::new(match &inner.state {
+            State::Complete { .. } | State::Absent => self.open_complete()?,
+            State::Partial(part) => self.open_partial(part)?,
         });
-        note_use(&files.data);
-        inside.files = Some(files.clone());
+        touch(&files.data);
+        inner.files = Some(files.clone());
         Ok(files)
     }
 
-    fn open_whole(&self) -> Result<Files, FileError> {
-        let path = self.path(Kind::Whole);
-        // Written only to mend its outboard.
+    fn open_complete(&self) -> Result<Files, FileError> {
+        let path = self.path(Kind::Complete);
+        // Write access is only needed to repair the outboard.
         let data = File::options().read(true).write(true).open(&path);
         let data = data.map_err(FileError::at(path.clone()))?;
-        Ok(Files { data, part: None, path, behind: Behind::default() })
+        Ok(Files { data, part: None, path, writeback: Writeback::default() })
     }
 
-    fn open_part(&self, part: &Part) -> Result<Files, FileError> {
+    fn open_partial(&self, part: &PartialBlob) -> Result<Files, FileError> {
         let is_new = part.held.count() == 0;
         let open = |kind| {
             let path = self.path(kind);
@@ -274,48 +273,48 @@ impl InUse {
         let data = open(Kind::Part)?;
         let tree = open(Kind::Tree)?;
         if is_new {
-            // Comes last and whole: without it, the others are leftovers.
-            self.write_held(part)?;
+            // Written last and atomically: without the bitmap, the other files are leftovers.
+            self.write_bitmap(part)?;
         }
         let path = self.path(Kind::Held);
         let bits = File::options().read(true).write(true).open(&path);
         let bits = bits.map_err(FileError::at(path))?;
         let path = self.path(Kind::Part);
-        Ok(Files { data, part: Some((tree, bits)), path, behind: Behind::default() })
+        Ok(Files { data, part: Some((tree, bits)), path, writeback: Writeback::default() })
     }
 
-    /// Writes the file of what is held, in the place of what was there.
-    pub(super) fn write_held(&self, part: &Part) -> Result<(), FileError> {
+    /// Writes the bitmap file, replacing any existing one.
+    pub(super) fn write_bitmap(&self, part: &PartialBlob) -> Result<(), FileError> {
         let new = self.store.folder.temporary()?;
-        let header = held::Header { size: part.size, is_checked: part.is_checked };
+        let header = bitmap::Header { size: part.size, is_checked: part.is_checked };
         let written = header.write(&new.file).and_then(|()| {
-            part.held.iter().try_for_each(|run| held::write(&new.file, &part.held, run))
+            part.held.iter().try_for_each(|run| bitmap::write(&new.file, &part.held, run))
         });
         written.map_err(FileError::at(new.path().to_owned()))?;
         new.rename(&self.path(Kind::Held))
     }
 
-    /// What can be read, if all of these groups are held.
+    /// Returns a source to read `groups` from, if all of them are held.
     pub(super) fn source(&self, groups: &Range<u64>) -> Result<Source, ReadError> {
-        let mut inside = self.blob.lock();
-        let size = inside.state.size().ok_or(ReadError::Absent)?;
-        if !tree::is_range(size, groups) {
+        let mut inner = self.blob.lock();
+        let size = inner.state.size().ok_or(ReadError::Absent)?;
+        if !tree::is_valid_range(size, groups) {
             return Err(ReadError::OutOfRange { size });
         }
-        if let State::Part(part) = &inside.state
+        if let State::Partial(part) = &inner.state
             && let Some(gap) = part.held.first_gap(groups.clone())
         {
             return Err(ReadError::Missing { groups: gap });
         }
-        match self.open(&mut inside) {
+        match self.open(&mut inner) {
             Ok(files) => {
                 let tmp = self.store.folder.tmp();
                 Ok(Source { files, size, root: self.root(), tmp })
             }
-            // Somebody took the file away behind our back.
+            // The file was removed externally.
             Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
                 tracing::warn!(blob = %self.id(), file = %error.path.display(), "a file is gone");
-                inside.state = State::Absent;
+                inner.state = State::Absent;
                 self.store.index().set_charge(self.id(), 0, &mut 0);
                 Err(ReadError::Damaged { groups: 0..tree::groups(size) })
             }

@@ -7,15 +7,15 @@ use aether_core::{
     wire::{Reader, WireError, Writer},
 };
 
-const TITLE: &[u8; 17] = b"aether collection";
+const MAGIC: &[u8; 17] = b"aether collection";
 const VERSION: u8 = 1;
 
 /// A file in a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its content.
+    /// The id of the file's content.
     pub id: BlobId,
-    /// Its size in bytes. Whoever made the collection says so; only the content proves it.
+    /// The size in bytes, as claimed by the collection's author. Only the content proves it.
     pub size: u64,
 }
 
@@ -32,24 +32,24 @@ pub struct Entry {
 /// | 32 | blob id |
 /// | 8 | size in bytes, big endian |
 ///
-/// A name is a relative path: parts of 1 to 255 bytes, with `/` between them. No part is `.` or
-/// `..` or holds a backslash or a control character (NUL among them), and no name is a folder in
-/// another name. So the same files give the same bytes, and names joined to a folder stay in it.
-/// Folders without files, permissions and times are not kept.
+/// A name is a relative path: components of 1 to 255 bytes, separated by `/`. No component is `.`
+/// or `..` or contains a backslash or a control character (including NUL), and no name is a parent
+/// folder of another. The same files therefore encode to the same bytes, and a name joined to a
+/// folder can't escape it. Empty folders, permissions and timestamps are not stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Collection {
     entries: BTreeMap<String, Entry>,
 }
 
 impl Collection {
-    /// Most entries.
+    /// Maximum number of entries.
     pub const MAX_ENTRIES: usize = 1 << 17;
-    /// Longest name, in bytes.
+    /// Maximum length of a name, in bytes.
     pub const MAX_NAME: usize = 1024;
-    /// Longest encoding, in bytes: 16 MiB.
+    /// Maximum length of the encoding, in bytes: 16 MiB.
     pub const MAX_ENCODED: usize = 16 << 20;
 
-    /// An empty one.
+    /// Creates an empty collection.
     pub fn new() -> Self {
         Self::default()
     }
@@ -71,38 +71,38 @@ impl Collection {
         Ok(())
     }
 
-    /// Whether other names are in a folder of this name.
+    /// Whether `name` is a parent folder of any entry.
     fn is_folder(&self, name: &str) -> bool {
         let prefix = format!("{name}/");
         let next = self.entries.range(prefix.clone()..).next();
         next.is_some_and(|(other, _)| other.starts_with(&prefix))
     }
 
-    /// Names and entries, ascending by name.
+    /// Iterates over names and entries, in ascending order of name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &Entry)> {
         self.entries.iter().map(|(name, entry)| (name.as_str(), entry))
     }
 
-    /// The entry of a name.
+    /// Returns the entry for `name`.
     pub fn get(&self, name: &str) -> Option<&Entry> {
         self.entries.get(name)
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Whether the collection has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The bytes of the table above.
+    /// Encodes the collection in the format described above.
     pub fn encode(&self) -> Result<Vec<u8>, CollectionError> {
         let mut writer = Writer::default();
         let count = u32::try_from(self.entries.len()).expect("entries are bounded");
-        writer.array(TITLE).u8(VERSION).u32(count);
+        writer.array(MAGIC).u8(VERSION).u32(count);
         for (name, entry) in &self.entries {
             writer.bytes16(name.as_bytes()).array(entry.id.as_bytes()).u64(entry.size);
         }
@@ -113,13 +113,13 @@ impl Collection {
         Ok(bytes)
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CollectionError> {
         if bytes.len() > Self::MAX_ENCODED {
             return Err(CollectionError::TooLong);
         }
         let mut reader = Reader::new(bytes);
-        if reader.array().ok() != Some(*TITLE) {
+        if reader.array().ok() != Some(*MAGIC) {
             return Err(CollectionError::NotOne);
         }
         let version = reader.u8()?;
@@ -145,7 +145,7 @@ impl Collection {
     }
 }
 
-/// The folders that a name is in.
+/// Iterates over the parent folders of `name`.
 fn folders(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('/').map(|(at, _)| &name[..at])
 }
@@ -164,11 +164,11 @@ fn check_name(name: &str) -> Result<(), CollectionError> {
     }
 }
 
-/// Why something is no collection.
+/// An error building or decoding a collection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CollectionError {
-    /// It begins otherwise.
+    /// The magic prefix is missing.
     #[error("these bytes are no collection")]
     NotOne,
     /// Written by a later release.
@@ -177,40 +177,40 @@ pub enum CollectionError {
         /// Version found.
         version: u8,
     },
-    /// Not a name that is safe in a folder.
+    /// A name isn't safe to use as a relative path.
     #[error("\"{name}\" can't be a name in a collection: rename the file")]
     Name {
-        /// The name, escaped, shortened.
+        /// The name, escaped and truncated.
         name: String,
     },
-    /// Not UTF-8.
+    /// A name isn't UTF-8.
     #[error("a name isn't UTF-8: rename the file")]
     NotText,
-    /// Twice the same.
+    /// A name occurs twice.
     #[error("{name:?} is there twice")]
     Twice {
         /// The name.
         name: String,
     },
-    /// Not ascending.
+    /// The names aren't in ascending order.
     #[error("{name:?} is out of order")]
     Order {
         /// The name.
         name: String,
     },
-    /// A file can't be a folder as well.
+    /// A name is used for both a file and a folder.
     #[error("{name:?} is a file and a folder")]
     Folder {
-        /// One of the names concerned.
+        /// One of the conflicting names.
         name: String,
     },
     /// Too many entries.
     #[error("a collection has at most 131072 entries: split it")]
     TooMany,
-    /// Too long an encoding.
+    /// The encoding is too long.
     #[error("a collection has at most 16 MiB of names and hashes: split it")]
     TooLong,
-    /// Too short, too long, or a length out of bounds.
+    /// The encoding is truncated, has trailing bytes, or contains an out-of-bounds length.
     #[error("the collection is torn")]
     Torn(#[from] WireError),
 }

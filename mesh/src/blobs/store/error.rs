@@ -1,16 +1,16 @@
-//! What can go wrong.
+//! Errors of the blob store.
 
 use std::{io, ops::Range, path::PathBuf};
 
 use super::collection::CollectionError;
 
-/// The operating system refused something at a file or folder.
+/// An I/O error on a file or folder.
 #[derive(Debug, thiserror::Error)]
 #[error("can't use {}{}", path.display(), hint(source))]
 pub struct FileError {
-    /// The file or folder concerned.
+    /// The affected file or folder.
     pub path: PathBuf,
-    /// What the operating system says.
+    /// The underlying error.
     #[source]
     pub source: io::Error,
 }
@@ -32,14 +32,14 @@ fn hint(source: &io::Error) -> &'static str {
     }
 }
 
-/// There is no room for more, even if all that may go were evicted. Nothing was evicted.
+/// The quota would be exceeded even after evicting everything possible. Nothing was evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{needed} bytes more don't fit into the quota of {quota}, of which {pinned} are pinned or in \
      use: raise the quota, or unpin something"
 )]
 pub struct QuotaExceeded {
-    /// Bytes on disk that were asked for.
+    /// The disk space requested, in bytes.
     pub needed: u64,
     /// The quota, in bytes.
     pub quota: u64,
@@ -47,7 +47,7 @@ pub struct QuotaExceeded {
     pub pinned: u64,
 }
 
-/// Why a store can't be opened.
+/// An error opening a store.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -60,7 +60,7 @@ pub enum OpenError {
         /// The folder.
         path: PathBuf,
     },
-    /// The folder has something else in it. Nothing was touched.
+    /// The folder contains unrelated files. Nothing was modified.
     #[error(
         "{} isn't empty and isn't a blob store of aether: choose an empty or a new folder",
         path.display()
@@ -69,145 +69,145 @@ pub enum OpenError {
         /// The folder.
         path: PathBuf,
     },
-    /// A newer release wrote the folder. Nothing was touched.
+    /// A newer release wrote the folder. Nothing was modified.
     #[error("{} has format {version}, which this release doesn't read: upgrade", path.display())]
     Newer {
         /// The folder.
         path: PathBuf,
-        /// Its format.
+        /// The folder's format version.
         version: u32,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Why content wasn't added. Nothing of it is kept, except whole files of a folder.
+/// An error adding content. Nothing is retained, except a folder's already completed files.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddError {
-    /// No room.
+    /// The quota would be exceeded.
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
-    /// The store's own files, or the file to be added.
+    /// An I/O error on the store's own files or on the file being added.
     #[error(transparent)]
     File(#[from] FileError),
     /// The reader failed.
     #[error("the content can't be read")]
     Read(#[source] io::Error),
-    /// More than [`MAX_SIZE`](super::MAX_SIZE).
+    /// The content exceeds [`MAX_SIZE`](super::MAX_SIZE).
     #[error("the content is larger than 1 EiB")]
     TooLarge,
-    /// Neither a file nor a folder, such as a symbolic link.
+    /// A path is neither a file nor a folder, for example a symbolic link.
     #[error("{} is neither a file nor a folder: leave it out, or copy its content", path.display())]
     Kind {
-        /// Where it is.
+        /// The offending path.
         path: PathBuf,
     },
-    /// The folder can't be a collection.
+    /// The folder can't be represented as a collection.
     #[error(transparent)]
     Collection(#[from] CollectionError),
 }
 
-/// Why a download can't begin.
+/// An error starting a download.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BeginError {
-    /// A blob of this size has no room.
+    /// A blob of this size would exceed the quota.
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
-    /// More than [`MAX_SIZE`](super::MAX_SIZE).
+    /// The size exceeds [`MAX_SIZE`](super::MAX_SIZE).
     #[error("a blob of {size} bytes is too large")]
     TooLarge {
-        /// The size claimed.
+        /// The claimed size.
         size: u64,
     },
-    /// The blob is there, in whole or part, with another size. If that size is not proved, prove
-    /// the other one: see [`BlobStore::prove`](super::BlobStore::prove).
+    /// The blob is stored, completely or partially, with a different size. If that size isn't
+    /// proved, prove the new one: see [`BlobStore::prove`](super::BlobStore::prove).
     #[error("the blob is held with a size of {size} bytes")]
     OtherSize {
-        /// The size it is held with.
+        /// The stored size.
         size: u64,
-        /// Whether that is its size for sure.
+        /// Whether the stored size is proved.
         proved: bool,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Why an encoding wasn't stored, or not in whole.
+/// An error storing an encoding. Part of it may have been stored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// It isn't part of the blob, or the size that was claimed is false. Nothing from there on was
-    /// stored. Once the size is proved, who sent it is at fault.
+    /// The data isn't part of the blob, or the claimed size is false. Nothing from that point on
+    /// was stored. If the size is proved, the sender is at fault.
     #[error("what came doesn't have the blob's hash, in chunk groups {groups:?}")]
     Wrong {
-        /// What didn't verify: one group, or all under a pair of hashes.
+        /// The groups that failed verification: one, or all under a pair of hashes.
         groups: Range<u64>,
     },
-    /// It goes on where the range ends.
+    /// The encoding continues past the end of the range.
     #[error("{excess} bytes follow the encoding's end")]
     TooLong {
-        /// Bytes too many.
+        /// The number of trailing bytes.
         excess: usize,
     },
-    /// It ended early. What came before is stored.
+    /// The encoding ended early. The groups before that point are stored.
     #[error("the encoding ends in the middle")]
     TooShort,
-    /// The blob turned out to have another size: begin again.
+    /// The blob turned out to have a different size. Restart the download.
     #[error("the claimed size was replaced by a proved one")]
     Superseded,
-    /// No room.
+    /// The quota would be exceeded.
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
-    /// The operating system refused. What was stored before is not lost.
+    /// An I/O error. Previously stored data is not lost.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Why a size isn't proved.
+/// An error proving a blob's size.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProveError {
-    /// The size is false, or the proof is: whose it is, is at fault.
+    /// The size or the proof is false, and its sender is at fault.
     #[error("this is no proof that the blob has {size} bytes")]
     Wrong {
-        /// The size claimed.
+        /// The claimed size.
         size: u64,
     },
-    /// The proof holds, but can't be stored.
+    /// The proof is valid but can't be stored.
     #[error(transparent)]
     Write(WriteError),
 }
 
-/// Why content can't be read.
+/// An error reading content.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Nothing is held of it.
+    /// No part of the blob is stored.
     #[error("the blob is not here: fetch it first")]
     Absent,
-    /// Not all of it is held.
+    /// Part of the requested range is missing.
     #[error("chunk groups {groups:?} are not here: fetch them first")]
     Missing {
-        /// The first run that is missing.
+        /// The first missing run.
         groups: Range<u64>,
     },
-    /// What is on the disk isn't what was written. It is not held any more: fetch it again.
+    /// The data on disk was corrupt and has been dropped. Fetch it again.
     #[error("chunk groups {groups:?} were damaged on the disk and dropped: fetch them again")]
     Damaged {
-        /// What was dropped: one group, or all under a damaged pair of hashes.
+        /// The dropped groups: one, or all under a damaged pair of hashes.
         groups: Range<u64>,
     },
-    /// The blob ends before.
+    /// The range is beyond the end of the blob.
     #[error("the blob has only {size} bytes")]
     OutOfRange {
-        /// Its size, or the size claimed.
+        /// The blob's proved or claimed size.
         size: u64,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }
@@ -222,43 +222,43 @@ impl From<ReadError> for io::Error {
     }
 }
 
-/// Why a blob wasn't removed.
+/// An error removing a blob.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoveError {
-    /// It isn't there.
+    /// The blob isn't stored.
     #[error("the blob is not here")]
     Absent,
-    /// Something needs it.
+    /// The blob is pinned, directly or through a collection.
     #[error("the blob is pinned, itself or by a collection: unpin it first")]
     Pinned,
-    /// It's being read, written or served.
+    /// The blob is being read, written or served.
     #[error("the blob is in use: try again later")]
     InUse,
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Why a pin wasn't set or taken away.
+/// An error setting or removing a pin.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PinError {
-    /// Not a name.
+    /// The pin's name is invalid.
     #[error("a pin's name has 1 to 64 of a-z, 0-9, '_' and '-'")]
     Name,
-    /// It was to keep a collection's content, and isn't a collection.
+    /// The blob was to be pinned as a collection, but isn't one.
     #[error("the blob is no collection: pin it as a blob")]
     NotACollection(#[source] CollectionError),
-    /// It was to keep a collection's content, and can't be read.
+    /// The blob was to be pinned as a collection, but can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Why nothing was exported. What was at the target is as it was.
+/// An error exporting a blob. The target is left unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExportError {
@@ -268,22 +268,22 @@ pub enum ExportError {
     /// A file of the collection can't be read.
     #[error("can't export {name:?} of the collection")]
     Entry {
-        /// Its name.
+        /// The file's name.
         name: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: ReadError,
     },
-    /// It isn't a collection.
+    /// The blob isn't a collection.
     #[error("the blob is no collection")]
     Collection(#[from] CollectionError),
-    /// Something is there.
+    /// The target already exists.
     #[error("{} is there already: choose a new name", path.display())]
     Exists {
         /// The target.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error(transparent)]
     File(#[from] FileError),
 }

@@ -1,4 +1,4 @@
-//! Exporting: verified content into files of the user's.
+//! Exporting verified content to the user's files.
 
 use std::{
     fs::{self, File},
@@ -11,20 +11,20 @@ use aether_store::files::{is_file_name, parent, sync_dir};
 
 use super::{
     BlobStore, Progress,
-    blob::InUse,
+    blob::BlobGuard,
     collection::Collection,
     error::{ExportError, FileError},
     read::Reader,
 };
 
-/// How the names of unfinished exports begin.
-const UNFINISHED: &str = ".aether-export-";
+/// The file name prefix of unfinished exports.
+const TEMP_PREFIX: &str = ".aether-export-";
 
 impl BlobStore {
-    /// Writes a blob into a file, in the place of one that was there. The name changes only once
-    /// all is verified and synced.
+    /// Writes a blob to a file, replacing any existing one. The file is renamed into place only
+    /// once it is fully verified and synced.
     ///
-    /// `progress` hears how many bytes were written so far.
+    /// `progress` receives the number of bytes written so far.
     pub fn export(
         &self,
         id: &BlobId,
@@ -35,7 +35,7 @@ impl BlobStore {
         let parent = parent(path);
         let file = FileError::at(parent.to_owned());
         let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(UNFINISHED);
+        let builder = builder.prefix(TEMP_PREFIX);
         let mut new = builder.make_in(parent, |path| File::create_new(path)).map_err(file)?;
         write_out(&mut reader, new.as_file_mut(), path, progress)?;
         match new.persist(path) {
@@ -44,17 +44,17 @@ impl BlobStore {
         }
     }
 
-    /// The collection that a blob holds.
+    /// Reads a blob and decodes it as a collection.
     pub fn collection(&self, id: &BlobId) -> Result<Collection, ExportError> {
         let bytes = self.reader(id)?.read_up_to(Collection::MAX_ENCODED)?;
         Ok(Collection::decode(&bytes)?)
     }
 
-    /// Writes all files of a collection into a new folder, or in the place of an empty one, which
-    /// appears only once all is verified and synced. Nothing is written elsewhere, whatever the
-    /// names are and whatever links are around.
+    /// Writes all files of a collection to a new folder, which may replace an empty one and appears
+    /// only once everything is verified and synced. Nothing is written outside it, regardless of
+    /// the names and of any existing links.
     ///
-    /// `progress` hears how many bytes were written so far.
+    /// `progress` receives the number of bytes written so far.
     pub fn export_folder(
         &self,
         id: &BlobId,
@@ -64,8 +64,8 @@ impl BlobStore {
         let collection = self.collection(id)?;
         let parent = parent(path);
         let mut builder = tempfile::Builder::new();
-        let builder = builder.prefix(UNFINISHED);
-        // What is inside of a folder that is new has been made here.
+        let builder = builder.prefix(TEMP_PREFIX);
+        // The folder is new, so it only contains entries created here.
         let new = builder.tempdir_in(parent).map_err(FileError::at(parent.to_owned()))?;
         let mut done = 0;
         let mut folders = vec![new.path().to_owned()];
@@ -77,7 +77,7 @@ impl BlobStore {
                 return Err(FileError { path: name.into(), source }.into());
             }
             let target = new.path().join(name);
-            make_folders(new.path(), name, &mut folders)?;
+            create_parents(new.path(), name, &mut folders)?;
             let mut file = File::create_new(&target).map_err(FileError::at(target.clone()))?;
             let written = write_out(&mut reader, &mut file, &target, &mut |bytes| {
                 progress(done + bytes);
@@ -91,15 +91,15 @@ impl BlobStore {
         for folder in folders.iter().rev() {
             sync_dir(folder).map_err(FileError::at(folder.clone()))?;
         }
-        take_place(new, path)?;
+        persist_folder(new, path)?;
         Ok(sync_dir(parent).map_err(FileError::at(parent.to_owned()))?)
     }
 }
 
-impl InUse {
-    /// Tells the index what a pinned collection holds, once the collection is there.
-    pub(super) fn keep_children(&self) {
-        if !self.store.index().wants_children(self.id()) {
+impl BlobGuard {
+    /// Registers a pinned collection's children in the index, once the collection is stored.
+    pub(super) fn pin_children(&self) {
+        if !self.store.index().needs_children(self.id()) {
             return;
         }
         let bytes = Reader::new(self.clone())
@@ -138,8 +138,8 @@ fn write_out(
     Ok(file.sync_all().map_err(FileError::at(path.to_owned()))?)
 }
 
-/// Makes the folders that a name is in. `made` are those that are there, each once.
-fn make_folders(root: &Path, name: &str, made: &mut Vec<PathBuf>) -> Result<(), FileError> {
+/// Creates the parent folders of `name`, and records each new one in `made`.
+fn create_parents(root: &Path, name: &str, made: &mut Vec<PathBuf>) -> Result<(), FileError> {
     for (end, _) in name.match_indices('/') {
         let folder = root.join(&name[..end]);
         match fs::create_dir(&folder) {
@@ -151,12 +151,11 @@ fn make_folders(root: &Path, name: &str, made: &mut Vec<PathBuf>) -> Result<(), 
     Ok(())
 }
 
-/// Renames a finished folder. The system refuses to put it in the place of anything but an empty
-/// folder.
-fn take_place(new: tempfile::TempDir, path: &Path) -> Result<(), ExportError> {
+/// Renames a finished folder into place. The OS refuses to replace anything but an empty folder.
+fn persist_folder(new: tempfile::TempDir, path: &Path) -> Result<(), ExportError> {
     match fs::rename(new.path(), path) {
         Ok(()) => {
-            // It has another name now: there is nothing to be removed.
+            // The folder was renamed, so there is nothing to clean up.
             let _ = new.keep();
             Ok(())
         }

@@ -1,23 +1,23 @@
-//! The folder of a blob store: what is in it, whose it is, and what a crash leaves behind.
+//! The folder of a blob store: its layout, locking and crash recovery.
 //!
-//! | name | what |
+//! | name | content |
 //! |---|---|
 //! | `FORMAT` | `aether blobs 1` and a line feed |
 //! | `lock` | locked (flock) while the store is open |
-//! | `blobs/ID` | a complete blob: its content, then its outboard; so its length gives its size |
+//! | `blobs/ID` | a complete blob: its content, then its outboard; the length determines the size |
 //! | `blobs/ID.part` | content of a partial blob, with holes |
 //! | `blobs/ID.tree` | outboard of a partial blob, with holes |
 //! | `blobs/ID.held` | the claimed size, and which chunk groups are held: see [`held`](super::held) |
 //! | `pins/ID.NAME.REACH` | a pin, empty; REACH is `blob` or `collection` |
-//! | `tmp/N` | in the making, or on its way out; removed when the store is opened |
+//! | `tmp/N` | a file being written or deleted; removed when the store is opened |
 //!
-//! ID is the hash in lower-case hexadecimal. A blob of one chunk group has no outboard, and no
-//! partial state: it is one file of exactly its content.
+//! ID is the hash in lower-case hexadecimal. A single-group blob has no outboard and no partial
+//! state: it is one file with exactly its content.
 //!
-//! **Rule.** A file gets a name in `blobs` that claims anything only after what it claims is synced
-//! (`ID`) or checked when it's resumed after a reboot (`ID.held`). A blob that is removed is first
-//! renamed into `tmp`. So whatever isn't one of the sets above is a leftover of ours, and is
-//! removed when the store is opened; what doesn't look like ours is left alone.
+//! **Rule.** A name in `blobs` vouches for data only if that data was synced first (`ID`) or is
+//! verified on resuming after a reboot (`ID.held`). A blob is removed by first renaming it into
+//! `tmp`. Any blob file outside one of the sets above is therefore a leftover, and is removed when
+//! the store is opened. Files with unrecognized names are left alone.
 
 use std::{
     collections::BTreeMap,
@@ -32,29 +32,29 @@ use aether_core::BlobId;
 use aether_store::files;
 
 use super::error::{FileError, OpenError};
-use crate::clock::wall_millis;
+use crate::common::clock::wall_millis;
 
 const FORMAT: &str = "FORMAT";
 const LOCK: &str = "lock";
-const TITLE: &str = "aether blobs ";
+const FORMAT_PREFIX: &str = "aether blobs ";
 const VERSION: u32 = 1;
 
 /// The kinds of files that a blob may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    Whole,
+    Complete,
     Part,
     Tree,
     Held,
 }
 
 impl Kind {
-    /// Removed in this order, a blob never looks like more than it is.
-    pub(super) const ALL: [Self; 4] = [Self::Whole, Self::Held, Self::Tree, Self::Part];
+    /// All kinds, in a removal order in which a blob never appears more complete than it is.
+    pub(super) const ALL: [Self; 4] = [Self::Complete, Self::Held, Self::Tree, Self::Part];
 
     const fn suffix(self) -> &'static str {
         match self {
-            Self::Whole => "",
+            Self::Complete => "",
             Self::Part => ".part",
             Self::Tree => ".tree",
             Self::Held => ".held",
@@ -62,28 +62,28 @@ impl Kind {
     }
 }
 
-/// A file that was found.
+/// The metadata of a file found by a scan.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Found {
+pub(super) struct FileInfo {
     pub(super) len: u64,
     pub(super) modified: SystemTime,
 }
 
-/// A locked folder. The lock goes with it.
+/// A locked store folder. Dropping it releases the lock.
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
     counter: AtomicU64,
     _lock: Lock,
     /// See [`files::hold_dir`].
-    _kept: File,
+    _dir: File,
     /// Removes the folder of a temporary store.
     _temporary: Option<tempfile::TempDir>,
 }
 
 impl Folder {
-    /// Bytes that the disk has free for this user; if the system can't tell, a write will.
-    pub(super) fn free(&self) -> u64 {
+    /// Returns the disk space available to this user. If unknown, it is left to writes to fail.
+    pub(super) fn free_space(&self) -> u64 {
         files::free_space(&self.path).unwrap_or(u64::MAX)
     }
 
@@ -106,7 +106,7 @@ impl Folder {
             path: path.to_owned(),
             counter: AtomicU64::new(0),
             _lock: lock,
-            _kept: kept,
+            _dir: kept,
             _temporary: temporary,
         };
         folder.clear_temporary()?;
@@ -133,7 +133,7 @@ impl Folder {
         let path = self.tmp();
         for entry in fs::read_dir(&path).map_err(FileError::at(path.clone()))? {
             let path = entry.map_err(FileError::at(path.clone()))?.path();
-            // File managers leave folders of theirs.
+            // File managers may leave their own folders here.
             let removed = match path.is_dir() {
                 true => fs::remove_dir_all(&path),
                 false => fs::remove_file(&path),
@@ -143,8 +143,8 @@ impl Folder {
         Ok(())
     }
 
-    /// All files of blobs, by id.
-    pub(super) fn scan(&self) -> Result<BTreeMap<BlobId, BTreeMap<Kind, Found>>, FileError> {
+    /// Lists all blob files, grouped by id.
+    pub(super) fn scan(&self) -> Result<BTreeMap<BlobId, BTreeMap<Kind, FileInfo>>, FileError> {
         let path = self.path.join("blobs");
         let mut found = BTreeMap::<_, BTreeMap<_, _>>::new();
         for entry in fs::read_dir(&path).map_err(FileError::at(path.clone()))? {
@@ -155,7 +155,7 @@ impl Folder {
                 continue;
             };
             let file = entry.metadata().and_then(|metadata| {
-                Ok(Found { len: metadata.len(), modified: metadata.modified()? })
+                Ok(FileInfo { len: metadata.len(), modified: metadata.modified()? })
             });
             let file = file.map_err(FileError::at(entry.path()))?;
             found.entry(id).or_default().insert(kind, file);
@@ -168,28 +168,28 @@ impl Folder {
         self.tmp().join(number.to_string())
     }
 
-    /// A file in the making.
-    pub(super) fn temporary(&self) -> Result<Temporary, FileError> {
+    /// Creates a temporary file.
+    pub(super) fn temporary(&self) -> Result<TempFile, FileError> {
         let path = self.temporary_name();
         let file = File::options().create_new(true).read(true).write(true).open(&path);
         let file = file.map_err(FileError::at(path.clone()))?;
-        Ok(Temporary { file, path: Some(path) })
+        Ok(TempFile { file, path: Some(path) })
     }
 
-    /// Takes a blob's file away: it's gone at once, and its bytes are freed when the answer is
-    /// dropped. `None` if there is none.
-    pub(super) fn take_away(&self, id: &BlobId, kind: Kind) -> io::Result<Option<Doomed>> {
+    /// Moves a blob's file into `tmp`, or returns `None` if it doesn't exist. The name disappears
+    /// at once; the space is freed when the result is dropped.
+    pub(super) fn trash(&self, id: &BlobId, kind: Kind) -> io::Result<Option<TrashedFile>> {
         let path = self.temporary_name();
         match fs::rename(self.file(id, kind), &path) {
-            Ok(()) => Ok(Some(Doomed(path))),
+            Ok(()) => Ok(Some(TrashedFile(path))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Takes all of a blob's files away.
-    pub(super) fn take_all(&self, id: &BlobId) -> io::Result<Vec<Doomed>> {
-        let taken = Kind::ALL.into_iter().map(|kind| self.take_away(id, kind));
+    /// Moves all of a blob's files into `tmp`.
+    pub(super) fn trash_all(&self, id: &BlobId) -> io::Result<Vec<TrashedFile>> {
+        let taken = Kind::ALL.into_iter().map(|kind| self.trash(id, kind));
         Ok(taken.collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
@@ -206,20 +206,20 @@ fn parse(name: &str) -> Option<(BlobId, Kind)> {
     Some((id.parse().ok()?, kind))
 }
 
-/// A file in `tmp` that is removed unless it gets a name.
+/// A file in `tmp` that is removed on drop unless it has been renamed.
 #[derive(Debug)]
-pub(super) struct Temporary {
+pub(super) struct TempFile {
     pub(super) file: File,
     path: Option<PathBuf>,
 }
 
-impl Temporary {
-    /// What is said of it in errors.
+impl TempFile {
+    /// Returns the path, as shown in errors.
     pub(super) fn path(&self) -> &Path {
         self.path.as_deref().unwrap_or(Path::new("tmp"))
     }
 
-    /// Gives it its name, in the place of what had it. Data is to be synced before.
+    /// Renames the file to `to`, replacing any existing file. Sync the data first.
     pub(super) fn rename(mut self, to: &Path) -> Result<(), FileError> {
         fs::rename(self.path(), to).map_err(FileError::at(to.to_owned()))?;
         self.path = None;
@@ -227,7 +227,7 @@ impl Temporary {
     }
 }
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         if let Some(path) = &self.path
             && let Err(error) = fs::remove_file(path)
@@ -237,11 +237,11 @@ impl Drop for Temporary {
     }
 }
 
-/// A file without a name; its bytes are freed when this is dropped.
+/// A removed file, whose disk space is freed on drop.
 #[derive(Debug)]
-pub(super) struct Doomed(PathBuf);
+pub(super) struct TrashedFile(PathBuf);
 
-impl Drop for Doomed {
+impl Drop for TrashedFile {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.0) {
             tracing::warn!(%error, file = %self.0.display(), "a removed blob stays until restart");
@@ -249,15 +249,15 @@ impl Drop for Doomed {
     }
 }
 
-/// Notes that a blob is used: the order of eviction after a restart goes by this.
-pub(super) fn note_use(file: &File) {
+/// Updates the modification time, which determines the eviction order after a restart.
+pub(super) fn touch(file: &File) {
     let now = UNIX_EPOCH + Duration::from_millis(wall_millis());
     if let Err(error) = file.set_modified(now) {
         tracing::debug!(%error, "the use of a blob isn't remembered over a restart");
     }
 }
 
-/// Looks before anything is touched. What a crash leaves behind in the making of a folder is ours.
+/// Rejects a foreign folder before modifying it. A store left half-created by a crash is accepted.
 fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     let mut ours = true;
     for entry in fs::read_dir(path).map_err(FileError::at(path.to_owned()))? {
@@ -269,14 +269,14 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
             ["blobs", "pins", "tmp", LOCK, "FORMAT.new", "lost+found"].map(|part| name == part);
         ours &= part.contains(&true);
     }
-    // Without a format, blobs that are there were not put there by us.
+    // Without a format file, any existing blobs weren't written by this store.
     let blobs = path.join("blobs");
     let empty =
         !blobs.exists() || fs::read_dir(&blobs).map_err(FileError::at(blobs))?.next().is_none();
     if ours && empty { Ok(()) } else { Err(OpenError::Foreign { path: path.to_owned() }) }
 }
 
-/// Is unlocked when dropped: a child process that is being started has the file open still.
+/// A file lock, released explicitly on drop: a child being spawned may still have the file open.
 #[derive(Debug)]
 struct Lock(File);
 
@@ -307,22 +307,22 @@ fn check_format(folder: &Path) -> Result<(), OpenError> {
         Err(error) => return Err(FileError::at(path)(error).into()),
     };
     let text = str::from_utf8(&text).unwrap_or_default();
-    let number = text.strip_prefix(TITLE).and_then(|text| text.strip_suffix('\n'));
+    let number = text.strip_prefix(FORMAT_PREFIX).and_then(|text| text.strip_suffix('\n'));
     match number.and_then(|number| number.parse().ok()) {
         Some(VERSION) => Ok(()),
         Some(version) if version > VERSION => {
             Err(OpenError::Newer { path: folder.to_owned(), version })
         }
-        // Damaged, and written anew: blobs are verified whenever they are read.
+        // A damaged format file is rewritten. This is safe, as every read is verified.
         _ if ["blobs", "pins", "tmp"].iter().all(|part| folder.join(part).is_dir()) => Ok(()),
         _ => Err(OpenError::Foreign { path: folder.to_owned() }),
     }
 }
 
-/// Declares the folder made, once all of it is there.
+/// Writes the format file, which marks the folder as fully initialized.
 fn write_format(folder: &Path) -> io::Result<()> {
     let path = folder.join(FORMAT);
-    let text = format!("{TITLE}{VERSION}\n");
+    let text = format!("{FORMAT_PREFIX}{VERSION}\n");
     if fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
         return Ok(());
     }

@@ -1,7 +1,7 @@
-//! What the store has, in memory: who uses it, who needs it, and how many bytes it takes.
+//! The store's in-memory index: each blob's users, pins and disk usage.
 //!
-//! One lock for all of it, held for short: of the file system's calls only renames happen under it,
-//! so that a blob that is evicted is gone from the folder when it's gone from here.
+//! A single, briefly held lock protects the index. The only file system calls made under it are
+//! renames, so that an evicted blob leaves the folder and the index together.
 
 use std::{
     collections::BTreeMap,
@@ -12,17 +12,17 @@ use std::{
 use aether_core::BlobId;
 
 use super::{
-    Inner, Reach,
+    Inner, PinScope,
     blob::Blob,
     error::{AddError, FileError, QuotaExceeded, WriteError},
-    folder::{Doomed, Folder},
+    folder::{Folder, TrashedFile},
     policy::Policy,
 };
 
-/// Bytes that a file system takes for a file are a multiple of this, near enough.
+/// The approximate allocation unit of file systems, in bytes.
 const BLOCK: u64 = 4096;
 
-/// Larger quotas are as good as none; it leaves room for sums.
+/// The largest quota: effectively unlimited, but low enough that sums don't overflow.
 pub(super) const MAX_QUOTA: u64 = 1 << 61;
 
 pub(super) const fn on_disk(len: u64) -> u64 {
@@ -34,12 +34,12 @@ struct Slot {
     blob: Arc<Blob>,
     charge: u64,
     users: u32,
-    /// Named by a pin, or by a pinned collection.
+    /// Whether the blob is pinned, directly or through a collection.
     pinned: bool,
 }
 
 impl Slot {
-    fn is_kept(&self) -> bool {
+    fn is_protected(&self) -> bool {
         self.pinned || self.users > 0
     }
 }
@@ -49,39 +49,39 @@ pub(super) struct Index {
     slots: BTreeMap<BlobId, Slot>,
     policy: Box<dyn Policy>,
     quota: u64,
-    /// What the disk is to have free.
+    /// Bytes to leave free on the disk.
     reserve: u64,
-    /// All slots' charges, and what is reserved.
+    /// The sum of all slots' charges and all reservations.
     used: u64,
-    /// Of that, what can't be evicted.
+    /// The part of `used` that can't be evicted.
     kept: u64,
-    pins: BTreeMap<BlobId, BTreeMap<String, Reach>>,
-    /// What pinned collections hold.
+    pins: BTreeMap<BlobId, BTreeMap<String, PinScope>>,
+    /// The children of each pinned collection.
     children: BTreeMap<BlobId, Vec<BlobId>>,
-    /// In how many pinned collections a blob is.
+    /// The number of pinned collections containing each blob.
     parents: BTreeMap<BlobId, u32>,
 }
 
-/// Why there is no room.
-pub(super) enum RoomError {
+/// An error reserving disk space.
+pub(super) enum ReserveError {
     Quota(QuotaExceeded),
     File(FileError),
 }
 
-impl From<RoomError> for AddError {
-    fn from(error: RoomError) -> Self {
+impl From<ReserveError> for AddError {
+    fn from(error: ReserveError) -> Self {
         match error {
-            RoomError::Quota(error) => error.into(),
-            RoomError::File(error) => error.into(),
+            ReserveError::Quota(error) => error.into(),
+            ReserveError::File(error) => error.into(),
         }
     }
 }
 
-impl From<RoomError> for WriteError {
-    fn from(error: RoomError) -> Self {
+impl From<ReserveError> for WriteError {
+    fn from(error: ReserveError) -> Self {
         match error {
-            RoomError::Quota(error) => error.into(),
-            RoomError::File(error) => error.into(),
+            ReserveError::Quota(error) => error.into(),
+            ReserveError::File(error) => error.into(),
         }
     }
 }
@@ -122,30 +122,30 @@ impl Index {
     }
 
     pub(super) fn insert(&mut self, blob: Arc<Blob>, charge: u64, users: u32) {
-        let pinned = self.is_needed(&blob.id);
+        let pinned = self.is_pinned(&blob.id);
         let slot = Slot { charge, users, pinned, blob };
-        self.policy.insert(slot.blob.id, charge, slot.is_kept());
+        self.policy.insert(slot.blob.id, charge, slot.is_protected());
         self.used += charge;
-        self.kept += if slot.is_kept() { charge } else { 0 };
+        self.kept += if slot.is_protected() { charge } else { 0 };
         let before = self.slots.insert(slot.blob.id, slot);
         assert!(before.is_none(), "a blob has one slot");
     }
 
-    /// All that was there is inserted.
+    /// Signals that all blobs found on opening have been inserted.
     pub(super) fn loaded(&mut self) {
         self.policy.loaded();
     }
 
-    /// Changes a slot, and keeps the sums right.
-    fn change(&mut self, id: &BlobId, change: impl FnOnce(&mut Slot)) {
+    /// Modifies a slot and updates the totals.
+    fn update(&mut self, id: &BlobId, change: impl FnOnce(&mut Slot)) {
         let Some(slot) = self.slots.get_mut(id) else { return };
-        let (charge, was_kept) = (slot.charge, slot.is_kept());
+        let (charge, was_protected) = (slot.charge, slot.is_protected());
         change(slot);
         self.used = self.used - charge + slot.charge;
-        self.kept -= if was_kept { charge } else { 0 };
-        self.kept += if slot.is_kept() { slot.charge } else { 0 };
-        if slot.is_kept() != was_kept {
-            self.policy.keep(*id, slot.charge, slot.is_kept());
+        self.kept -= if was_protected { charge } else { 0 };
+        self.kept += if slot.is_protected() { slot.charge } else { 0 };
+        if slot.is_protected() != was_protected {
+            self.policy.keep(*id, slot.charge, slot.is_protected());
         }
         if slot.charge != charge {
             self.policy.resize(id, slot.charge);
@@ -156,22 +156,22 @@ impl Index {
         let slot = self.slots.remove(id)?;
         self.policy.remove(id);
         self.used -= slot.charge;
-        self.kept -= if slot.is_kept() { slot.charge } else { 0 };
+        self.kept -= if slot.is_protected() { slot.charge } else { 0 };
         Some(slot)
     }
 
-    /// Notes a use; the blob isn't evicted until [`release`](Self::release).
+    /// Registers a user. The blob isn't evicted until [`release`](Self::release).
     pub(super) fn acquire(&mut self, id: &BlobId) -> Option<Arc<Blob>> {
         let blob = self.slots.get(id)?.blob.clone();
         self.policy.touch(id);
-        self.change(id, |slot| slot.users += 1);
+        self.update(id, |slot| slot.users += 1);
         Some(blob)
     }
 
-    /// Ends a use. Answers whether it was the last, and with the files of a blob that came to
-    /// nothing.
-    pub(super) fn release(&mut self, id: &BlobId, folder: &Folder) -> (bool, Vec<Doomed>) {
-        self.change(id, |slot| slot.users -= 1);
+    /// Unregisters a user. Returns whether it was the last, and the files to delete if the blob
+    /// ended up with no data.
+    pub(super) fn release(&mut self, id: &BlobId, folder: &Folder) -> (bool, Vec<TrashedFile>) {
+        self.update(id, |slot| slot.users -= 1);
         let slot = self.slots.get(id);
         let is_last = slot.is_some_and(|slot| slot.users == 0);
         if !(is_last && slot.is_some_and(|slot| slot.charge == 0)) {
@@ -180,40 +180,41 @@ impl Index {
         self.remove_slot(id);
         (
             true,
-            folder.take_all(id).unwrap_or_else(|error| {
+            folder.trash_all(id).unwrap_or_else(|error| {
                 tracing::warn!(%error, blob = %id, "files of a blob that came to nothing stay");
                 Vec::new()
             }),
         )
     }
 
-    /// A blob takes so many bytes now, of which what it grew by may have been reserved in `left`.
+    /// Sets a blob's disk usage, deducting any growth from the reservation `left` if possible.
     pub(super) fn set_charge(&mut self, id: &BlobId, charge: u64, left: &mut u64) {
         let before = self.slots.get(id).map_or(charge, |slot| slot.charge);
         let reserved = charge.saturating_sub(before).min(*left);
         *left -= reserved;
         self.unreserve(reserved);
-        self.change(id, |slot| slot.charge = charge);
+        self.update(id, |slot| slot.charge = charge);
     }
 
-    /// Makes room for a blob in the making, by evicting others if need be. All or nothing, as to
-    /// the quota; the disk's own bound shows when it is written.
+    /// Reserves space for a blob being written, evicting others if necessary. The quota check is
+    /// all or nothing; a full disk only shows when writing.
     pub(super) fn reserve(
         &mut self,
         needed: u64,
         folder: &Folder,
-    ) -> Result<Vec<Doomed>, RoomError> {
+    ) -> Result<Vec<TrashedFile>, ReserveError> {
         let pinned = self.kept;
         if needed > self.quota.saturating_sub(pinned) {
             let quota = self.quota;
-            return Err(RoomError::Quota(QuotaExceeded { needed, quota, pinned }));
+            return Err(ReserveError::Quota(QuotaExceeded { needed, quota, pinned }));
         }
-        let spare = folder.free().saturating_sub(self.reserve);
-        let room = self.quota.min(self.used.saturating_add(spare));
-        let doomed = self.shrink(room.saturating_sub(needed), folder).map_err(RoomError::File)?;
+        let spare = folder.free_space().saturating_sub(self.reserve);
+        let capacity = self.quota.min(self.used.saturating_add(spare));
+        let trash =
+            self.shrink(capacity.saturating_sub(needed), folder).map_err(ReserveError::File)?;
         self.used += needed;
         self.kept += needed;
-        Ok(doomed)
+        Ok(trash)
     }
 
     pub(super) fn unreserve(&mut self, reserved: u64) {
@@ -221,18 +222,18 @@ impl Index {
         self.kept -= reserved;
     }
 
-    /// Evicts until no more than `target` bytes are used, or nothing else may go.
+    /// Evicts until at most `target` bytes are used, or nothing evictable is left.
     pub(super) fn shrink(
         &mut self,
         target: u64,
         folder: &Folder,
-    ) -> Result<Vec<Doomed>, FileError> {
-        let mut doomed = Vec::new();
+    ) -> Result<Vec<TrashedFile>, FileError> {
+        let mut trash = Vec::new();
         while self.used > target {
             let Some(id) = self.policy.victim() else { break };
             let Some(charge) = self.slots.get(&id).map(|slot| slot.charge) else { continue };
-            match folder.take_all(&id) {
-                Ok(files) => doomed.extend(files),
+            match folder.trash_all(&id) {
+                Ok(files) => trash.extend(files),
                 Err(source) => {
                     self.policy.insert(id, charge, false);
                     return Err(FileError { path: folder.path().to_owned(), source });
@@ -241,12 +242,13 @@ impl Index {
             tracing::debug!(blob = %id, bytes = charge, "evicted");
             self.remove_slot(&id);
         }
-        Ok(doomed)
+        Ok(trash)
     }
 
-    /// Whether a blob of this charge could be there beside what must stay.
-    pub(super) fn could_fit(&self, id: &BlobId, charge: u64) -> Result<(), QuotaExceeded> {
-        let own = self.slots.get(id).filter(|slot| slot.is_kept()).map_or(0, |slot| slot.charge);
+    /// Checks that a blob of this charge would fit alongside the unevictable ones.
+    pub(super) fn check_fits(&self, id: &BlobId, charge: u64) -> Result<(), QuotaExceeded> {
+        let own =
+            self.slots.get(id).filter(|slot| slot.is_protected()).map_or(0, |slot| slot.charge);
         let (pinned, quota) = (self.kept - own, self.quota);
         if charge > quota.saturating_sub(pinned) {
             return Err(QuotaExceeded { needed: charge, quota, pinned });
@@ -254,35 +256,35 @@ impl Index {
         Ok(())
     }
 
-    /// Whether a blob may be removed: answers with its users, and whether it's pinned.
-    pub(super) fn needed_by(&self, id: &BlobId) -> Option<(u32, bool)> {
+    /// Returns a blob's user count and whether it is pinned, either of which prevents removal.
+    pub(super) fn usage(&self, id: &BlobId) -> Option<(u32, bool)> {
         self.slots.get(id).map(|slot| (slot.users, slot.pinned))
     }
 
-    /// Removes a blob that nobody uses.
-    pub(super) fn forget(&mut self, id: &BlobId) {
+    /// Removes a blob that isn't in use.
+    pub(super) fn remove(&mut self, id: &BlobId) {
         self.remove_slot(id);
     }
 
-    fn is_needed(&self, id: &BlobId) -> bool {
+    fn is_pinned(&self, id: &BlobId) -> bool {
         self.pins.contains_key(id) || self.parents.contains_key(id)
     }
 
     fn refresh(&mut self, id: &BlobId) {
-        let pinned = self.is_needed(id);
-        self.change(id, |slot| slot.pinned = pinned);
+        let pinned = self.is_pinned(id);
+        self.update(id, |slot| slot.pinned = pinned);
     }
 
-    /// Answers with the reach that the pin had before.
-    pub(super) fn pin(&mut self, id: BlobId, name: String, reach: Reach) -> Option<Reach> {
+    /// Sets a pin and returns its previous scope.
+    pub(super) fn pin(&mut self, id: BlobId, name: String, reach: PinScope) -> Option<PinScope> {
         let before = self.pins.entry(id).or_default().insert(name, reach);
         self.refresh(&id);
         self.drop_children_unless_needed(&id);
         before
     }
 
-    /// Answers with the reach of the pin, if there was one.
-    pub(super) fn unpin(&mut self, id: &BlobId, name: &str) -> Option<Reach> {
+    /// Removes a pin and returns its scope, if it existed.
+    pub(super) fn unpin(&mut self, id: &BlobId, name: &str) -> Option<PinScope> {
         let names = self.pins.get_mut(id)?;
         let reach = names.remove(name)?;
         if names.is_empty() {
@@ -293,28 +295,28 @@ impl Index {
         Some(reach)
     }
 
-    pub(super) fn pins(&self) -> impl Iterator<Item = (&BlobId, &String, Reach)> {
+    pub(super) fn pins(&self) -> impl Iterator<Item = (&BlobId, &String, PinScope)> {
         let pins = self.pins.iter();
         pins.flat_map(|(id, names)| names.iter().map(move |(name, reach)| (id, name, *reach)))
     }
 
-    pub(super) fn pin_of(&self, id: &BlobId, name: &str) -> Option<Reach> {
+    pub(super) fn pin_of(&self, id: &BlobId, name: &str) -> Option<PinScope> {
         self.pins.get(id)?.get(name).copied()
     }
 
-    /// Whether a pin wants what this collection holds.
-    fn reaches_children(&self, id: &BlobId) -> bool {
+    /// Whether any pin covers this collection's children.
+    fn pins_children(&self, id: &BlobId) -> bool {
         let names = self.pins.get(id);
-        names.is_some_and(|names| names.values().any(|reach| *reach == Reach::Collection))
+        names.is_some_and(|names| names.values().any(|reach| *reach == PinScope::Collection))
     }
 
-    /// Whether the children of a pinned collection are still to be told.
-    pub(super) fn wants_children(&self, id: &BlobId) -> bool {
-        self.reaches_children(id) && !self.children.contains_key(id)
+    /// Whether a pinned collection's children have yet to be registered.
+    pub(super) fn needs_children(&self, id: &BlobId) -> bool {
+        self.pins_children(id) && !self.children.contains_key(id)
     }
 
     pub(super) fn set_children(&mut self, id: BlobId, children: Vec<BlobId>) {
-        if !self.wants_children(&id) {
+        if !self.needs_children(&id) {
             return;
         }
         for child in &children {
@@ -325,7 +327,7 @@ impl Index {
     }
 
     fn drop_children_unless_needed(&mut self, id: &BlobId) {
-        if self.reaches_children(id) {
+        if self.pins_children(id) {
             return;
         }
         for child in self.children.remove(id).unwrap_or_default() {
@@ -346,37 +348,37 @@ impl Inner {
     }
 }
 
-/// Bytes reserved for a blob in the making, given back when dropped.
+/// Disk space reserved for a blob being written, released on drop.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Reservation {
     store: Arc<Inner>,
     left: u64,
 }
 
-impl Room {
+impl Reservation {
     pub(super) fn new(store: Arc<Inner>) -> Self {
         Self { store, left: 0 }
     }
 
-    pub(super) fn left(&self) -> u64 {
+    pub(super) fn remaining(&self) -> u64 {
         self.left
     }
 
-    pub(super) fn grow(&mut self, by: u64) -> Result<(), RoomError> {
-        let doomed = self.store.index().reserve(by, &self.store.folder)?;
+    pub(super) fn grow(&mut self, by: u64) -> Result<(), ReserveError> {
+        let trash = self.store.index().reserve(by, &self.store.folder)?;
         self.left += by;
-        // Freeing the bytes may take long, and happens outside of the lock.
-        drop(doomed);
+        // Deleting files may be slow, so it happens outside the lock.
+        drop(trash);
         Ok(())
     }
 
-    /// Pays for what a blob takes now.
-    pub(super) fn settle(&mut self, id: &BlobId, charge: u64) {
+    /// Sets a blob's disk usage, deducting any growth from this reservation.
+    pub(super) fn commit(&mut self, id: &BlobId, charge: u64) {
         self.store.index().set_charge(id, charge, &mut self.left);
     }
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.store.index().unreserve(mem::take(&mut self.left));
     }

@@ -1,12 +1,12 @@
-//! Pins: names that keep blobs from being evicted or removed.
+//! Pins: named references that protect blobs from eviction and removal.
 //!
-//! A pin is a file of its own, so setting one costs the same however many there are, is atomic, and
-//! can be seen with `ls`. Whoever pins gives a name of its own (an application, a user's word):
-//! pinning twice under one name is one pin, so that it can be repeated after a crash, and the blob
-//! is kept until the last name is taken away.
+//! Each pin is a separate file, so setting one is atomic, costs the same however many exist, and is
+//! visible with `ls`. The caller chooses the name (an application, a user's label). Pinning twice
+//! under one name is idempotent, so it can be repeated after a crash. The blob is retained until
+//! its last pin is removed.
 //!
-//! A pin may reach through a collection: then all blobs that it lists are kept as well, from when
-//! the collection itself is complete. What it lists is read again when the store is opened.
+//! A pin may cover a collection's content: all blobs it lists are then retained too, once the
+//! collection itself is complete. The list is read again when the store is opened.
 
 use std::{
     collections::BTreeMap,
@@ -21,22 +21,22 @@ use aether_store::files::sync_dir;
 
 use super::{
     BlobStore, Collection,
-    blob::InUse,
+    blob::BlobGuard,
     error::{FileError, PinError},
     folder::Folder,
     read::Reader,
 };
 
-/// How far a pin reaches.
+/// The set of blobs that a pin protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reach {
+pub enum PinScope {
     /// The blob alone.
     Blob,
     /// The blob, which is a [`Collection`], and all blobs in it.
     Collection,
 }
 
-impl Reach {
+impl PinScope {
     const fn suffix(self) -> &'static str {
         match self {
             Self::Blob => "blob",
@@ -45,15 +45,15 @@ impl Reach {
     }
 }
 
-/// A pin that is set.
+/// An existing pin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
-    /// What is pinned.
+    /// The pinned blob.
     pub id: BlobId,
-    /// Under which name.
+    /// The pin's name.
     pub name: String,
-    /// How far.
-    pub reach: Reach,
+    /// The pin's scope.
+    pub reach: PinScope,
 }
 
 fn is_name(name: &str) -> bool {
@@ -67,20 +67,20 @@ fn parse(file: &str) -> Option<Pin> {
         id: parts.next()?.parse().ok()?,
         name: parts.next().filter(|name| is_name(name))?.to_owned(),
         reach: match parts.next()? {
-            "blob" => Reach::Blob,
-            "collection" => Reach::Collection,
+            "blob" => PinScope::Blob,
+            "collection" => PinScope::Collection,
             _ => return None,
         },
     };
     parts.next().is_none().then_some(pin)
 }
 
-fn path(folder: &Folder, id: &BlobId, name: &str, reach: Reach) -> PathBuf {
+fn path(folder: &Folder, id: &BlobId, name: &str, reach: PinScope) -> PathBuf {
     folder.pins().join(format!("{id}.{name}.{}", reach.suffix()))
 }
 
-/// Reads all pins. Of two under one name, which a crash may leave, the one that reaches further.
-pub(super) fn load(folder: &Folder) -> Result<BTreeMap<(BlobId, String), Reach>, FileError> {
+/// Reads all pins. If a crash left two with the same name, the wider scope wins.
+pub(super) fn load(folder: &Folder) -> Result<BTreeMap<(BlobId, String), PinScope>, FileError> {
     let pins = folder.pins();
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(&pins).map_err(FileError::at(pins.clone()))? {
@@ -96,16 +96,16 @@ pub(super) fn load(folder: &Folder) -> Result<BTreeMap<(BlobId, String), Reach>,
 }
 
 impl BlobStore {
-    /// Keeps a blob from being evicted or removed, under a name of the caller's: 1 to 64 of `a-z`,
-    /// `0-9`, `_` and `-`. The blob needn't be there yet. Durable when this returns.
-    pub fn pin(&self, id: BlobId, name: &str, reach: Reach) -> Result<(), PinError> {
+    /// Protects a blob from eviction and removal, under a name chosen by the caller: 1 to 64 of
+    /// `a-z`, `0-9`, `_` and `-`. The blob needn't be stored yet. Durable when this returns.
+    pub fn pin(&self, id: BlobId, name: &str, reach: PinScope) -> Result<(), PinError> {
         if !is_name(name) {
             return Err(PinError::Name);
         }
-        if reach == Reach::Collection {
+        if reach == PinScope::Collection {
             self.check_collection(&id)?;
         }
-        let _one = self.inner.pinning.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.inner.pinning.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.inner.index().pin_of(&id, name);
         if before == Some(reach) {
             return Ok(());
@@ -115,10 +115,10 @@ impl BlobStore {
         File::create(&new).map_err(FileError::at(new))?;
         sync_dir(&folder.pins()).map_err(FileError::at(folder.pins()))?;
         self.inner.index().pin(id, name.to_owned(), reach);
-        if let Some(in_use) = InUse::existing(&self.inner, &id)
-            && in_use.is_whole()
+        if let Some(in_use) = BlobGuard::existing(&self.inner, &id)
+            && in_use.is_complete()
         {
-            in_use.keep_children();
+            in_use.pin_children();
         }
         match before {
             Some(before) => self.remove_pin(&id, name, before),
@@ -126,20 +126,20 @@ impl BlobStore {
         }
     }
 
-    /// Takes a pin away; nothing happens if there is none. Durable when this returns.
+    /// Removes a pin, if it exists. Durable when this returns.
     pub fn unpin(&self, id: &BlobId, name: &str) -> Result<(), PinError> {
         if !is_name(name) {
             return Err(PinError::Name);
         }
-        let _one = self.inner.pinning.lock().unwrap_or_else(PoisonError::into_inner);
-        for reach in [Reach::Collection, Reach::Blob] {
+        let _guard = self.inner.pinning.lock().unwrap_or_else(PoisonError::into_inner);
+        for reach in [PinScope::Collection, PinScope::Blob] {
             self.remove_pin(id, name, reach)?;
         }
         self.inner.index().unpin(id, name);
         Ok(())
     }
 
-    fn remove_pin(&self, id: &BlobId, name: &str, reach: Reach) -> Result<(), PinError> {
+    fn remove_pin(&self, id: &BlobId, name: &str, reach: PinScope) -> Result<(), PinError> {
         let path = path(&self.inner.folder, id, name, reach);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -149,10 +149,10 @@ impl BlobStore {
         Ok(sync_dir(&pins).map_err(FileError::at(pins))?)
     }
 
-    /// All pins, ascending by id and name.
+    /// Lists all pins, in ascending order of id and name.
     pub fn pins(&self) -> Vec<Pin> {
         let index = self.inner.index();
-        let pin = |(id, name, reach): (&BlobId, &String, Reach)| Pin {
+        let pin = |(id, name, reach): (&BlobId, &String, PinScope)| Pin {
             id: *id,
             name: name.clone(),
             reach,
@@ -160,9 +160,9 @@ impl BlobStore {
         index.pins().map(pin).collect()
     }
 
-    /// A blob that is here must be a collection if it's to be pinned as one.
+    /// Checks that the blob is a collection, if it is already complete.
     fn check_collection(&self, id: &BlobId) -> Result<(), PinError> {
-        let in_use = InUse::existing(&self.inner, id).filter(InUse::is_whole);
+        let in_use = BlobGuard::existing(&self.inner, id).filter(BlobGuard::is_complete);
         let Some(in_use) = in_use else { return Ok(()) };
         let bytes = Reader::new(in_use)?.read_up_to(Collection::MAX_ENCODED)?;
         Collection::decode(&bytes).map_err(PinError::NotACollection)?;

@@ -1,4 +1,4 @@
-//! Who goes first when room is needed.
+//! Eviction policies.
 
 use std::{
     collections::VecDeque,
@@ -10,34 +10,35 @@ use aether_core::BlobId;
 use lru::LruCache;
 use quick_cache::{DefaultHashBuilder, Lifecycle, OptionsBuilder, Weighter, unsync::Cache};
 
-pub use crate::proto::blob::Eviction;
+pub use crate::blobs::proto::Eviction;
 
-/// Chooses what is evicted. It is told of every blob, and which of them must be kept for now.
+/// An eviction policy. It is notified of every blob, and of which ones are currently protected.
 pub(super) trait Policy: fmt::Debug + Send {
-    /// A blob that is new, the most recently used one.
+    /// Adds a new blob as the most recently used.
     fn insert(&mut self, id: BlobId, weight: u64, kept: bool);
 
-    /// All that was there when the store was opened is inserted, the least recently used first.
+    /// Signals that all blobs found on opening have been inserted, least recently used first.
     fn loaded(&mut self);
 
-    /// It has another weight now.
+    /// Updates a blob's weight.
     fn resize(&mut self, id: &BlobId, weight: u64);
 
-    /// It was used.
+    /// Records a use of a blob.
     fn touch(&mut self, id: &BlobId);
 
-    /// It must be kept, or needn't any longer.
+    /// Sets whether a blob is protected from eviction.
     fn keep(&mut self, id: BlobId, weight: u64, kept: bool);
 
-    /// It is gone.
+    /// Removes a blob.
     fn remove(&mut self, id: &BlobId);
 
-    /// Takes out who goes next; `None` if all must be kept.
+    /// Removes and returns the next blob to evict, or `None` if all are protected.
     fn victim(&mut self) -> Option<BlobId>;
 }
 
 impl Eviction {
-    /// For a store that has so many bytes in so many blobs, to be [`loaded`](Policy::loaded).
+    /// Creates the policy for a store with `used` bytes in `blobs` blobs, yet to be
+    /// [`loaded`](Policy::loaded).
     pub(super) fn policy(self, quota: u64, used: u64, blobs: usize) -> Box<dyn Policy> {
         match self {
             Self::S3Fifo => Box::new(S3Fifo::new(quota, used, blobs)),
@@ -46,7 +47,7 @@ impl Eviction {
     }
 }
 
-/// Holds only what may go, so that a victim is found without looking further.
+/// An LRU policy. It tracks only evictable blobs, so finding a victim needs no scan.
 #[derive(Debug)]
 struct Lru {
     order: LruCache<BlobId, ()>,
@@ -82,16 +83,16 @@ impl Policy for Lru {
     }
 }
 
-/// How many blobs a store is taken to have at least; half as many evicted ones are remembered.
+/// Lower bound of the estimated blob count. Half as many evicted blobs are remembered.
 const MIN_BLOBS: usize = 1024;
 
-/// `None` is no blob but ballast, by which the cache is made to choose a victim.
+/// A cache key. `None` is a dummy item, inserted to force the cache to choose a victim.
 type Key = Option<BlobId>;
 
 struct S3Fifo {
-    cache: Cache<Key, Item, ByWeight, DefaultHashBuilder, Chosen>,
-    /// What the cache has given up, to be evicted first.
-    chosen: Arc<Mutex<VecDeque<BlobId>>>,
+    cache: Cache<Key, Item, ByWeight, DefaultHashBuilder, EvictionListener>,
+    /// Blobs that the cache has already dropped, to be evicted first.
+    victims: Arc<Mutex<VecDeque<BlobId>>>,
     quota: u64,
 }
 
@@ -110,10 +111,10 @@ impl Weighter<Key, Item> for ByWeight {
     }
 }
 
-/// Takes down what the cache gives up.
-struct Chosen(Arc<Mutex<VecDeque<BlobId>>>);
+/// A cache hook that records evicted keys.
+struct EvictionListener(Arc<Mutex<VecDeque<BlobId>>>);
 
-impl Lifecycle<Key, Item> for Chosen {
+impl Lifecycle<Key, Item> for EvictionListener {
     type RequestState = ();
 
     fn is_pinned(&self, _: &Key, item: &Item) -> bool {
@@ -126,32 +127,32 @@ impl Lifecycle<Key, Item> for Chosen {
 }
 
 impl S3Fifo {
-    /// Until it's loaded, the cache has room for twice of what comes: so all of it enters the main
-    /// queue, in its order, and none is on probation for having been used last.
+    /// Creates the policy with double capacity until it is loaded, so that all existing blobs enter
+    /// the main queue in order and the most recently used ones don't end up on probation.
     fn new(quota: u64, used: u64, blobs: usize) -> Self {
-        let chosen = Arc::<Mutex<VecDeque<BlobId>>>::default();
+        let victims = Arc::<Mutex<VecDeque<BlobId>>>::default();
         let capacity = 2 * quota.max(used);
-        // How many evicted blobs are remembered shrinks with the capacity, later on.
+        // The number of evicted blobs remembered shrinks along with the capacity later.
         let remembered = blobs.max(MIN_BLOBS) as f64 * capacity as f64 / quota.max(1) as f64;
         let options = OptionsBuilder::new()
             .estimated_items_capacity(remembered as usize)
             .weight_capacity(capacity)
             .build()
             .expect("both capacities are given");
-        let lifecycle = Chosen(chosen.clone());
+        let lifecycle = EvictionListener(victims.clone());
         let hasher = DefaultHashBuilder::default();
-        Self { cache: Cache::with_options(options, ByWeight, hasher, lifecycle), chosen, quota }
+        Self { cache: Cache::with_options(options, ByWeight, hasher, lifecycle), victims, quota }
     }
 
-    fn pull(&self, id: &BlobId) -> bool {
-        let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+    fn remove_victim(&self, id: &BlobId) -> bool {
+        let mut chosen = self.victims.lock().unwrap_or_else(PoisonError::into_inner);
         let before = chosen.len();
         chosen.retain(|other| other != id);
         chosen.len() < before
     }
 
-    fn take_chosen(&self) -> Option<BlobId> {
-        self.chosen.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+    fn pop_victim(&self) -> Option<BlobId> {
+        self.victims.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
     }
 }
 
@@ -177,26 +178,26 @@ impl Policy for S3Fifo {
     fn keep(&mut self, id: BlobId, weight: u64, kept: bool) {
         if let Some(mut item) = self.cache.peek_mut(&Some(id)) {
             item.kept = kept;
-        } else if kept && self.pull(&id) {
+        } else if kept && self.remove_victim(&id) {
             self.insert(id, weight, true);
         }
     }
 
     fn remove(&mut self, id: &BlobId) {
         self.cache.remove(&Some(*id));
-        self.pull(id);
+        self.remove_victim(id);
     }
 
     fn victim(&mut self) -> Option<BlobId> {
-        if let Some(chosen) = self.take_chosen() {
+        if let Some(chosen) = self.pop_victim() {
             return Some(chosen);
         }
-        // Room for one byte more than is free makes the cache give up one item.
+        // Inserting one byte more than is free makes the cache evict one item.
         let free = self.cache.capacity().saturating_sub(self.cache.weight());
         let ballast = Item { weight: free.saturating_add(1), kept: true };
         self.cache.insert(None, ballast);
         self.cache.remove(&None);
-        self.take_chosen()
+        self.pop_victim()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reading and serving: everything is verified on the way from the disk.
+//! Reading and serving. All data is verified as it leaves the disk.
 
 use std::{
     io::{self, Read, Seek, SeekFrom, Write},
@@ -12,52 +12,52 @@ use bytes::Bytes;
 
 use super::{
     BlobStore,
-    blob::{InUse, Source, read_or_zeros},
+    blob::{BlobGuard, Source, read_or_zeros},
     error::{FileError, ReadError},
     tree::{self, Builder, GROUP, PAIR, Step, Steps, Tree},
 };
 
-/// Pairs are read so many bytes at a time, up to the one that is needed: in post-order, what is
-/// under a node comes right before it.
+/// Bytes of the outboard read at a time. The window ends at the needed pair, because in post-order
+/// a node's descendants come right before it.
 const WINDOW: u64 = 4096;
 
-/// Content that a reader verifies at once: 1 MiB.
+/// Groups that a reader verifies at a time: 1 MiB.
 const READ_AHEAD: u64 = 64;
 
 /// Content in one piece of an encoding: 256 KiB.
 const PIECE: usize = 256 * 1024;
 
-/// Why a walk ended.
+/// An error that ends a walk.
 pub(super) enum WalkError {
-    /// These groups don't verify.
+    /// These groups failed verification.
     Damaged(Range<u64>),
     File(FileError),
 }
 
-/// What a walk comes by.
+/// An item yielded by a walk.
 pub(super) enum Item<'a> {
     Pair(&'a [u8]),
-    /// The first byte's place, and the content.
+    /// A group's byte offset and content.
     Leaf(u64, &'a [u8]),
 }
 
-/// Goes through a range of groups in the order of bao's encoding, from the root on, and verifies
-/// each pair and each group before it shows it.
+/// A traversal of a range of groups in bao's encoding order, starting at the root. Each pair and
+/// group is verified before it is yielded.
 #[derive(Debug)]
 pub(super) struct Walk {
     source: Source,
     tree: Tree,
     steps: Steps,
-    /// Hashes that are expected, the next on top.
+    /// The expected hashes, with the next on top.
     stack: Vec<Hash>,
     window: Vec<u8>,
-    /// Where the window is in the outboard.
+    /// The window's offset in the outboard.
     window_at: u64,
     leaf: Vec<u8>,
 }
 
 impl Walk {
-    /// The range must be one that the blob has.
+    /// Starts a walk. The range must lie within the blob.
     pub(super) fn new(source: Source, groups: &Range<u64>) -> Self {
         let tree = Tree::new(source.size);
         Self {
@@ -77,14 +77,14 @@ impl Walk {
             Some(Step::Parent { node, is_root, left, right }) => {
                 let expected = self.stack.pop().expect("a walk expects a hash for each node");
                 let at = self.tree.pair_at(node);
-                if !self.load_pair(at, &expected, is_root).map_err(|e| self.failed(e))? {
+                if !self.load_pair(at, &expected, is_root).map_err(|e| self.io_error(e))? {
                     let groups = self.tree.groups_under(node);
-                    let mended = self.mend(&groups, at, &expected, is_root);
-                    if !mended.map_err(|e| self.failed(e))? {
+                    let repaired = self.repair(&groups, at, &expected, is_root);
+                    if !repaired.map_err(|e| self.io_error(e))? {
                         return Err(WalkError::Damaged(groups));
                     }
                 }
-                let pair = &self.window[self.place(at)];
+                let pair = &self.window[self.window_range(at)];
                 let (l, r) = split(pair);
                 self.stack.extend(right.then_some(r));
                 self.stack.extend(left.then_some(l));
@@ -96,7 +96,7 @@ impl Walk {
                 let expected = self.stack.pop().expect("a walk expects a hash for each group");
                 let read = match self.source.files.data.read_exact_at(&mut self.leaf, at) {
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => false,
-                    read => read.map(|()| true).map_err(|e| self.failed(e))?,
+                    read => read.map(|()| true).map_err(|e| self.io_error(e))?,
                 };
                 if !read || tree::leaf_hash(group, &self.leaf, is_root) != expected {
                     return Err(WalkError::Damaged(group..group + 1));
@@ -106,13 +106,13 @@ impl Walk {
         }
     }
 
-    /// Where in the window the pair is that has this place in the outboard.
-    fn place(&self, at: u64) -> Range<usize> {
+    /// Maps a pair's outboard offset to its range in the window.
+    fn window_range(&self, at: u64) -> Range<usize> {
         let start = usize::try_from(at - self.window_at).expect("a window fits in memory");
         start..start + PAIR as usize
     }
 
-    /// Sees to it that a pair is in the window, and answers whether it's right.
+    /// Loads a pair into the window if necessary, and returns whether it is valid.
     fn load_pair(&mut self, at: u64, expected: &Hash, is_root: bool) -> io::Result<bool> {
         let end = self.window_at + self.window.len() as u64;
         if at < self.window_at || at + PAIR > end {
@@ -121,13 +121,14 @@ impl Walk {
             self.window.resize(usize::try_from(len).expect("a window fits in memory"), 0);
             self.source.files.read_pairs(self.source.size, &mut self.window, self.window_at)?;
         }
-        let (left, right) = split(&self.window[self.place(at)]);
+        let (left, right) = split(&self.window[self.window_range(at)]);
         Ok(tree::parent_hash(&left, &right, is_root) == *expected)
     }
 
-    /// Makes the hashes under a damaged pair of a whole blob anew from its content: so a flipped
-    /// bit in the outboard doesn't cost all that is under it. Answers whether they are right now.
-    fn mend(
+    /// Rebuilds the hashes under a damaged pair of a complete blob from its content, so that a
+    /// flipped bit in the outboard doesn't lose the whole subtree. Returns whether they are now
+    /// valid.
+    fn repair(
         &mut self,
         groups: &Range<u64>,
         at: u64,
@@ -149,7 +150,7 @@ impl Walk {
         if hash != *expected {
             return Ok(false);
         }
-        // In post-order, a subtree's pairs are in a row, and its own is the last.
+        // In post-order, a subtree's pairs are contiguous, and its root's pair comes last.
         let mut place = size + at + PAIR - (groups.end - groups.start - 1) * PAIR;
         let mut bytes = vec![0; WINDOW as usize];
         loop {
@@ -165,7 +166,7 @@ impl Walk {
         self.load_pair(at, expected, is_root)
     }
 
-    fn failed(&self, error: io::Error) -> WalkError {
+    fn io_error(&self, error: io::Error) -> WalkError {
         WalkError::File(self.source.files.error()(error))
     }
 }
@@ -174,9 +175,9 @@ fn split(pair: &[u8]) -> (Hash, Hash) {
     tree::split_pair(pair.try_into().expect("a pair has 64 bytes"))
 }
 
-impl InUse {
-    /// Sees to it that damage is fetched again.
-    fn explain(&self, error: WalkError, source: &Source) -> ReadError {
+impl BlobGuard {
+    /// Converts a walk error, dropping damaged groups so that they are fetched again.
+    fn on_walk_error(&self, error: WalkError, source: &Source) -> ReadError {
         match error {
             WalkError::File(error) => error.into(),
             WalkError::Damaged(groups) => match self.drop_groups(&groups, &source.files) {
@@ -186,7 +187,7 @@ impl InUse {
         }
     }
 
-    /// Hands out content in order, each piece with its place.
+    /// Calls `each` with the offset and content of every group, in order.
     fn read_groups(
         &self,
         groups: &Range<u64>,
@@ -194,7 +195,7 @@ impl InUse {
     ) -> Result<(), ReadError> {
         let source = self.source(groups)?;
         let mut walk = Walk::new(source.clone(), groups);
-        while let Some(item) = walk.next().map_err(|error| self.explain(error, &source))? {
+        while let Some(item) = walk.next().map_err(|error| self.on_walk_error(error, &source))? {
             if let Item::Leaf(at, data) = item {
                 each(at, data);
             }
@@ -202,7 +203,7 @@ impl InUse {
         Ok(())
     }
 
-    /// Fills the buffer from `offset` on, up to the blob's end. Answers with how much it was.
+    /// Fills the buffer from `offset`, up to the end of the blob. Returns the bytes read.
     pub(super) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, ReadError> {
         let size = self.size()?;
         if offset > size {
@@ -225,58 +226,57 @@ impl InUse {
 }
 
 impl BlobStore {
-    /// Reads bytes from `offset` on into a buffer, up to its length or the blob's end, and answers
-    /// how many. The groups that they are in must be held.
+    /// Reads from `offset` until the buffer is full or the blob ends, and returns the number of
+    /// bytes read. The groups covering those bytes must be held.
     ///
-    /// **Cost.** Whole groups of 16 KiB are read and hashed, and the pairs of hashes up to the
-    /// root.
+    /// **Cost.** Reads and hashes whole 16 KiB groups, and the pairs of hashes up to the root.
     pub fn read_at(&self, id: &BlobId, offset: u64, buffer: &mut [u8]) -> Result<usize, ReadError> {
-        InUse::existing(&self.inner, id).ok_or(ReadError::Absent)?.read_at(offset, buffer)
+        BlobGuard::existing(&self.inner, id).ok_or(ReadError::Absent)?.read_at(offset, buffer)
     }
 
-    /// Reads a blob from its start. It's in use until the reader is dropped.
+    /// Returns a reader at the start of a blob. The blob is in use until the reader is dropped.
     pub fn reader(&self, id: &BlobId) -> Result<Reader, ReadError> {
-        let in_use = InUse::existing(&self.inner, id).ok_or(ReadError::Absent)?;
+        let in_use = BlobGuard::existing(&self.inner, id).ok_or(ReadError::Absent)?;
         Reader::new(in_use)
     }
 
-    /// Encodes a range of chunk groups for another node: bao's encoding with groups of 16 KiB
-    /// (the pairs of hashes from the root on and the content, in pre-order), without the length.
-    /// All of the range must be held.
+    /// Encodes a range of chunk groups for another node, in bao's encoding with 16 KiB groups
+    /// (pairs of hashes from the root down, and content, in pre-order) but without the length. The
+    /// whole range must be held.
     pub fn encode(&self, id: &BlobId, groups: Range<u64>) -> Result<Encoder, ReadError> {
-        let in_use = InUse::existing(&self.inner, id).ok_or(ReadError::Absent)?;
+        let in_use = BlobGuard::existing(&self.inner, id).ok_or(ReadError::Absent)?;
         let source = in_use.source(&groups)?;
         let walk = Walk::new(source.clone(), &groups);
         Ok(Encoder { in_use, source, walk })
     }
 }
 
-/// Reads a blob's verified content from front to back, 1 MiB at a time, from memory in between.
+/// A sequential reader of a blob's content, which verifies and buffers 1 MiB at a time.
 ///
-/// As [`Read`], a [`ReadError`] is the source of the error.
+/// Errors returned through [`Read`] have a [`ReadError`] as their source.
 #[derive(Debug)]
 pub struct Reader {
-    in_use: InUse,
+    in_use: BlobGuard,
     size: u64,
-    /// The next byte.
+    /// The offset of the next byte.
     at: u64,
-    /// Where the buffer is.
+    /// The buffer's offset in the blob.
     buffer_at: u64,
     buffer: Vec<u8>,
 }
 
 impl Reader {
-    pub(super) fn new(in_use: InUse) -> Result<Self, ReadError> {
+    pub(super) fn new(in_use: BlobGuard) -> Result<Self, ReadError> {
         let size = in_use.size()?;
         Ok(Self { in_use, size, at: 0, buffer_at: 0, buffer: Vec::new() })
     }
 
-    /// The blob's size in bytes, or the size claimed.
+    /// Returns the blob's proved or claimed size in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The next bytes, at most 1 MiB; none at the end.
+    /// Returns the next bytes, at most 1 MiB, or an empty slice at the end.
     pub fn next_bytes(&mut self) -> Result<&[u8], ReadError> {
         let buffered = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
         if !buffered.contains(&self.at) {
@@ -301,7 +301,7 @@ impl Reader {
         Ok(())
     }
 
-    /// All of a blob that has no more than `max` bytes; of a larger one, `max + 1` at least.
+    /// Reads the whole blob if it has at most `max` bytes, and at least `max + 1` otherwise.
     pub(super) fn read_up_to(&mut self, max: usize) -> Result<Vec<u8>, ReadError> {
         let mut all = Vec::new();
         while all.len() <= max {
@@ -338,24 +338,24 @@ impl Seek for Reader {
     }
 }
 
-/// A range of chunk groups on its way to another node, verified as it's read from the disk.
+/// An encoder for sending a range of chunk groups, verified as they are read from disk.
 ///
-/// An error ends it: what came before is right, and what was damaged isn't held any more.
+/// An error ends the encoding. Earlier output is valid, and damaged groups have been dropped.
 #[derive(Debug)]
 pub struct Encoder {
-    in_use: InUse,
+    in_use: BlobGuard,
     source: Source,
     walk: Walk,
 }
 
 impl Encoder {
-    /// The blob's size in bytes, or the size claimed.
+    /// Returns the blob's proved or claimed size in bytes.
     pub fn size(&self) -> u64 {
         self.source.size
     }
 
-    /// The next piece of the encoding, of about 256 KiB; `None` at the end. Pieces may be cut
-    /// anywhere.
+    /// Returns the next piece of the encoding, about 256 KiB, or `None` at the end. Pieces may be
+    /// split anywhere.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, ReadError> {
         let mut piece = Vec::with_capacity(PIECE + PIECE / 8);
         while piece.len() < PIECE {
@@ -364,7 +364,7 @@ impl Encoder {
                 Ok(Some(Item::Pair(bytes) | Item::Leaf(_, bytes))) => {
                     piece.extend_from_slice(bytes);
                 }
-                Err(error) => return Err(self.in_use.explain(error, &self.source)),
+                Err(error) => return Err(self.in_use.on_walk_error(error, &self.source)),
             }
         }
         Ok((!piece.is_empty()).then(|| piece.into()))
@@ -376,7 +376,7 @@ impl Encoder {
             match self.walk.next() {
                 Ok(None) => return Ok(()),
                 Ok(Some(Item::Pair(bytes) | Item::Leaf(_, bytes))) => writer.write_all(bytes)?,
-                Err(error) => return Err(self.in_use.explain(error, &self.source).into()),
+                Err(error) => return Err(self.in_use.on_walk_error(error, &self.source).into()),
             }
         }
     }

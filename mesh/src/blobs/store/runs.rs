@@ -1,17 +1,17 @@
-//! A set of chunk groups, as the runs that it consists of.
+//! A set of chunk groups, stored as runs.
 
 use std::{collections::BTreeMap, ops::Range};
 
-/// A set of numbers, kept as disjoint runs that don't touch. Memory grows with the runs.
+/// A set of numbers, stored as disjoint, non-adjacent runs. Memory is linear in the runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Runs {
-    /// Start to end.
+    /// Maps the start of each run to its end.
     runs: BTreeMap<u64, u64>,
     count: u64,
 }
 
 impl Runs {
-    /// How many numbers are in the set.
+    /// Returns the number of elements.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
@@ -20,7 +20,7 @@ impl Runs {
         self.runs.iter().map(|(start, end)| *start..*end)
     }
 
-    /// The run that a number is in.
+    /// Returns the run containing `number`.
     fn run_of(&self, number: u64) -> Option<Range<u64>> {
         let (start, end) = self.runs.range(..=number).next_back()?;
         (number < *end).then_some(*start..*end)
@@ -30,14 +30,14 @@ impl Runs {
         self.run_of(number).is_some()
     }
 
-    /// The first run within a range that is not in the set.
+    /// Returns the first run within `range` that is not in the set.
     pub(super) fn first_gap(&self, range: Range<u64>) -> Option<Range<u64>> {
         let start = self.run_of(range.start).map_or(range.start, |run| run.end);
         let end = self.runs.range(start..).next().map_or(range.end, |(next, _)| *next);
         (start < range.end).then_some(start..end.min(range.end))
     }
 
-    /// All runs within a range that are not in the set.
+    /// Returns all runs within `range` that are not in the set.
     pub(super) fn gaps(&self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut gaps = Vec::new();
         let mut at = range.start;
@@ -53,7 +53,7 @@ impl Runs {
             return;
         }
         let mut whole = range.clone();
-        // What overlaps or touches is merged; the last such run is looked at first.
+        // Merge overlapping and adjacent runs, starting with the last.
         while let Some((start, end)) = self.runs.range(..=range.end).next_back() {
             let (start, end) = (*start, *end);
             if end < range.start {
@@ -89,13 +89,13 @@ impl Runs {
         }
     }
 
-    /// The eight numbers from `8 * at` on, as bits, the lowest first.
+    /// Returns the bitmap byte for the eight numbers starting at `8 * at`, lowest bit first.
     pub(super) fn byte(&self, at: u64) -> u8 {
         let bit = |bit| u8::from(self.contains(at * 8 + bit)) << bit;
         (0..8).map(bit).fold(0, |byte, bit| byte | bit)
     }
 
-    /// Reads what [`byte`](Self::byte) gave for all bytes; numbers from `end` on are left out.
+    /// Decodes a bitmap produced by [`byte`](Self::byte), ignoring numbers from `end` on.
     pub(super) fn from_bytes(bytes: &[u8], end: u64) -> Self {
         let mut runs = Self::default();
         let mut open = None;

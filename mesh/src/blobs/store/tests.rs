@@ -1,4 +1,4 @@
-//! What the rules promise.
+//! Tests of the store's rules.
 
 mod add;
 mod collections;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// Around all the edges: chunks, groups, subtrees.
+/// Sizes around every boundary: chunks, groups, subtrees.
 const SIZES: [u64; 15] = [
     0,
     1,
@@ -37,10 +37,10 @@ const SIZES: [u64; 15] = [
     67 * GROUP + 5000,
 ];
 
-/// Small and seeded.
-struct Dice(u64);
+/// A small seeded random number generator.
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn below(&mut self, end: u64) -> u64 {
         // splitmix64
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -69,7 +69,7 @@ fn open(path: &Path) -> BlobStore {
 }
 
 fn options(quota: u64, eviction: Eviction) -> Options {
-    // However full this machine's disk is.
+    // No reserve, so the tests don't depend on this machine's free space.
     Options { quota, eviction, reserve: 0 }
 }
 
@@ -97,7 +97,7 @@ fn receive(download: &Download, groups: Range<u64>, encoded: &[u8]) -> Result<()
     writer.finish()
 }
 
-/// A blob in a store of its own, to be fetched from.
+/// Creates a store with one blob to fetch from.
 fn provider(size: u64, seed: u64) -> (BlobStore, BlobId, Vec<u8>) {
     let store = BlobStore::temporary(Options::default()).unwrap();
     let content = content(size, seed);
@@ -105,7 +105,7 @@ fn provider(size: u64, seed: u64) -> (BlobStore, BlobId, Vec<u8>) {
     (store, id, content)
 }
 
-/// A list of one run.
+/// Returns a list of one run.
 fn one(run: Range<u64>) -> Vec<Range<u64>> {
     std::iter::once(run).collect()
 }
@@ -143,8 +143,8 @@ fn held(store: &BlobStore, id: &BlobId) -> Vec<Range<u64>> {
     }
 }
 
-/// Reads each group that is held: what comes is right, and what doesn't come isn't held any more.
-fn only_right_bytes(store: &BlobStore, id: &BlobId, content: &[u8]) {
+/// Reads every held group: data must be correct, and failed groups must have been dropped.
+fn check_held(store: &BlobStore, id: &BlobId, content: &[u8]) {
     for group in held(store, id).into_iter().flatten() {
         let mut bytes = vec![0; GROUP as usize];
         match store.read_at(id, group * GROUP, &mut bytes) {
@@ -157,7 +157,7 @@ fn only_right_bytes(store: &BlobStore, id: &BlobId, content: &[u8]) {
                 let held = held(store, id);
                 assert!(!held.iter().any(|run| run.contains(&group)), "{group} is still held");
             }
-            // It was under a damaged pair.
+            // The group was under a damaged pair.
             Err(ReadError::Missing { groups }) => assert!(groups.contains(&group)),
             Err(ReadError::Absent) => {}
             Err(error) => panic!("{error}"),
@@ -165,7 +165,7 @@ fn only_right_bytes(store: &BlobStore, id: &BlobId, content: &[u8]) {
     }
 }
 
-/// Fetches what is missing, and compares.
+/// Fetches the missing groups and compares the content.
 fn complete(store: &BlobStore, from: &BlobStore, id: &BlobId, content: &[u8]) {
     let download = store.begin(*id, content.len() as u64).unwrap();
     for run in download.missing() {

@@ -1,8 +1,8 @@
 //! The geometry of a blob's hash tree, in chunk groups, and its hashes.
 //!
-//! BLAKE3 hashes a binary tree over chunks of 1 KiB (BLAKE3 paper, section 2.1). The store keeps
-//! the tree down to groups of 16 chunks: a pair of 32-byte hashes for each inner node, in
-//! post-order, which makes 64 bytes for each 16 KiB. This is the *outboard*.
+//! BLAKE3 hashes a binary tree over chunks of 1 KiB (BLAKE3 paper, section 2.1). The tree is stored
+//! down to groups of 16 chunks: a pair of 32-byte hashes per inner node, in post-order, or 64 bytes
+//! per 16 KiB. This is the *outboard*.
 
 use std::{
     io::{self, Write as _},
@@ -23,46 +23,46 @@ use tempfile::SpooledTempFile;
 /// Bytes in a chunk group, the unit that is verified, held and fetched: 16 KiB.
 pub const GROUP: u64 = 16 * 1024;
 
-/// Largest blob, in bytes: 1 EiB.
+/// Maximum blob size, in bytes: 1 EiB.
 pub const MAX_SIZE: u64 = 1 << 60;
 
-/// Bytes of a pair of hashes.
+/// Size of a pair of hashes, in bytes.
 pub(super) const PAIR: u64 = 64;
 
-/// Bytes of an outboard in the making that are kept in memory; what is more is spilled to a file.
+/// Bytes of an outboard under construction buffered in memory before spilling to a file.
 const OUTBOARD_IN_MEMORY: usize = 1 << 20;
 
 const CHUNKS: u64 = 16;
 const BLOCK: BlockSize = BlockSize::from_chunk_log(4);
 
-/// The number of chunk groups in a blob. An empty blob has one, which is empty.
+/// Returns the number of chunk groups in a blob. An empty blob has one empty group.
 pub const fn groups(size: u64) -> u64 {
     let groups = size.div_ceil(GROUP);
     if groups == 0 { 1 } else { groups }
 }
 
-/// Bytes in a run of groups.
+/// Returns the number of bytes in a run of groups.
 pub(super) fn run_len(size: u64, run: &Range<u64>) -> u64 {
     (run.end.saturating_mul(GROUP)).min(size).saturating_sub(run.start.saturating_mul(GROUP))
 }
 
-/// Bytes of the outboard.
+/// Returns the length of the outboard in bytes.
 pub(super) const fn outboard_len(size: u64) -> u64 {
     (groups(size) - 1) * PAIR
 }
 
-/// Whether a range of groups is one that a blob has.
-pub(super) fn is_range(size: u64, range: &Range<u64>) -> bool {
+/// Whether a range of groups is non-empty and within a blob of this size.
+pub(super) fn is_valid_range(size: u64, range: &Range<u64>) -> bool {
     range.start < range.end && range.end <= groups(size)
 }
 
-/// Bytes of the encoding of a range of groups; 0 if a blob of this size has no such range.
+/// Returns the encoded length of a range of groups, or 0 if the range is invalid for `size`.
 pub fn encoded_len(size: u64, range: Range<u64>) -> u64 {
-    if !is_range(size, &range) {
+    if !is_valid_range(size, &range) {
         return 0;
     }
-    // A node's pair is sent if a group under it is asked for: those under the range, and those on
-    // the way to it. `nodes` walks down both edges at once.
+    // A node's pair is sent if any group under it is requested: nodes within the range and on the
+    // path to it. `pairs` descends along both edges at once.
     fn pairs(low: u64, high: u64, range: &Range<u64>) -> u64 {
         if high - low <= 1 || range.end <= low || range.start >= high {
             return 0;
@@ -76,15 +76,15 @@ pub fn encoded_len(size: u64, range: Range<u64>) -> u64 {
     run_len(size, &range) + PAIR * pairs(0, groups(size), &range)
 }
 
-/// A step of the walk in pre-order through the part of a tree that a range of groups needs: what
-/// bao's encoding holds, in its order.
+/// A step in the pre-order traversal of the part of a tree that a range of groups needs. The steps
+/// match the items of bao's encoding, in order.
 #[derive(Debug)]
 pub(super) enum Step {
     Parent { node: TreeNode, is_root: bool, left: bool, right: bool },
     Leaf { group: u64, len: usize, is_root: bool },
 }
 
-/// The hash tree of a blob of this size.
+/// The hash tree of a blob of a given size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tree {
     tree: BaoTree,
@@ -99,10 +99,10 @@ impl Tree {
         self.tree.size()
     }
 
-    /// The steps for a range of groups that the blob has.
+    /// Returns the steps for a range of groups, which must lie within the blob.
     pub(super) fn steps(&self, range: &Range<u64>) -> Steps {
         let start = ChunkNum(range.start * CHUNKS);
-        // Up to the end is an open range: bao's encoding tells it from one that stops short.
+        // A range up to the end must be open: bao encodes it differently from a bounded one.
         let ranges = if range.end >= groups(self.size()) {
             ChunkRanges::from(start..)
         } else {
@@ -111,13 +111,13 @@ impl Tree {
         Steps(ResponseIter::new(self.tree, ranges))
     }
 
-    /// Where a node's pair is in the outboard.
+    /// Returns the offset of a node's pair in the outboard.
     pub(super) fn pair_at(&self, node: TreeNode) -> u64 {
         let offset = self.tree.post_order_offset(node);
         offset.expect("the walk visits nodes of this tree alone").value() * PAIR
     }
 
-    /// The groups under a node.
+    /// Returns the groups under a node.
     pub(super) fn groups_under(&self, node: TreeNode) -> Range<u64> {
         let chunks = node.chunk_range();
         chunks.start.0 / CHUNKS..chunks.end.0.div_ceil(CHUNKS).min(groups(self.size()))
@@ -165,10 +165,10 @@ pub(super) fn parent_hash(left: &Hash, right: &Hash, is_root: bool) -> Hash {
     }
 }
 
-/// Hashes what comes group by group, and makes the outboard, without knowing the size beforehand.
+/// An incremental hasher that builds the outboard group by group, without knowing the size.
 ///
-/// Two subtrees are merged only when the next group comes, since the last merge is the root's and
-/// is hashed differently. Pairs therefore come out in post-order.
+/// Two subtrees are merged only when the next group arrives, because the last merge produces the
+/// root, which is hashed differently. Pairs are therefore emitted in post-order.
 #[derive(Debug)]
 pub(super) struct Builder {
     stack: Vec<Hash>,
@@ -178,13 +178,13 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// Begins at group `first`, which is 0 but for a subtree. Spills into `folder`.
+    /// Starts at group `first`, which is 0 except for a subtree. Spills into `folder`.
     pub(super) fn new(first: u64, folder: &Path) -> Self {
         let outboard = tempfile::spooled_tempfile_in(OUTBOARD_IN_MEMORY, folder);
         Self { stack: Vec::new(), first, groups: 0, outboard }
     }
 
-    /// Adds a group; all but the last are full. `is_only` says that no other comes.
+    /// Adds a group. All but the last must be full. `is_only` marks a single-group blob.
     pub(super) fn push(&mut self, data: &[u8], is_only: bool) -> io::Result<()> {
         while self.stack.len() > self.groups.count_ones() as usize {
             self.merge(false)?;
@@ -203,7 +203,7 @@ impl Builder {
         Ok(())
     }
 
-    /// The hash of it all, the root's or a subtree's, and the outboard, to be read from its start.
+    /// Returns the root or subtree hash, and the outboard rewound to its start.
     pub(super) fn finish(mut self, is_root: bool) -> io::Result<(Hash, SpooledTempFile)> {
         while self.stack.len() > 1 {
             let is_last = self.stack.len() == 2;

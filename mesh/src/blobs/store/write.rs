@@ -1,4 +1,4 @@
-//! Downloads: verified content into a partial blob.
+//! Downloads: writing verified content into a partial blob.
 
 use std::ops::Range;
 
@@ -7,33 +7,34 @@ use blake3::Hash;
 
 use super::{
     BlobStore,
-    blob::{InUse, Part, State},
-    change::PlacedPair,
+    blob::{BlobGuard, PartialBlob, State},
     error::{BeginError, ProveError, QuotaExceeded, ReadError, WriteError},
-    index::{Room, RoomError},
+    index::{Reservation, ReserveError},
+    transitions::OutboardPair,
     tree::{self, GROUP, MAX_SIZE, PAIR, Step, Steps, Tree},
 };
 
-/// Groups whose bytes are reserved at once.
-const STRIDE: u64 = 16;
+/// Number of groups for which space is reserved at a time.
+const RESERVE_GROUPS: u64 = 16;
 
-/// Files and bits around a group's content, at most, when some are reserved.
-const AROUND: u64 = 3 * 4096;
+/// Upper bound on file and bitmap overhead, added to each reservation.
+const OVERHEAD: u64 = 3 * 4096;
 
-/// Takes a verified group: its number, its content, and the pairs on the way to it that are new.
-type Store<'a> = &'a mut dyn FnMut(u64, &[u8], &mut Vec<PlacedPair>) -> Result<(), WriteError>;
+/// A callback for a verified group: its number, its content and the new pairs on its path.
+type GroupSink<'a> =
+    &'a mut dyn FnMut(u64, &[u8], &mut Vec<OutboardPair>) -> Result<(), WriteError>;
 
-/// Verifies an encoding as it comes in, cut anywhere.
+/// An incremental verifier for an encoding, which may be split anywhere.
 #[derive(Debug)]
 struct Decoder {
     tree: Tree,
     steps: Steps,
     next: Option<Step>,
-    /// Hashes that are expected, the next on top.
+    /// The expected hashes, with the next on top.
     stack: Vec<Hash>,
-    /// On the way to the next group.
-    pairs: Vec<PlacedPair>,
-    /// The beginning of an item whose end is still to come.
+    /// The pairs on the path to the next group.
+    pairs: Vec<OutboardPair>,
+    /// The start of a partially received item.
     carry: Vec<u8>,
 }
 
@@ -45,7 +46,7 @@ impl Decoder {
         Self { tree, next, steps, stack: vec![root], pairs: Vec::new(), carry: Vec::new() }
     }
 
-    fn push(&mut self, mut bytes: &[u8], store: Store<'_>) -> Result<(), WriteError> {
+    fn push(&mut self, mut bytes: &[u8], store: GroupSink<'_>) -> Result<(), WriteError> {
         while let Some(step) = &self.next {
             let len = match step {
                 Step::Parent { .. } => PAIR as usize,
@@ -55,8 +56,8 @@ impl Decoder {
             let (head, rest) = bytes.split_at(take);
             bytes = rest;
             if self.carry.is_empty() && take == len {
-                // All of it is here: no copy.
-                self.item(head, store)?;
+                // The whole item is available, so avoid the copy.
+                self.verify_item(head, store)?;
                 continue;
             }
             self.carry.extend_from_slice(head);
@@ -64,14 +65,14 @@ impl Decoder {
                 return Ok(());
             }
             let mut item = std::mem::take(&mut self.carry);
-            self.item(&item, store)?;
+            self.verify_item(&item, store)?;
             item.clear();
             self.carry = item;
         }
         if bytes.is_empty() { Ok(()) } else { Err(WriteError::TooLong { excess: bytes.len() }) }
     }
 
-    fn item(&mut self, bytes: &[u8], store: Store<'_>) -> Result<(), WriteError> {
+    fn verify_item(&mut self, bytes: &[u8], store: GroupSink<'_>) -> Result<(), WriteError> {
         let expected = self.stack.pop().expect("a walk expects a hash for each step");
         match self.next.take().expect("an item belongs to a step") {
             Step::Parent { node, is_root, left, right } => {
@@ -83,7 +84,7 @@ impl Decoder {
                 self.stack.extend(right.then_some(r));
                 self.stack.extend(left.then_some(l));
                 let (at, under) = (self.tree.pair_at(node), self.tree.groups_under(node));
-                self.pairs.push(PlacedPair { at, pair: *pair, under });
+                self.pairs.push(OutboardPair { at, pair: *pair, under });
             }
             Step::Leaf { group, is_root, .. } => {
                 if tree::leaf_hash(group, bytes, is_root) != expected {
@@ -99,45 +100,45 @@ impl Decoder {
 }
 
 impl BlobStore {
-    /// Begins, or goes on with, the download of a blob that somebody claims has this size. Nothing
-    /// is reserved or evicted for a claim: room is made group by group, for what is verified.
+    /// Starts or resumes the download of a blob with a claimed size. Nothing is reserved or evicted
+    /// for the claim: space is reserved group by group, for verified data.
     ///
-    /// A false claim of nearly the right size can be found out as late as at the last group. So
-    /// fetch that group first, or [`prove`](Self::prove) the size with it.
+    /// A false size close to the real one may go undetected until the last group. Fetch that group
+    /// first, or [`prove`](Self::prove) the size with it.
     ///
-    /// **Cost.** After a restart of the machine, what is held is read and hashed.
+    /// **Cost.** After a reboot, the stored groups are read and hashed.
     pub fn begin(&self, id: BlobId, size: u64) -> Result<Download, BeginError> {
         if size > MAX_SIZE {
             return Err(BeginError::TooLarge { size });
         }
-        self.could_fit(&id, size)?;
-        let in_use = InUse::any(&self.inner, id);
-        let mut inside = in_use.blob.lock();
-        let other = match &inside.state {
+        self.check_fits(&id, size)?;
+        let in_use = BlobGuard::get_or_create(&self.inner, id);
+        let mut inner = in_use.blob.lock();
+        let other = match &inner.state {
             State::Absent => None,
-            State::Whole { size: held } => (*held != size).then_some((*held, true)),
-            State::Part(part) => (part.size != size).then(|| (part.size, part.is_proved())),
+            State::Complete { size: held } => (*held != size).then_some((*held, true)),
+            State::Partial(part) => (part.size != size).then(|| (part.size, part.is_proved())),
         };
         if let Some((size, proved)) = other {
             return Err(BeginError::OtherSize { size, proved });
         }
-        if matches!(inside.state, State::Absent) {
-            inside.state = State::Part(Part::new(size));
+        if matches!(inner.state, State::Absent) {
+            inner.state = State::Partial(PartialBlob::new(size));
         }
-        drop(inside);
+        drop(inner);
         in_use.check()?;
-        // A crash may have come between the last group and the name.
-        in_use.finish(&mut Room::new(self.inner.clone()))?;
+        // A crash may have occurred between the last group and the rename.
+        in_use.finish(&mut Reservation::new(self.inner.clone()))?;
         Ok(Download { in_use, size })
     }
 
-    fn could_fit(&self, id: &BlobId, size: u64) -> Result<(), QuotaExceeded> {
-        self.inner.index().could_fit(id, State::Whole { size }.charge())
+    fn check_fits(&self, id: &BlobId, size: u64) -> Result<(), QuotaExceeded> {
+        self.inner.index().check_fits(id, State::Complete { size }.charge())
     }
 
-    /// Proves a size by the encoding of the last chunk group, which is stored. A partial blob with
-    /// another size gets this one, and keeps what verifies; a writer for the other size fails with
-    /// [`WriteError::Superseded`].
+    /// Proves a size with the encoding of the last chunk group, and stores that group. A partial
+    /// blob with a different size adopts this one and retains the groups that verify. Writers for
+    /// the old size fail with [`WriteError::Superseded`].
     pub fn prove(&self, id: BlobId, size: u64, encoded: &[u8]) -> Result<(), ProveError> {
         let wrong = ProveError::Wrong { size };
         if size > MAX_SIZE {
@@ -160,59 +161,59 @@ impl BlobStore {
         id: BlobId,
         size: u64,
         last: &[u8],
-        pairs: &[PlacedPair],
+        pairs: &[OutboardPair],
     ) -> Result<(), WriteError> {
-        self.could_fit(&id, size)?;
-        let in_use = InUse::any(&self.inner, id);
-        let mut room = Room::new(self.inner.clone());
+        self.check_fits(&id, size)?;
+        let in_use = BlobGuard::get_or_create(&self.inner, id);
+        let mut reservation = Reservation::new(self.inner.clone());
         let is_other = match &mut in_use.blob.lock().state {
-            State::Whole { .. } => return Ok(()),
-            State::Part(part) => part.size != size,
+            State::Complete { .. } => return Ok(()),
+            State::Partial(part) => part.size != size,
             state @ State::Absent => {
-                *state = State::Part(Part::new(size));
+                *state = State::Partial(PartialBlob::new(size));
                 false
             }
         };
-        room.grow(GROUP + PAIR + AROUND)?;
+        reservation.grow(GROUP + PAIR + OVERHEAD)?;
         if tree::groups(size) == 1 {
-            return Ok(self.install_bytes(&in_use, last, &mut room)?);
+            return Ok(self.install_bytes(&in_use, last, &mut reservation)?);
         }
         if is_other {
-            in_use.replace_size(size, last, pairs, &mut room)?;
+            in_use.replace_size(size, last, pairs, &mut reservation)?;
             in_use.check()?;
-            return Ok(in_use.finish(&mut room)?);
+            return Ok(in_use.finish(&mut reservation)?);
         }
         let end = tree::groups(size);
-        in_use.store_group(size, end - 1, last, pairs, &mut room)
+        in_use.store_group(size, end - 1, last, pairs, &mut reservation)
     }
 }
 
-/// A blob that is being fetched. It is in use until this is dropped; what is held stays.
+/// A blob being fetched. It is in use until this is dropped; stored groups remain.
 #[derive(Clone, Debug)]
 pub struct Download {
-    in_use: InUse,
+    in_use: BlobGuard,
     size: u64,
 }
 
 impl Download {
-    /// The blob's id.
+    /// Returns the blob's id.
     pub fn id(&self) -> &BlobId {
         self.in_use.id()
     }
 
-    /// The size in bytes that it was begun with.
+    /// Returns the size in bytes that the download was started with.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The runs of chunk groups that are missing, ascending; none if the blob is complete, or about
+    /// Returns the runs of missing chunk groups, ascending. Empty if the blob is complete, or about
     /// to be.
     pub fn missing(&self) -> Vec<Range<u64>> {
         let all = 0..tree::groups(self.size);
         match &self.in_use.blob.lock().state {
             State::Absent => vec![all],
-            State::Part(part) => part.held.gaps(all),
-            State::Whole { .. } => Vec::new(),
+            State::Partial(part) => part.held.gaps(all),
+            State::Complete { .. } => Vec::new(),
         }
     }
 
@@ -221,20 +222,20 @@ impl Download {
         self.in_use.holds(tree::groups(self.size) - 1)
     }
 
-    /// Whether all is held and synced, under its final name.
+    /// Whether the whole blob is stored and synced under its final name.
     pub fn is_complete(&self) -> bool {
-        matches!(self.in_use.blob.lock().state, State::Whole { .. })
+        matches!(self.in_use.blob.lock().state, State::Complete { .. })
     }
 
-    /// Takes the encoding of a range of chunk groups, as [`BlobStore::encode`] makes it. Several
-    /// writers may be at work at once, from several senders.
+    /// Returns a writer for the encoding of a range of chunk groups, as produced by
+    /// [`BlobStore::encode`]. Several writers, fed by different senders, may run concurrently.
     pub fn writer(&self, groups: Range<u64>) -> Result<Writer, ReadError> {
-        if !tree::is_range(self.size, &groups) {
+        if !tree::is_valid_range(self.size, &groups) {
             return Err(ReadError::OutOfRange { size: self.size });
         }
         Ok(Writer {
             decoder: Decoder::new(self.in_use.root(), self.size, &groups),
-            room: Room::new(self.in_use.store.clone()),
+            reservation: Reservation::new(self.in_use.store.clone()),
             in_use: self.in_use.clone(),
             size: self.size,
             end: groups.end,
@@ -243,69 +244,70 @@ impl Download {
     }
 }
 
-/// Takes an encoding piece by piece, and stores each chunk group as soon as it's verified.
+/// An incremental writer for an encoding, which stores each chunk group once it is verified.
 #[derive(Debug)]
 pub struct Writer {
-    in_use: InUse,
+    in_use: BlobGuard,
     size: u64,
     end: u64,
     decoder: Decoder,
-    room: Room,
+    reservation: Reservation,
     has_failed: bool,
 }
 
 impl Writer {
-    /// Takes the next bytes, cut anywhere. A group that is whole and verified is stored before the
-    /// next is looked at: killing the process doesn't lose it. After an error the writer is of no
-    /// more use, and what verified before is stored.
+    /// Accepts the next bytes, split anywhere. Each complete, verified group is stored before the
+    /// next is processed, so killing the process doesn't lose it. After an error the writer is
+    /// unusable, but the groups verified earlier are stored.
     ///
-    /// **Cost.** The call that brings the last missing group of the blob syncs all of it.
+    /// **Cost.** The call that delivers the last missing group syncs the whole blob.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
         if self.has_failed {
             return Err(WriteError::TooShort);
         }
-        let (in_use, size, end, room) = (&self.in_use, self.size, self.end, &mut self.room);
+        let (in_use, size, end, reservation) =
+            (&self.in_use, self.size, self.end, &mut self.reservation);
         let result =
             self.decoder.push(bytes, &mut |group, data, pairs| match in_use.holds(group) {
                 true => Ok(()),
-                false => store(in_use, size, group..end, data, pairs, room),
+                false => store(in_use, size, group..end, data, pairs, reservation),
             });
         self.has_failed = result.is_err();
         result
     }
 
-    /// Says that this was all. If the blob is whole by that, it is so when this returns, whoever
-    /// brought the last group.
+    /// Ends the encoding. If no group is missing, the blob is complete when this returns,
+    /// regardless of which writer delivered the last one.
     pub fn finish(mut self) -> Result<(), WriteError> {
-        // An empty blob's encoding is empty, and is looked at here.
+        // An empty blob has an empty encoding, which is verified here.
         self.push(&[])?;
         if self.decoder.next.is_some() {
             return Err(WriteError::TooShort);
         }
-        Ok(self.in_use.finish(&mut self.room)?)
+        Ok(self.in_use.finish(&mut self.reservation)?)
     }
 }
 
-/// Stores a verified group, the first of those that are to come.
+/// Stores a verified group, the first of the remaining `groups`.
 fn store(
-    in_use: &InUse,
+    in_use: &BlobGuard,
     size: u64,
     groups: Range<u64>,
     data: &[u8],
-    pairs: &[PlacedPair],
-    room: &mut Room,
+    pairs: &[OutboardPair],
+    reservation: &mut Reservation,
 ) -> Result<(), WriteError> {
-    let needed = |groups: u64| groups * (GROUP + PAIR) + AROUND;
-    if room.left() < needed(1) {
-        match room.grow(needed(STRIDE.min(groups.end - groups.start))) {
-            // Where many don't fit, one may.
-            Err(RoomError::Quota(_)) => room.grow(needed(1))?,
+    let needed = |groups: u64| groups * (GROUP + PAIR) + OVERHEAD;
+    if reservation.remaining() < needed(1) {
+        match reservation.grow(needed(RESERVE_GROUPS.min(groups.end - groups.start))) {
+            // A single group may fit even if the batch doesn't.
+            Err(ReserveError::Quota(_)) => reservation.grow(needed(1))?,
             grown => grown?,
         }
     }
     if tree::groups(size) == 1 {
         let store = BlobStore { inner: in_use.store.clone() };
-        return Ok(store.install_bytes(in_use, data, room)?);
+        return Ok(store.install_bytes(in_use, data, reservation)?);
     }
-    in_use.store_group(size, groups.start, data, pairs, room)
+    in_use.store_group(size, groups.start, data, pairs, reservation)
 }

@@ -1,4 +1,4 @@
-//! Linux and macOS.
+//! File operations for Linux and macOS.
 
 pub use std::os::unix::fs::FileExt;
 use std::{
@@ -10,33 +10,33 @@ use std::{
 
 use rustix::fs::{SeekFrom, seek, statvfs};
 
-/// Files that a disk must have room for, so that tables can be written and merged.
+/// Minimum number of free inodes, so that tables can be flushed and compacted.
 const SPARE_FILES: u64 = 64;
 
-/// Makes a new file that other users can't read, open for writing.
+/// Creates a file that other users can't read, and opens it for writing.
 pub fn create_private(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Makes a folder that other users can't read, with its parents. One that exists stays as it is.
+/// Creates a folder that other users can't read, and its parents. An existing one is unchanged.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Makes the names in a folder durable.
+/// Makes a folder's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Waits for the exclusive lock of a folder, which lasts until the answer is dropped.
+/// Waits for an exclusive lock on a folder, held until the returned file is dropped.
 pub fn lock_dir(path: &Path) -> io::Result<File> {
     let folder = File::open(path)?;
     folder.lock()?;
     Ok(folder)
 }
 
-/// Marks a folder as in use until the answer is dropped. Systems delete temporary files that nobody
-/// has touched for days, except in folders that are locked (tmpfiles.d).
+/// Marks a folder as in use until the returned file is dropped. Systems delete temporary files that
+/// have been untouched for days, except in locked folders (tmpfiles.d).
 pub fn hold_dir(path: &Path) -> io::Result<File> {
     let folder = File::open(path)?;
     if let Err(error) = folder.try_lock_shared() {
@@ -45,25 +45,25 @@ pub fn hold_dir(path: &Path) -> io::Result<File> {
     Ok(folder)
 }
 
-/// Whether any process may [hold](hold_dir) a folder.
+/// Whether some process might be [holding](hold_dir) a folder.
 pub fn is_held(path: &Path) -> bool {
     !File::open(path).is_ok_and(|folder| folder.try_lock().is_ok())
 }
 
-/// Bytes that a folder's disk has free for this user: none, if it has room for few more files.
+/// Returns the bytes available to this user on a folder's disk, or 0 if few inodes are left.
 pub fn free_space(path: &Path) -> io::Result<u64> {
     let stat = statvfs(path)?;
-    // File systems that don't count their files say 0.
+    // File systems without an inode limit report 0.
     let has_files = stat.f_files == 0 || stat.f_favail >= SPARE_FILES;
     Ok(if has_files { stat.f_bavail.saturating_mul(stat.f_frsize) } else { 0 })
 }
 
-/// Whether a name stands for an entry of its folder, and for nothing else.
+/// Whether `name` can only refer to a direct entry of its folder.
 pub fn is_file_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
 }
 
-/// The offset of a file's first hole, if the file system tells it.
+/// Returns the offset of a file's first hole, if the file system reports holes.
 pub(crate) fn first_hole(file: &File) -> Option<u64> {
     seek(file, SeekFrom::Hole(0)).ok()
 }

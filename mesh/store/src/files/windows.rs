@@ -1,4 +1,4 @@
-//! Windows.
+//! File operations for Windows.
 
 use std::{
     env,
@@ -14,7 +14,7 @@ use std::{
 
 const FILE_SHARE_READ: u32 = 1;
 const FILE_SHARE_WRITE: u32 = 2;
-/// Without it, folders can't be opened.
+/// Required for opening a folder.
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 const CREATE_NO_WINDOW: u32 = 0x0800_0000;
 const ERROR_INVALID_FUNCTION: i32 = 1;
@@ -24,7 +24,7 @@ const TRUSTED: [&str; 3] = ["S-1-3-4", "S-1-5-18", "S-1-5-32-544"];
 
 /// Reads and writes at an offset, as on Unix, except that they move the file's cursor.
 pub trait FileExt {
-    /// Reads some bytes, and none at the file's end.
+    /// Reads some bytes, and returns 0 at the end of the file.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Fills the buffer.
     fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
@@ -60,15 +60,15 @@ impl FileExt for File {
     }
 }
 
-/// Makes a new file that other users can't read, open for writing.
+/// Creates a file that other users can't read, and opens it for writing.
 pub fn create_private(path: &Path) -> io::Result<File> {
-    // Not shared, so that nobody opens it before it has its access list.
+    // Disallow sharing, so that no one can open the file before its ACL is set.
     let file = File::options().write(true).create_new(true).share_mode(0).open(path)?;
     restrict(path, "F");
     Ok(file)
 }
 
-/// Makes a folder that other users can't read, with its parents. One that exists stays as it is.
+/// Creates a folder that other users can't read, and its parents. An existing one is unchanged.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     if !path.is_dir() {
         fs::create_dir_all(path)?;
@@ -77,8 +77,8 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces the inherited access list, by the system's own program, which needs no unsafe code.
-/// FAT has no such lists, as it has no modes on Unix, so a failure is a warning.
+/// Replaces the inherited ACL by running `icacls`, which avoids unsafe code. FAT has no ACLs, just
+/// as it has no modes on Unix, so a failure is only a warning.
 fn restrict(path: &Path, rights: &str) {
     let windows = env::var_os("SystemRoot").unwrap_or_else(|| r"C:\Windows".into());
     let mut icacls = Command::new(Path::new(&windows).join(r"System32\icacls.exe"));
@@ -89,17 +89,17 @@ fn restrict(path: &Path, rights: &str) {
     }
 }
 
-/// Makes the names in a folder durable.
+/// Makes a folder's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     let folder = File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)?;
     match folder.sync_all() {
-        // Network shares flush no folders.
+        // Network shares can't flush folders.
         Err(error) if error.raw_os_error() == Some(ERROR_INVALID_FUNCTION) => Ok(()),
         synced => synced,
     }
 }
 
-/// Waits for the exclusive lock of a folder, which lasts until the answer is dropped.
+/// Waits for an exclusive lock on a folder, held until the returned file is dropped.
 pub fn lock_dir(path: &Path) -> io::Result<File> {
     // Only files can be locked.
     let file = File::options().create(true).truncate(false).write(true).open(path.join(".lock"))?;
@@ -107,12 +107,12 @@ pub fn lock_dir(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Marks a folder as in use until the answer is dropped: it can't be deleted or renamed.
+/// Prevents a folder from being deleted or renamed until the returned file is dropped.
 pub fn hold_dir(path: &Path) -> io::Result<File> {
     open_dir(path, FILE_SHARE_READ | FILE_SHARE_WRITE)
 }
 
-/// Whether any process may [hold](hold_dir) a folder.
+/// Whether some process might be [holding](hold_dir) a folder.
 pub fn is_held(path: &Path) -> bool {
     open_dir(path, 0).is_err()
 }
@@ -121,13 +121,13 @@ fn open_dir(path: &Path, share: u32) -> io::Result<File> {
     File::options().read(true).share_mode(share).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }
 
-/// Bytes that a folder's disk has free for this user.
+/// Returns the bytes available to this user on a folder's disk.
 pub fn free_space(path: &Path) -> io::Result<u64> {
     fs4::available_space(path)
 }
 
-/// Whether a name stands for an entry of its folder, and for nothing else: not for a drive, a
-/// device or a stream of another file.
+/// Whether `name` can only refer to a direct entry of its folder, and not to a drive, a device or
+/// another file's stream.
 pub fn is_file_name(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or(name).trim_end().to_ascii_uppercase();
     let port = stem.strip_prefix("COM").or_else(|| stem.strip_prefix("LPT"));
@@ -137,7 +137,7 @@ pub fn is_file_name(name: &str) -> bool {
     !(name.is_empty() || is_device || name.ends_with(['.', ' ']) || name.contains(is_reserved))
 }
 
-/// Files have no holes here unless they ask for them, and the engine's don't.
+/// Returns `None`: sparse files are opt-in on Windows, and the engine doesn't use them.
 pub(crate) fn first_hole(_: &File) -> Option<u64> {
     None
 }

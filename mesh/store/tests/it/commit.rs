@@ -1,4 +1,4 @@
-//! What commits do, and what reads see.
+//! The effects of commits, and their visibility to reads.
 
 use std::{
     ops::{Bound, RangeBounds},
@@ -51,7 +51,7 @@ fn scans_go_both_ways_over_ranges_and_prefixes() {
     assert_eq!(texts(both), "b=B ");
 }
 
-/// Reads of every kind against the same reads of a map, in memory and in the engine's tables.
+/// Compares every kind of read with a model map, for rows in memory and in tables.
 #[test]
 fn ranges_are_those_of_a_map_wherever_the_keys_are() {
     let folder = tempfile::tempdir().unwrap();
@@ -138,7 +138,7 @@ fn reads_see_a_commit_when_it_is_acknowledged_and_not_before() {
     let keyspace = store.keyspace("k").unwrap();
     faults.stall();
     let ticket = store.commit(put(&keyspace, "a", "1"), Durability::Synced);
-    // It hangs before its sync, or isn't begun.
+    // The commit is stalled before its sync, or hasn't started.
     assert_eq!(keyspace.get(b"a").unwrap(), None);
     assert_eq!(keyspace.prefix(b"").count(), 0);
     faults.resume();
@@ -167,7 +167,7 @@ fn writers_share_syncs() {
     }
     let stats = store.stats();
     assert_eq!(stats.batches, WRITERS);
-    // Those that came before the storage thread hung, and all others.
+    // One group from before the storage thread stalled, and one for all the rest.
     assert!(stats.groups <= 2 && stats.syncs == stats.groups, "{stats:?}");
     assert_eq!(keyspace.prefix(b"").count() as u64, WRITERS);
 }
@@ -196,7 +196,7 @@ fn a_full_queue_holds_writers_back() {
     let keyspace = store.keyspace("k").unwrap();
     faults.stall();
     let (mut tickets, mut refused) = (Vec::new(), None);
-    // The group that hangs took a thousand at most, and four wait behind it.
+    // The stalled group holds about a thousand batches at most, and four queue behind it.
     for n in 0..2000 {
         match store.try_commit(put(&keyspace, &n.to_string(), "v"), Durability::Synced) {
             Ok(ticket) => tickets.push(ticket),
@@ -286,7 +286,7 @@ fn a_batch_of_another_store_is_a_bug() {
 }
 
 #[test]
-fn merged_files_give_back_the_room_of_what_was_deleted() {
+fn merged_files_give_back_the_space_of_what_was_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::open(folder.path(), Options::default()).unwrap();
     let keyspace = store.keyspace("k").unwrap();
@@ -294,7 +294,7 @@ fn merged_files_give_back_the_room_of_what_was_deleted() {
     let mut batch = Batch::new();
     for key in 0..64_u8 {
         for byte in &mut value {
-            // What can't be compressed: the high bits of Knuth's generator.
+            // Incompressible data: the high bits of Knuth's generator.
             draw = draw.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             *byte = draw.to_be_bytes()[0];
         }
@@ -314,7 +314,7 @@ fn merged_files_give_back_the_room_of_what_was_deleted() {
     let left = keyspace.disk_bytes();
     assert!(left < full / 32, "{left} of {full} bytes");
     assert_eq!(keyspace.range::<&[u8]>(..).count(), 1);
-    // Of nothing, too.
+    // Compaction also succeeds when there is nothing to do.
     keyspace.merge().unwrap();
     store.keyspace("empty").unwrap().merge().unwrap();
 }

@@ -1,5 +1,5 @@
-//! Random batches, random faults, several lives: what is found after each must be what some prefix
-//! of the batches made, and no shorter one than was acknowledged.
+//! Random batches and faults over several incarnations. Each recovered state must result from a
+//! prefix of the batches that includes all acknowledged ones.
 
 use std::{collections::BTreeMap, env, fs, path::Path};
 
@@ -9,13 +9,13 @@ use rand_chacha::ChaCha8Rng;
 
 type State = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 
-/// What may be found: the states after each batch, and how many batches must be in it.
+/// The valid outcomes: the state after each batch, and the minimum batches that must survive.
 struct Model {
     states: Vec<State>,
     least: usize,
 }
 
-struct Life<'a> {
+struct Incarnation<'a> {
     store: Store,
     faults: Faults,
     keyspaces: [Keyspace; 2],
@@ -33,14 +33,14 @@ fn acknowledged_survives_and_nothing_is_found_in_part() {
         let folder = tempfile::tempdir().unwrap();
         live(folder.path(), &mut ChaCha8Rng::seed_from_u64(seed), &mut seen);
     }
-    // Each way to end a life was taken.
+    // Every way of ending an incarnation was exercised.
     assert!(seed.is_some() || seeds < 40 || seen.iter().all(|count| *count > 0), "{seen:?}");
 }
 
 fn live(folder: &Path, rng: &mut ChaCha8Rng, seen: &mut [u32; 4]) {
     let mut model = Model { states: vec![State::new()], least: 0 };
-    // A small buffer, which a keyspace keeps for ever, makes the engine write tables. It may write
-    // what isn't acknowledged yet, which a crash on order can't undo, so then all commits are
+    // A small buffer, which a keyspace keeps permanently, makes the engine flush tables. They may
+    // hold unacknowledged data, which an injected crash can't undo, so in that case all commits are
     // synced and none fails.
     let small = rng.random_bool(0.3);
     for _ in 0..4 {
@@ -53,22 +53,25 @@ fn live(folder: &Path, rng: &mut ChaCha8Rng, seen: &mut [u32; 4]) {
         let store = Store::open(folder, options).unwrap();
         let keyspaces = ["a", "b"].map(|name| store.keyspace(name).unwrap());
         let opened = store.log("log").unwrap();
-        model.found(&keyspaces, &opened.records);
-        let life = Life { store, faults, keyspaces, log: opened.log, rng };
-        let end =
-            if small { [0, 3][life.rng.random_range(0..2)] } else { life.rng.random_range(0..4) };
+        model.check_recovered(&keyspaces, &opened.records);
+        let incarnation = Incarnation { store, faults, keyspaces, log: opened.log, rng };
+        let end = if small {
+            [0, 3][incarnation.rng.random_range(0..2)]
+        } else {
+            incarnation.rng.random_range(0..4)
+        };
         seen[end] += 1;
-        life.write(&mut model, small, end);
+        incarnation.write(&mut model, small, end);
     }
     let store = Store::open(folder, Options::default()).unwrap();
     let keyspaces = ["a", "b"].map(|name| store.keyspace(name).unwrap());
-    model.found(&keyspaces, &store.log("log").unwrap().records);
+    model.check_recovered(&keyspaces, &store.log("log").unwrap().records);
     assert!(fs::read_dir(folder).unwrap().count() == 4);
 }
 
 impl Model {
-    /// Checks what a life begins with, which is then all that there is.
-    fn found(&mut self, keyspaces: &[Keyspace; 2], records: &[Vec<u8>]) {
+    /// Checks the state that an incarnation recovered, and resets the model to it.
+    fn check_recovered(&mut self, keyspaces: &[Keyspace; 2], records: &[Vec<u8>]) {
         let mut state = State::new();
         for (index, keyspace) in keyspaces.iter().enumerate() {
             for item in keyspace.range::<&[u8]>(..) {
@@ -93,13 +96,13 @@ impl Model {
     }
 }
 
-impl Life<'_> {
+impl Incarnation<'_> {
     fn write(mut self, model: &mut Model, small: bool, end: usize) {
         let number = model.states[0].get(&(0, b"number".to_vec()));
         let number =
             number.map_or(0, |bytes| u64::from_be_bytes(bytes.as_slice().try_into().unwrap()));
         let mut batch = Batch::new();
-        // The log may be ahead by what was never acknowledged.
+        // The log may be ahead by unacknowledged records.
         batch.rewrite(&self.log, vec![number.to_be_bytes().to_vec()]);
         self.store.commit(batch, Durability::Buffered).wait().unwrap();
         let count = self.rng.random_range(1..40);
@@ -110,7 +113,7 @@ impl Life<'_> {
             let (batch, state) = self.batch(model.states.last().unwrap(), number + n as u64);
             model.states.push(state);
             if n == count {
-                self.order(end);
+                self.inject(end);
             }
             tickets.push((n, durability, self.store.commit(batch, durability)));
             if self.rng.random_bool(0.3) {
@@ -127,7 +130,7 @@ impl Life<'_> {
         }
     }
 
-    /// A batch that puts its number and random keys, and the state that it makes.
+    /// Returns a batch that puts its number and random keys, and the resulting state.
     fn batch(&mut self, state: &State, number: u64) -> (Batch, State) {
         let (mut batch, mut state) = (Batch::new(), state.clone());
         batch.append(&self.log, &number.to_be_bytes());
@@ -149,8 +152,8 @@ impl Life<'_> {
         (batch, state)
     }
 
-    /// Orders how the life ends: 0 in order, 1 by a failed sync, 2 by a torn write, 3 by a crash.
-    fn order(&mut self, end: usize) {
+    /// Sets how the incarnation ends: 0 cleanly, 1 failed sync, 2 torn write, 3 crash.
+    fn inject(&mut self, end: usize) {
         let keep = self.keep();
         match end {
             1 => self.faults.fail_next_sync(),

@@ -1,4 +1,4 @@
-//! Each fault, and what follows from it.
+//! Each injected fault and its consequences.
 
 use std::fs;
 
@@ -105,7 +105,7 @@ fn a_torn_write_is_found_whole_or_not_at_all() {
         assert!(b.get(b"a").unwrap().is_some(), "keep {keep}");
         outcomes[usize::from(found[0])] += 1;
         assert_eq!(store.trimmed() > 0, !found[0] && keep > 0, "keep {keep}");
-        // The journal goes on behind the cut.
+        // The journal continues from the truncation point.
         commit(&store, b"e", Durability::Synced).unwrap();
         drop((store, b, c));
         let (store, _) = open(folder.path());
@@ -114,8 +114,8 @@ fn a_torn_write_is_found_whole_or_not_at_all() {
     assert!(outcomes.iter().all(|count| *count > 5), "{outcomes:?}");
 }
 
-/// A system counts pages as written once a sync of them has failed. They can still be read, so
-/// what is found when the store is reopened must be written again before others build on it.
+/// The operating system marks pages as clean after a failed sync. They stay readable, so a reopened
+/// store must rewrite the recovered data before anything depends on it.
 #[test]
 fn what_a_failed_sync_left_in_memory_alone_is_written_again_before_it_counts() {
     let folder = tempfile::tempdir().unwrap();
@@ -123,8 +123,8 @@ fn what_a_failed_sync_left_in_memory_alone_is_written_again_before_it_counts() {
     let open = || {
         let options = Options { faults: Some(faults.clone()), ..Options::default() };
         let store = Store::open(folder.path(), options).unwrap();
-        let (log, apart) = (store.log("log").unwrap(), store.log_apart("apart").unwrap());
-        (store, log, apart)
+        let (log, dedicated) = (store.log("log").unwrap(), store.log_apart("apart").unwrap());
+        (store, log, dedicated)
     };
     let append = |store: &Store, log: &Log, record: &[u8]| {
         let mut batch = Batch::new();
@@ -132,37 +132,37 @@ fn what_a_failed_sync_left_in_memory_alone_is_written_again_before_it_counts() {
         store.commit(batch, Durability::Synced).wait()
     };
     for fails in 0..3 {
-        let (store, log, apart) = open();
+        let (store, log, dedicated) = open();
         let write = [
             append(&store, &log.log, b"1"),
-            append(&store, &apart.log, b"1"),
+            append(&store, &dedicated.log, b"1"),
             commit(&store, b"a", Durability::Synced),
         ];
         assert!(write.iter().all(Result::is_ok));
         faults.fail_next_sync();
         let failed = match fails {
             0 => append(&store, &log.log, b"2"),
-            1 => append(&store, &apart.log, b"2"),
+            1 => append(&store, &dedicated.log, b"2"),
             _ => commit(&store, b"b", Durability::Synced),
         };
         assert!(matches!(failed, Err(CommitError::Poisoned { .. })));
-        drop((store, log, apart));
+        drop((store, log, dedicated));
 
-        // Others build on what is found.
-        let (store, log, apart) = open();
-        let records = (log.records, apart.records);
+        // Later writes depend on the recovered data.
+        let (store, log, dedicated) = open();
+        let records = (log.records, dedicated.records);
         append(&store, &log.log, b"3").unwrap();
-        append(&store, &apart.log, b"3").unwrap();
+        append(&store, &dedicated.log, b"3").unwrap();
         commit(&store, b"c", Durability::Synced).unwrap();
         let found = keys(&store);
         faults.crash(0);
-        drop((store, log.log, apart.log));
+        drop((store, log.log, dedicated.log));
 
-        let (store, log, apart) = open();
+        let (store, log, dedicated) = open();
         assert_eq!(keys(&store), found, "{fails}");
         assert_eq!(log.records, [&records.0[..], &[b"3".to_vec()]].concat(), "{fails}");
-        assert_eq!(apart.records, [&records.1[..], &[b"3".to_vec()]].concat(), "{fails}");
-        drop((store, log, apart));
+        assert_eq!(dedicated.records, [&records.1[..], &[b"3".to_vec()]].concat(), "{fails}");
+        drop((store, log, dedicated));
     }
 }
 
@@ -192,7 +192,7 @@ fn a_torn_append_is_cut_off_and_reported() {
     }
 }
 
-/// A file may have got longer before what is in it was written.
+/// A file may have been extended before its data was written.
 #[test]
 fn records_that_a_power_loss_left_as_zeros_are_cut_off() {
     for keep in [0, 5, 30, 4000, 5000, 9000] {
@@ -282,7 +282,7 @@ fn a_flipped_bit_of_a_log_is_named() {
     commit(&store, b"a", Durability::Synced).unwrap();
 }
 
-/// What the engine does with a damaged journal is its own business, if only it can be noticed.
+/// The engine may handle a corrupt journal in any way, as long as it is detectable.
 #[test]
 fn a_flipped_bit_of_the_journal_is_never_silent() {
     let folder = tempfile::tempdir().unwrap();
@@ -290,7 +290,7 @@ fn a_flipped_bit_of_the_journal_is_never_silent() {
     for key in [b"a", b"b", b"c"] {
         commit(&store, key, Durability::Synced).unwrap();
     }
-    // Else the engine would make the journal longer than what is in it.
+    // Otherwise the engine would extend the journal beyond its data.
     faults.crash(0);
     drop(store);
     let journal = folder.path().join("engine/0.jnl");
@@ -300,7 +300,7 @@ fn a_flipped_bit_of_the_journal_is_never_silent() {
         let mut damaged = whole.clone();
         damaged[offset] ^= 1 << (offset % 8);
         fs::write(&journal, &damaged).unwrap();
-        // What an orderly end writes down finds more: this is after a crash.
+        // Remove the inventory, which would detect more: this test is about crashes.
         let _ = fs::remove_file(folder.path().join("CLOSED"));
         let outcome = match Store::open(folder.path(), Options::default()) {
             Err(OpenError::Engine { .. }) => 0,

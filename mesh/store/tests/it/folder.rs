@@ -1,4 +1,4 @@
-//! Whose folder it is.
+//! Ownership and locking of the data folder.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
@@ -10,7 +10,7 @@ fn refused(path: &Path) -> OpenError {
     Store::open(path, Options::default()).unwrap_err()
 }
 
-/// Every file below a folder with its bytes.
+/// Returns every file under a folder, with its content.
 fn contents(path: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     for entry in fs::read_dir(path).unwrap() {
@@ -120,7 +120,7 @@ fn a_part_that_is_missing_is_not_replaced_by_an_empty_one() {
     }
 }
 
-/// The engine panics at names that it hasn't given.
+/// The engine panics on file names that it didn't create.
 #[test]
 fn what_file_managers_leave_between_the_files_is_moved_away() {
     let folder = tempfile::tempdir().unwrap();
@@ -156,7 +156,7 @@ fn a_missing_permission_is_named_with_what_to_do() {
     fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
     let data = folder.path().join("data");
     if rustix::process::geteuid().is_root() {
-        // Nothing is forbidden to root.
+        // Permissions don't apply to root.
         Store::open(&data, Options::default()).unwrap();
     } else {
         let error = refused(&data).to_string();
@@ -193,7 +193,7 @@ fn names_that_could_be_paths_are_refused() {
     store.log("a-b_c.9").unwrap();
 }
 
-/// Systems delete what lies unused in their temporary folders, but leave alone what is locked.
+/// Systems delete unused temporary files, but skip locked folders.
 #[test]
 fn the_folder_of_an_open_store_is_locked_against_cleaning() {
     let store = Store::temporary(Options::default()).unwrap();

@@ -129,7 +129,7 @@ fn a_log_apart_waits_for_nothing_else_and_is_read_like_others() {
     let (store, faults) = open(folder.path());
     let votes = store.log_apart("votes").unwrap();
     assert_eq!(votes.records, [b"new", b"end"]);
-    // What fails there fails everywhere.
+    // A failure in a dedicated log poisons the whole store.
     faults.fail_next_sync();
     let mut batch = Batch::new();
     batch.append(&votes.log, b"lost");

@@ -1,4 +1,4 @@
-//! What a lookup reads.
+//! The amount of data that a lookup reads.
 
 use std::fs;
 
@@ -7,13 +7,13 @@ use aether_store::{Batch, Durability, Options, Store};
 const ROWS: u64 = 300_000;
 const LOOKUPS: u64 = 200;
 
-/// Keys in no order.
+/// Returns a key in scrambled order.
 fn key(number: u64) -> [u8; 16] {
     let scattered = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
     [scattered, number.to_be_bytes()].concat().try_into().unwrap()
 }
 
-/// Bytes that this thread has asked of the system.
+/// Returns the bytes that this thread has read through system calls.
 fn read() -> u64 {
     let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
     counts.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()

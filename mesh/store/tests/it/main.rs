@@ -1,4 +1,4 @@
-//! The store as its users see it, on a real disk, with faults on order.
+//! Tests of the store's public API, on a real disk, with injected faults.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -7,24 +7,25 @@ mod crash;
 mod faults;
 mod folder;
 mod logs;
-// Only there the system counts what a thread reads.
+mod released;
+// Only Linux counts reads per thread.
 #[cfg(target_os = "linux")]
 mod lookups;
-mod pace;
-mod wreck;
+mod recovery;
+mod throttle;
 
 use std::{error::Error, path::Path};
 
 use aether_store::{Faults, Options, Store};
 
-/// Opens a store with faults on order.
+/// Opens a store with fault injection.
 fn open(folder: &Path) -> (Store, Faults) {
     let faults = Faults::new();
     let options = Options { faults: Some(faults.clone()), ..Options::default() };
     (Store::open(folder, options).unwrap(), faults)
 }
 
-/// An error and all its causes.
+/// Formats an error and all its causes.
 fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

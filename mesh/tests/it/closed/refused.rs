@@ -1,4 +1,4 @@
-//! Who isn't let in, and that they get no protocol at all.
+//! Refused peers, which must get no access to any protocol.
 
 use aether_mesh::{
     Multiaddr, Node, Preset, SpawnError,
@@ -10,7 +10,7 @@ use libp2p::{Swarm, SwarmBuilder, swarm::SwarmEvent};
 use super::*;
 use crate::support::{shutdown, until, within};
 
-/// Addresses of a node by one transport.
+/// Returns a node's addresses on one transport.
 async fn over(node: &Node, transport: &str) -> Vec<Multiaddr> {
     let mut addresses = node.addresses().await.unwrap();
     addresses.retain(|address| address.to_string().contains(transport));
@@ -18,7 +18,7 @@ async fn over(node: &Node, transport: &str) -> Vec<Multiaddr> {
     addresses
 }
 
-/// Everything that a node listens on, and what tells the transports apart in its addresses.
+/// Listen addresses for all transports, and the substrings that identify each transport.
 const EVERYTHING: [&str; 4] = [
     "/ip4/127.0.0.1/udp/0/quic-v1",
     "/ip4/127.0.0.1/tcp/0",
@@ -27,8 +27,8 @@ const EVERYTHING: [&str; 4] = [
 ];
 const TRANSPORTS: [&str; 4] = ["/quic-v1", "/tcp/", "/ws", "/memory/"];
 
-/// A node that dials `target` over every transport is refused for a reason that it is told, and
-/// never gets a connection; nor does the target.
+/// Asserts that a node dialing `target` is refused on every transport and learns the reason, and
+/// that neither side ever gets a connection.
 async fn is_refused(admin: &Admin, key: &SecretKey, membership: Membership, why: &str) {
     let target = admin.member(Role::Writer).listen(EVERYTHING).spawn().await.unwrap();
     for transport in TRANSPORTS {
@@ -40,8 +40,8 @@ async fn is_refused(admin: &Admin, key: &SecretKey, membership: Membership, why:
             stranger.access().unwrap().refused.is_some()
         })
         .await;
-        let told = stranger.access().unwrap().refused.unwrap();
-        assert!(told.contains(why), "{told}");
+        let reason = stranger.access().unwrap().refused.unwrap();
+        assert!(reason.contains(why), "{reason}");
         assert_eq!(established(&target), 0, "its swarm never saw a connection");
         assert_eq!(established(&stranger), 0, "nor did the stranger's");
         stranger.shutdown().await;
@@ -49,7 +49,7 @@ async fn is_refused(admin: &Admin, key: &SecretKey, membership: Membership, why:
     shutdown(vec![target]).await;
 }
 
-/// How many connections a node's swarm ever had.
+/// Returns the total number of connections that a node's swarm has established.
 fn established(node: &Node) -> u64 {
     let text = node.metrics().encode();
     let lines = text.lines().filter(|line| {
@@ -69,7 +69,7 @@ async fn members_meet_over_every_transport() {
         until(transport, || is_connected(&one, &two)).await;
         until("what it showed", || async { one.access_of(&two.id()).is_some() }).await;
         assert_eq!(one.access_of(&two.id()).unwrap().role, Role::Reader);
-        // Or the counts of none elsewhere would show nothing.
+        // Otherwise the zero counts in other tests would prove nothing.
         assert!(established(&one) > 0 && established(&two) > 0);
         two.shutdown().await;
     }
@@ -79,7 +79,7 @@ async fn members_meet_over_every_transport() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_member_gets_nothing() {
     let (admin, key) = (Admin::found("expired"), fresh());
-    // Its own clock, a little behind, lets it begin.
+    // Still just valid by its own clock, so the node can start.
     let from = wall_now() - HOUR - CLOCK_SKEW + Duration::from_secs(2);
     let membership = admin.admit(&key, Role::Writer, from);
     let target = admin.member(Role::Writer).spawn().await.unwrap();
@@ -91,7 +91,7 @@ async fn an_expired_member_gets_nothing() {
     })
     .await;
     assert_eq!(established(&target), 0);
-    // After a restart it goes on looking for one, for half a year.
+    // After a restart it keeps searching for an admin node, for up to half a year.
     let again = admin.enter(&key, membership).spawn().await.unwrap();
     let own = again.access().unwrap();
     assert!(!own.is_in && own.warning.unwrap().contains("aether run --admin"));
@@ -104,7 +104,7 @@ async fn an_expired_member_gets_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_mesh_gets_nothing() {
-    // Of the same name, founded by somebody else.
+    // A mesh of the same name, founded by another admin.
     let (admin, other, key) = (Admin::found("same"), Admin::found("same"), fresh());
     let membership = other.admit(&key, Role::Admin, wall_now());
     is_refused(&admin, &key, membership, "no member").await;
@@ -127,7 +127,7 @@ async fn a_revoked_member_gets_nothing() {
     shutdown(vec![target, bad]).await;
 }
 
-/// A plain libp2p node with ping alone.
+/// Returns a plain libp2p node with only ping.
 fn plain() -> Swarm<libp2p::ping::Behaviour> {
     SwarmBuilder::with_new_identity()
         .with_tokio()
@@ -199,7 +199,7 @@ async fn what_can_not_let_a_node_in_is_refused_at_the_start() {
     forged.capability = Capability::decode(&bytes).unwrap();
     let error = refused(admin.enter(&key, forged)).await;
     assert!(error.to_string().contains("forged"), "{error}");
-    // An open mesh where a closed one is wanted, and a name that doesn't fit.
+    // An open mesh where a closed one is required, and a mismatched name.
     let closed = Node::builder(Preset::Closed).listen(["/ip4/127.0.0.1/tcp/0"]);
     assert!(matches!(refused(closed).await, EnterError::Open { .. }));
     let token = admin.invite(Role::Writer).to_text();
@@ -210,7 +210,7 @@ async fn what_can_not_let_a_node_in_is_refused_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_borrowed_or_forged_capability_gets_nothing() {
-    // The node itself would refuse to start with these: a liar's would not.
+    // An honest node would refuse to start with these; a malicious one would not.
     let (admin, key) = (Admin::found("liar"), fresh());
     let others = admin.admit(&fresh(), Role::Writer, wall_now()).capability;
     let mut forged = admin.admit(&key, Role::Writer, wall_now()).capability.encode();
@@ -235,7 +235,7 @@ async fn an_admins_node_renews_whom_it_refuses_and_earlier_releases_hear_the_ref
     let address = over(&target, "/tcp/").await.remove(0);
     let shown = lapsed.capability.encode();
     let answer = within("the answer", liar::show(&key, address, &shown)).await;
-    // An earlier release reads the first byte, which says why, and leaves.
+    // An earlier release reads only the refusal code and disconnects.
     let renewed = Capability::decode(&answer[3..]).unwrap();
     let (genesis, none) = (admin.genesis(), Revocations::default());
     let pass = renewed.verify_for(&key.public(), &genesis, wall_now(), &none).unwrap();
@@ -248,7 +248,7 @@ async fn an_admins_node_renews_whom_it_refuses_and_earlier_releases_hear_the_ref
     shutdown(vec![target, member]).await;
 }
 
-/// One who speaks the exchange by hand.
+/// A manual implementation of the exchange.
 mod liar {
     use futures::{AsyncReadExt as _, AsyncWriteExt as _, future::poll_fn};
     use libp2p::{
@@ -261,7 +261,7 @@ mod liar {
         identity, noise, quic, tcp, yamux,
     };
 
-    /// Dials, shows these bytes, and gives all that is answered.
+    /// Dials, presents these bytes, and returns the whole response.
     pub(super) async fn show(
         key: &aether_core::SecretKey,
         address: Multiaddr,

@@ -1,4 +1,4 @@
-//! Relayed connections are guarded like any other.
+//! The admission check also applies to relayed connections.
 
 use aether_mesh::{Multiaddr, Node, Roles};
 
@@ -17,7 +17,7 @@ async fn members_meet_through_a_relay_and_others_do_not() {
     let relay = admin.member(Role::Writer).roles(Roles { relay: true, rendezvous: false });
     let relay = relay.spawn().await.unwrap();
     let through = relay_address(&relay, &relay.addresses().await.unwrap());
-    // Reachable through the relay alone.
+    // Reachable only through the relay.
     let hidden = admin.member(Role::Writer).listen([""; 0]);
     let relays = vec![through.clone()];
     let hidden = hidden.configure(|config| config.relays = relays).spawn().await.unwrap();
@@ -34,13 +34,13 @@ async fn members_meet_through_a_relay_and_others_do_not() {
         status.connections.iter().any(|c| c.peer == member.id() && c.relayed)
     })
     .await;
-    // It may be about to be replaced by another connection.
+    // The connection may be about to be replaced by another.
     until("its role", || async {
         hidden.access_of(&member.id()).is_some_and(|access| access.role == Role::Writer)
     })
     .await;
 
-    // Revoked, as only the hidden node knows: the relay still takes it.
+    // Only the hidden node knows of the revocation, so the relay still admits the member.
     hidden.revoke(admin.revoke(key_of(&member))).await.unwrap();
     until("it to be cut", || async { !is_connected(&hidden, &member).await }).await;
     until("it to be refused over the relay, or by the relay", || async {

@@ -1,26 +1,26 @@
-//! Years of a closed mesh, a day at a time: admins are away for longer than memberships last,
-//! machines die and are replaced, laptops and admins' keys are stolen, disks come back from old
-//! backups, clocks are wrong within their bounds. In the end all who should be in are in, and
-//! nobody else is.
+//! Years of a closed mesh, a day at a time. Admins are offline for longer than memberships last,
+//! machines fail and are replaced, laptops and admin keys are stolen, disks are restored from old
+//! backups, and clocks are skewed within bounds. In the end exactly the legitimate members are
+//! admitted.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use aether_core::{Domain, Genesis, Protocol as _, PublicKey, SecretKey, Time};
 use aether_mesh::proto::access::{
-    CLOCK_SKEW, Capability, Config, Gate, Input, Invite, Issuer, Keeper, Members, Message, Output,
-    REVOCATION_LASTS, Revocation, Revocations, Role, Wall,
+    AccessControl, AdmissionPolicy, CLOCK_SKEW, Capability, Config, Input, Invite, Issuer, Members,
+    Message, Output, REVOCATION_LASTS, Revocation, Revocations, Role, Wall,
 };
 use aether_sim::{Draw, Outcome, Run, Runner, Sometimes};
 
-use super::{BEGIN, TERM};
+use super::{START, TERM};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const YEARS: u32 = 3;
-/// How long somebody may be away: twice as long as a membership lasts.
+/// Days that a node may be offline: up to twice a membership's term.
 const AWAY: std::ops::RangeInclusive<u64> = 1..=60;
 const TRACE: Domain = Domain::new("aether 2026-12 test of years in a closed mesh");
 
-/// What survives a restart.
+/// The state that survives a restart.
 #[derive(Clone, Debug)]
 struct Disk {
     own: Capability,
@@ -32,16 +32,16 @@ struct Disk {
 struct Node {
     key: SecretKey,
     id: PublicKey,
-    /// Which admin's key it holds.
+    /// Index of the admin key that the node holds.
     root: Option<usize>,
-    /// By how much its clock is ahead of one that is `CLOCK_SKEW / 2` behind.
+    /// The clock's offset from one that is `CLOCK_SKEW / 2` behind.
     ahead: Duration,
     disk: Disk,
-    /// A copy of its disk, and from which day.
+    /// A backup of the disk, and the day it was made.
     backup: Option<(Disk, u32)>,
-    running: Option<(Keeper, Gate)>,
+    running: Option<(AccessControl, AdmissionPolicy)>,
     back: u32,
-    /// Whether it is in the wrong hands.
+    /// Whether an attacker controls the node.
     stolen: bool,
 }
 
@@ -50,14 +50,14 @@ struct Mesh {
     draw: Draw,
     day: u32,
     genesis: Genesis,
-    /// Two to use and a spare one.
+    /// Two admin keys in use, and a spare.
     admins: Vec<SecretKey>,
-    /// Those that are lost or stolen.
+    /// Indices of the lost or stolen admin keys.
     bad: BTreeSet<usize>,
     nodes: Vec<Node>,
     links: BTreeSet<(usize, usize)>,
     mail: Vec<(usize, PublicKey, Message)>,
-    /// What was revoked, and on which day.
+    /// Revoked keys, with the day of revocation.
     revoked: Vec<(PublicKey, u32)>,
     sometimes: Sometimes,
     trace: Vec<u8>,
@@ -96,16 +96,16 @@ impl Mesh {
         Time::ZERO + DAY * self.day
     }
 
-    /// What a node's clock says.
+    /// Returns a node's wall-clock time.
     fn wall(&self, node: usize) -> Wall {
-        BEGIN + DAY * self.day + self.nodes[node].ahead - CLOCK_SKEW / 2
+        START + DAY * self.day + self.nodes[node].ahead - CLOCK_SKEW / 2
     }
 
     fn root(&self, admin: usize) -> Issuer {
         Issuer::root(&self.genesis, self.admins[admin].clone()).expect("it is an admin's key")
     }
 
-    /// An admin's key that is in the right hands, and in none else.
+    /// Returns an admin key that is neither lost nor stolen.
     fn good_admin(&self) -> usize {
         (0..self.admins.len()).find(|admin| !self.bad.contains(admin)).expect("one is left")
     }
@@ -137,13 +137,13 @@ impl Mesh {
     }
 
     fn add_admin(&mut self, admin: usize) -> usize {
-        let (key, at) = (self.fresh(), BEGIN + DAY * self.day - CLOCK_SKEW);
+        let (key, at) = (self.fresh(), START + DAY * self.day - CLOCK_SKEW);
         let own = self.root(admin).admit(key.public(), Role::Admin, at, TERM, None);
         self.add(key, Some(admin), own.expect("within the rules"))
     }
 
     fn invite(&mut self) {
-        let (key, at) = (self.fresh(), BEGIN + DAY * self.day - CLOCK_SKEW / 2);
+        let (key, at) = (self.fresh(), START + DAY * self.day - CLOCK_SKEW / 2);
         let token = SecretKey::from_bytes(key.public().as_bytes().to_owned());
         let root = self.root(self.good_admin());
         let invite = Invite::new(&root, token, Role::Writer, at, at + DAY * 7, TERM, Vec::new());
@@ -159,7 +159,7 @@ impl Mesh {
         let config = Config { state_interval: DAY * 3, ..Config::default() };
         let genesis = self.genesis.clone();
         let clock = (now, wall);
-        let keeper = Keeper::new(
+        let control = AccessControl::new(
             config,
             genesis.clone(),
             node.key.clone(),
@@ -168,11 +168,11 @@ impl Mesh {
             revocations.clone(),
             clock,
         );
-        let keeper = keeper.expect("its own capability is in order");
-        let own = (own, *keeper.own().1);
+        let control = control.expect("its own capability is in order");
+        let own = (own, *control.own().1);
         let (key, clock_skew) = (node.key.clone(), CLOCK_SKEW);
-        let gate = Gate { genesis, key, root, clock_skew, own, revocations, members };
-        node.running = Some((keeper, gate));
+        let policy = AdmissionPolicy { genesis, key, root, clock_skew, own, revocations, members };
+        node.running = Some((control, policy));
     }
 
     fn stop(&mut self, at: usize) {
@@ -187,26 +187,26 @@ impl Mesh {
         if self.links.remove(&(a.min(b), a.max(b))) {
             for (node, peer) in [(a, b), (b, a)] {
                 let peer = self.nodes[peer].id;
-                self.give(node, Input::Disconnected { peer });
+                self.drive(node, Input::Disconnected { peer });
             }
         }
     }
 
-    /// Gives a node something, and does what it wants done.
-    fn give(&mut self, at: usize, input: Input) {
+    /// Feeds a node an input and applies its outputs.
+    fn drive(&mut self, at: usize, input: Input) {
         let (now, wall) = (self.now(), self.wall(at));
-        let Some((keeper, gate)) = &mut self.nodes[at].running else { return };
-        keeper.handle(now, input);
+        let Some((control, policy)) = &mut self.nodes[at].running else { return };
+        control.handle(now, input);
         let mut cut = Vec::new();
-        while let Some(output) = keeper.poll_output() {
+        while let Some(output) = control.poll_output() {
             self.events += 1;
             match output {
                 Output::Send { to, message } => self.mail.push((at, to, message)),
                 Output::Cut { peer, .. } => cut.push(peer),
-                Output::Admitted(pass) => drop(gate.members.met(pass, wall)),
-                Output::Adopted { capability, pass } => gate.own = (*capability, pass),
-                Output::Keep(revocation) => drop(gate.revocations.insert(revocation, wall)),
-                Output::Forget(key) => gate.revocations.forget(&key),
+                Output::Admitted(pass) => drop(policy.members.met(pass, wall)),
+                Output::Adopted { capability, pass } => policy.own = (*capability, pass),
+                Output::Keep(revocation) => drop(policy.revocations.insert(revocation, wall)),
+                Output::Forget(key) => policy.revocations.forget(&key),
                 Output::LockedOut(_) => self.sometimes.hit("node locked out"),
                 Output::Full | Output::Fault { .. } => panic!("{output:?} among honest nodes"),
             }
@@ -225,24 +225,24 @@ impl Mesh {
                 let is_linked = self.links.contains(&(from.min(to), from.max(to)));
                 if is_linked && !self.draw.chance(0.05) {
                     let from = self.nodes[from].id;
-                    self.give(to, Input::Message { from, message });
+                    self.drive(to, Input::Message { from, message });
                 }
             }
         }
     }
 
-    /// One shows another what lets it in, and what it is given if that doesn't.
-    fn show(&mut self, from: usize, to: usize) -> Option<Capability> {
+    /// Presents `from`'s capability to `to` and, if refused, any replacement that is issued.
+    fn present(&mut self, from: usize, to: usize) -> Option<Capability> {
         let wall = self.wall(to);
         let own = self.nodes[from].running.as_ref()?.1.own.0.clone();
         let key = self.nodes[from].id;
-        let gate = &self.nodes[to].running.as_ref()?.1;
-        if gate.check(&key, &own, wall).is_ok() {
+        let policy = &self.nodes[to].running.as_ref()?.1;
+        if policy.check(&key, &own, wall).is_ok() {
             return Some(own);
         }
-        let renewed = gate.readmit(&key, &own, wall)?;
+        let renewed = policy.readmit(&key, &own, wall)?;
         self.sometimes.hit("let in again");
-        self.give(from, Input::Renewed(Box::new(renewed.clone())));
+        self.drive(from, Input::Renewed(Box::new(renewed.clone())));
         Some(renewed)
     }
 
@@ -250,42 +250,42 @@ impl Mesh {
         if a == b || self.links.contains(&(a.min(b), a.max(b))) {
             return;
         }
-        let Some(shown) = self.show(a, b) else { return };
-        let Some(answer) = self.show(b, a) else { return };
+        let Some(shown) = self.present(a, b) else { return };
+        let Some(answer) = self.present(b, a) else { return };
         self.links.insert((a.min(b), a.max(b)));
         for (node, peer, capability) in [(b, a, shown), (a, b, answer)] {
             let (peer, capability) = (self.nodes[peer].id, Box::new(capability));
-            self.give(node, Input::Connected { peer, capability });
-            self.give(node, Input::Linked { peer });
+            self.drive(node, Input::Connected { peer, capability });
+            self.drive(node, Input::Linked { peer });
         }
     }
 }
 
 impl Node {
     fn save(&mut self) {
-        if let Some((_, gate)) = &self.running {
-            let own = gate.own.0.clone();
-            let (revocations, members) = (gate.revocations.clone(), gate.members.clone());
+        if let Some((_, policy)) = &self.running {
+            let own = policy.own.0.clone();
+            let (revocations, members) = (policy.revocations.clone(), policy.members.clone());
             self.disk = Disk { own, revocations, members };
         }
     }
 
-    /// Whether it knows all that was revoked, but for what is over.
+    /// Whether the node knows all unexpired revocations.
     fn knows(&self, revoked: &[(PublicKey, u32)], today: u32) -> bool {
         let counts = |day: &u32| DAY * (today - day) < REVOCATION_LASTS - DAY;
         let holds =
-            |key| self.running.as_ref().is_some_and(|(_, gate)| gate.revocations.holds(key));
+            |key| self.running.as_ref().is_some_and(|(_, policy)| policy.revocations.holds(key));
         revoked.iter().filter(|(_, day)| counts(day)).all(|(key, _)| holds(key))
     }
 
     fn is_full(&self) -> bool {
-        self.running.as_ref().is_some_and(|(_, gate)| !gate.own.1.provisional)
+        self.running.as_ref().is_some_and(|(_, policy)| !policy.own.1.provisional)
     }
 }
 
-/// What happens in the years.
+/// The events of the simulation.
 impl Mesh {
-    /// Honest nodes that run, admins' or not.
+    /// Returns the running honest nodes, including admins.
     fn up(&self) -> Vec<usize> {
         let is_up = |at: &usize| self.nodes[*at].running.is_some() && !self.nodes[*at].stolen;
         (0..self.nodes.len()).filter(is_up).collect()
@@ -298,12 +298,12 @@ impl Mesh {
                 self.start(at);
             }
             let wall = self.wall(at);
-            self.give(at, Input::Wall(wall));
+            self.drive(at, Input::Wall(wall));
         }
         for a in 0..self.nodes.len() {
             for b in 0..a {
-                // What is in the wrong hands tries now and then, and in the end. A new member
-                // begins with those that its invite names, and hears from them what is revoked.
+                // Stolen nodes try to connect occasionally, and at the end. A new member first
+                // connects to its invite's seeds and learns the revocations from them.
                 let is_stolen = self.nodes[a].stolen || self.nodes[b].stolen;
                 let is_new = [a, b].into_iter().any(|at| !self.nodes[at].is_full());
                 let chance = if is_stolen && !self.ends { 0.03 } else { 0.7 };
@@ -320,12 +320,13 @@ impl Mesh {
         let up = self.up();
         let at = *self.draw.pick(&up).expect("somebody runs");
         let is_admin = self.nodes[at].root.is_some();
-        // What befalls a mesh that is apart already isn't told to enough of it to be kept.
+        // In an already partitioned mesh, news of an incident reaches too few nodes to survive.
         let pairs = up.iter().flat_map(|a| up.iter().map(move |b| (*a, *b)));
         let links = pairs.filter(|pair| self.links.contains(pair)).count();
         let is_whole = up.len() > 3 && links >= up.len() * (up.len() - 1) / 4;
         let settled = is_whole && up.iter().all(|up| self.nodes[*up].is_full());
-        let told = up.iter().filter(|up| self.nodes[**up].knows(&self.revoked, self.day)).count();
+        let informed =
+            up.iter().filter(|up| self.nodes[**up].knows(&self.revoked, self.day)).count();
         let admins: Vec<usize> =
             up.iter().copied().filter(|up| self.nodes[*up].root.is_some()).collect();
         match self.draw.below(8) {
@@ -342,7 +343,7 @@ impl Mesh {
                 self.nodes[at].save();
                 self.nodes[at].backup = Some((self.nodes[at].disk.clone(), self.day));
             }
-            5 if told > 3 => {
+            5 if informed > 3 => {
                 let backup = self.nodes[at].backup.take();
                 let Some((disk, _)) = backup.filter(|(_, day)| self.day - day <= 60) else {
                     return;
@@ -356,7 +357,7 @@ impl Mesh {
         }
     }
 
-    /// A machine is in the wrong hands, and an admin revokes it at some other.
+    /// A machine is stolen, and an admin submits its revocation to another node.
     fn steal(&mut self, at: usize) {
         self.nodes[at].stolen = true;
         self.revoke(self.nodes[at].id);
@@ -364,29 +365,29 @@ impl Mesh {
     }
 
     fn revoke(&mut self, key: PublicKey) {
-        let now = BEGIN + DAY * self.day;
+        let now = START + DAY * self.day;
         let revocation = Revocation::sign(&self.root(self.good_admin()), key, now);
         let up = self.up();
         let at = *self.draw.pick(&up).expect("somebody runs");
-        self.give(at, Input::Revoke(revocation.expect("an admin may")));
+        self.drive(at, Input::Revoke(revocation.expect("an admin may")));
         self.deliver();
         self.revoked.push((key, self.day));
     }
 
-    /// An admin's disk dies, or a thief has its key too. The spare key takes its place.
+    /// An admin's disk fails, or its key is stolen. The spare key replaces it.
     fn lose_admin(&mut self, at: usize, admins: &[usize]) {
         let at = if self.nodes[at].root.is_some() { at } else { admins[0] };
         let lost = self.nodes[at].root.replace(2).expect("it is an admin's node");
         self.bad.insert(lost);
         if self.draw.chance(0.5) {
             self.stop(at);
-            // Nobody has the machine: it just never comes back.
+            // The machine isn't stolen; it just never comes back.
             self.nodes[at].stolen = true;
             self.nodes[at].back = u32::MAX;
             self.add_admin(2);
             return self.sometimes.hit("admin's disk dead");
         }
-        // The thief admits himself; he is seen, and revoked with the key.
+        // The thief admits their own node, which is noticed and revoked along with the key.
         let thief = self.add_admin(lost);
         self.nodes[thief].stolen = true;
         for _ in 0..3 {
@@ -396,7 +397,7 @@ impl Mesh {
         let own = self.root(2).admit(
             self.nodes[at].id,
             Role::Admin,
-            BEGIN + DAY * self.day - CLOCK_SKEW,
+            START + DAY * self.day - CLOCK_SKEW,
             TERM,
             None,
         );
@@ -409,7 +410,7 @@ impl Mesh {
         self.sometimes.hit("admin's key stolen");
     }
 
-    /// Everybody comes back, and what was found out has a few weeks to get around.
+    /// Brings all honest nodes back and allows a few weeks for revocations to spread.
     fn settle(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| !node.stolen) {
             node.back = self.day;
@@ -420,12 +421,12 @@ impl Mesh {
         }
     }
 
-    /// What is wrong still, if anything is. That somebody is in who shouldn't be is wrong at once.
+    /// Returns any remaining problem. An illegitimate member is an immediate failure.
     fn wrong(&self) -> Option<String> {
         let up = self.up();
         for a in &up {
-            let (keeper, _) = self.nodes[*a].running.as_ref().expect("it is up");
-            if keeper.own().1.provisional || !self.nodes[*a].knows(&self.revoked, self.day) {
+            let (control, _) = self.nodes[*a].running.as_ref().expect("it is up");
+            if control.own().1.provisional || !self.nodes[*a].knows(&self.revoked, self.day) {
                 return Some(format!("node {a} is no full member, or lacks a revocation"));
             }
             for b in (0..self.nodes.len()).filter(|b| b != a) {
@@ -452,7 +453,7 @@ fn live(run: Run) -> Outcome {
         mesh.pass_day();
     }
     mesh.settle();
-    // A link may have been cut today for a message that was lost, and is made again tomorrow.
+    // A link closed today because of a lost message is re-established tomorrow.
     for _ in 0..10 {
         if mesh.wrong().is_some() {
             mesh.pass_day();

@@ -1,10 +1,10 @@
-//! What must hold after every event: nobody blamed but liars, every wrong byte blamed on its
-//! sender, nothing asked twice beyond the bound, and no bound passed.
+//! Invariants checked after every event: only Byzantine nodes are blamed, every wrong byte is
+//! blamed on its sender, duplicate requests are within their limit, and all bounds hold.
 
 use aether_mesh::proto::blob::fetch::{Blame, Reason};
 use aether_sim::{NodeId, World};
 
-use super::{Blobs, Event, Node, Role, liar::Lie};
+use super::{Blobs, Event, Node, Role, byzantine::Attack};
 
 pub(super) fn add(world: &mut World<Blobs>, subject: &Blobs) {
     let checked = subject.clone();
@@ -51,15 +51,15 @@ fn is_true_blame(
     node: NodeId,
     (by, blame): (NodeId, Blame),
 ) -> Result<(), String> {
-    let Role::Liar(lie) = &subject.roles[by.0] else {
+    let Role::Byzantine(attack) = &subject.roles[by.0] else {
         return Err(format!("{node} blames {by}, which is honest: {blame}"));
     };
     let is_true = match blame {
-        // The proof of a false size is wrong bytes.
-        Blame::WrongBytes => matches!(lie, Lie::Bytes | Lie::Size(_) | Lie::Garbage),
-        Blame::FalseSize => matches!(lie, Lie::Size(_)),
-        Blame::FalseClaim => *lie == Lie::Claim,
-        _ => matches!(lie, Lie::Garbage | Lie::Size(_)),
+        // A proof of a false size shows up as wrong bytes.
+        Blame::WrongBytes => matches!(attack, Attack::Bytes | Attack::Size(_) | Attack::Garbage),
+        Blame::FalseSize => matches!(attack, Attack::Size(_)),
+        Blame::FalseClaim => *attack == Attack::Claim,
+        _ => matches!(attack, Attack::Garbage | Attack::Size(_)),
     };
     world.sometimes(match blame {
         Blame::WrongBytes => "blamed: wrong bytes",
@@ -67,7 +67,7 @@ fn is_true_blame(
         Blame::FalseClaim => "blamed: claimed to hold what it does not",
         _ => "blamed: broke the protocol",
     });
-    is_true.then_some(()).ok_or(format!("{node} blames {by} for {blame}, but it did {lie:?}"))
+    is_true.then_some(()).ok_or(format!("{node} blames {by} for {blame}, but it did {attack:?}"))
 }
 
 fn is_bounded(world: &World<Blobs>, subject: &Blobs) -> Result<(), String> {

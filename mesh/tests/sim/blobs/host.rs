@@ -1,5 +1,5 @@
-//! A host: a fetch and a serving side, wired as a driver wires them, over a store that is a set of
-//! groups.
+//! A simulated host: the fetch and serve protocols, wired as in the driver, with a set of groups as
+//! the store.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -29,7 +29,7 @@ pub(crate) enum Input {
     Disconnected(PublicKey),
     /// A reader wants the groups from this one on.
     Want(u64),
-    /// The search has found everybody.
+    /// The search has found all nodes.
     Found,
     Timeout,
 }
@@ -43,7 +43,7 @@ pub(crate) enum Output {
     Write(Range<u64>),
     Sync,
     Search,
-    /// Bytes of this node didn't verify.
+    /// Bytes from this node failed verification.
     Wrong(PublicKey),
     Blamed(PublicKey, Blame),
     Done,
@@ -51,15 +51,15 @@ pub(crate) enum Output {
     Sometimes(&'static str),
 }
 
-/// A stream of ours.
+/// An outbound stream.
 #[derive(Debug)]
 struct Stream {
     number: u64,
-    asks: VecDeque<Asked>,
+    asks: VecDeque<PendingRequest>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingRequest {
     ask: u32,
     size: u64,
     left: Ranges,
@@ -72,12 +72,12 @@ pub(crate) struct Host {
     pub(crate) held: Ranges,
     pub(crate) fetch: Fetch,
     pub(crate) serve: Serve,
-    /// Everybody else.
+    /// All other nodes.
     others: Vec<PublicKey>,
     connected: BTreeSet<PublicKey>,
     streams: BTreeMap<PublicKey, Stream>,
     next_number: u64,
-    /// Streams of others, by who opened them and their number there.
+    /// Inbound streams, keyed by the requester and its stream number.
     incoming: BTreeMap<(PublicKey, u64), StreamId>,
     next_stream: StreamId,
     is_fetching: bool,
@@ -86,7 +86,7 @@ pub(crate) struct Host {
     outputs: VecDeque<Output>,
 }
 
-/// What a crash left.
+/// Reads the groups that survived a crash.
 pub(crate) fn read_disk(disk: &Disk) -> Ranges {
     let group = |key: &[u8]| u64::from_be_bytes(*key.first_chunk().expect("a group"));
     disk.iter().map(|(key, _)| group(key)).map(|group| group..group + 1).collect()
@@ -97,7 +97,7 @@ impl Host {
         blob: Blob,
         held: Ranges,
         others: Vec<PublicKey>,
-        life: u32,
+        incarnation: u32,
         (fetch, serve): (fetch::Config, serve::Config),
     ) -> Self {
         let resumed = (!held.is_empty()).then(|| (blob.size, held.clone()));
@@ -109,7 +109,7 @@ impl Host {
             others,
             connected: BTreeSet::new(),
             streams: BTreeMap::new(),
-            next_number: u64::from(life) << 32,
+            next_number: u64::from(incarnation) << 32,
             incoming: BTreeMap::new(),
             next_stream: 0,
             is_fetching: false,
@@ -119,8 +119,8 @@ impl Host {
         }
     }
 
-    /// Begins to fetch.
-    pub(crate) fn begin(&mut self, now: Time) {
+    /// Starts fetching.
+    pub(crate) fn start(&mut self, now: Time) {
         self.now = now;
         self.is_fetching = true;
         if !self.held.is_empty() && !self.is_whole() {
@@ -166,7 +166,7 @@ impl Host {
                 assert!(twice.is_empty(), "{peer:?} is asked for {twice:?}, which is held");
                 if let Some(stream) = self.streams.get_mut(&peer) {
                     let (left, is_cancelled) = (groups.clone(), false);
-                    stream.asks.push_back(Asked { ask, size, left, is_cancelled });
+                    stream.asks.push_back(PendingRequest { ask, size, left, is_cancelled });
                     let number = stream.number;
                     self.send(peer, Packet::request(number, &Frame::Ask { ask, groups }));
                 }
@@ -196,7 +196,7 @@ impl Host {
         }
     }
 
-    /// A provider said something.
+    /// Handles a frame from a provider.
     fn on_reply(&mut self, from: PublicKey, number: u64, bytes: &[u8]) {
         if self.streams.get(&from).is_none_or(|stream| stream.number != number) {
             return;
@@ -223,7 +223,7 @@ impl Host {
         self.tell_fetch(input);
     }
 
-    /// An ask is over; false if it was cancelled or isn't there.
+    /// Finishes a request. Returns false if it was cancelled or is unknown.
     fn finish(&mut self, peer: &PublicKey, ask: u32) -> bool {
         let Some(stream) = self.streams.get_mut(peer) else { return false };
         let Some(at) = stream.asks.iter().position(|asked| asked.ask == ask) else { return false };

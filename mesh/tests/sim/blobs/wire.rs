@@ -1,14 +1,14 @@
-//! What travels between hosts, and what stands for a blob's content.
+//! Packets between hosts, and the model of a blob's content.
 
 use aether_core::BlobId;
 use aether_mesh::proto::blob::{GROUP, frame::Frame, groups_of, last_group};
 use aether_sim::Draw;
 use bytes::{Bytes, BytesMut};
 
-/// Bytes that stand for a group: far less than a real one, and bandwidth is drawn to fit.
+/// Size of a modelled group. It is far smaller than a real one; bandwidth is scaled to match.
 const CONTENT: usize = 64;
 
-/// The one blob of a world.
+/// The single blob of a simulation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Blob {
     pub(crate) size: u64,
@@ -29,14 +29,14 @@ impl Blob {
         groups_of(self.size)
     }
 
-    /// What stands for the encoding of these groups.
+    /// Returns the modelled encoding of these groups.
     pub(crate) fn encode(self, groups: std::ops::Range<u64>) -> Bytes {
         let content = |group: u64| group.to_be_bytes().repeat(CONTENT / 8);
         groups.flat_map(content).collect::<Vec<u8>>().into()
     }
 
-    /// Whether these bytes are those groups, under a claimed size. As in a real tree, groups that
-    /// aren't the last verify under a false size too, and the last one doesn't.
+    /// Whether `bytes` verify as `groups` under a claimed size. As in a real tree, all groups but
+    /// the last also verify under a false size.
     pub(crate) fn verifies(self, bytes: &[u8], groups: std::ops::Range<u64>, size: u64) -> bool {
         let is_last = |group: u64| group == last_group(size) || group >= last_group(self.size);
         let mut claimed = groups.clone().filter(|group| is_last(*group));
@@ -44,7 +44,7 @@ impl Blob {
     }
 }
 
-/// What travels between hosts. A stream is known by who opened it and a number.
+/// A packet between hosts. A stream is identified by its opener and a number.
 #[derive(Clone, Debug)]
 pub(crate) enum Packet {
     /// From the requester.
@@ -53,7 +53,7 @@ pub(crate) enum Packet {
     Reply(u64, Bytes),
     /// The requester closes the stream.
     RequesterCloses(u64),
-    /// The provider closes it.
+    /// The provider closes the stream.
     ProviderCloses(u64),
 }
 
@@ -95,7 +95,7 @@ fn frame_bytes(frame: &Frame) -> Bytes {
     bytes.into()
 }
 
-/// The frame that bytes are.
+/// Decodes a frame.
 pub(crate) fn frame(bytes: &[u8]) -> Option<Frame> {
     Frame::decode(&mut BytesMut::from(bytes)).ok()?
 }

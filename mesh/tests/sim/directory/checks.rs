@@ -1,5 +1,5 @@
-//! What must hold after every event: nothing listed that nobody said, nobody blamed but liars, and
-//! no bound passed.
+//! Invariants checked after every event: only announced instances are listed, only Byzantine nodes
+//! are blamed, and all bounds hold.
 
 use std::{cell::RefCell, collections::BTreeSet};
 
@@ -9,22 +9,22 @@ use aether_sim::World;
 
 use super::{Event, Node, SERVICES, Services, member::Member};
 
-/// What honest nodes have announced: node, life, and the instance in words.
-pub(super) type Said = BTreeSet<(PublicKey, u64, String)>;
+/// The announcements of honest nodes: node, incarnation and the instance as text.
+pub(super) type History = BTreeSet<(PublicKey, u64, String)>;
 
-/// Only liars are blamed, and what is listed of an honest node is what it said.
+/// Checks that only Byzantine nodes are blamed, and honest nodes are listed as announced.
 pub(super) fn is_genuine(
     world: &World<Services>,
     subject: &Services,
-    said: &RefCell<Said>,
+    history: &RefCell<History>,
 ) -> Result<(), String> {
     for (node, event) in world.observed() {
         match event {
             Event::Announced(bytes) => {
                 let announcement = Announcement::decode(bytes.clone()).expect("it is honest");
-                let (peer, life) = (announcement.peer(), announcement.life);
+                let (peer, incarnation) = (announcement.peer(), announcement.life);
                 let words = announcement.instances.iter().map(|each| format!("{each:?}"));
-                said.borrow_mut().extend(words.map(|words| (peer, life, words)));
+                history.borrow_mut().extend(words.map(|words| (peer, incarnation, words)));
             }
             Event::Fault(by) => {
                 if Some(*by) != subject.liar {
@@ -38,10 +38,10 @@ pub(super) fn is_genuine(
         let Event::Changed(service) = event else { continue };
         let Some(member) = world.node(*node).and_then(Node::honest) else { continue };
         let me = subject.key(*node);
-        for Listed { peer, life, instance } in member.directory.instances(service) {
+        for Listed { peer, life: incarnation, instance } in member.directory.instances(service) {
             let honest = subject.ids.get(&peer).is_some_and(|id| Some(*id) != subject.liar);
-            let words = (peer, life, format!("{instance:?}"));
-            if honest && peer != me && !said.borrow().contains(&words) {
+            let words = (peer, incarnation, format!("{instance:?}"));
+            if honest && peer != me && !history.borrow().contains(&words) {
                 return Err(format!("{node} lists what nobody said: {words:?}"));
             }
         }

@@ -1,5 +1,5 @@
-//! A whole member: a roster and a directory, wired as a driver wires them, over a gossip that
-//! floods and repairs nothing.
+//! A complete member: a roster and a directory, wired as in the driver, over flooding gossip
+//! without repair.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,14 +14,14 @@ use bytes::Bytes;
 
 const SEEN: Domain = Domain::new("aether tests gossip id");
 
-/// What travels between members.
+/// A packet between members.
 #[derive(Clone, Debug)]
 pub(crate) enum Packet {
     /// Between rosters.
     Roster(roster::Message),
     /// Between directories.
     Directory(directory::Message),
-    /// An announcement on its way: who published it, which the envelope around it would prove.
+    /// A gossiped announcement and its author, which a real envelope would authenticate.
     Gossip(PublicKey, Bytes),
 }
 
@@ -53,13 +53,13 @@ impl Packet {
 
 #[derive(Debug)]
 pub(crate) struct Input {
-    /// Our clock, in milliseconds since the Unix epoch.
+    /// The wall clock, in milliseconds since the Unix epoch.
     pub(crate) wall: u64,
-    pub(crate) what: What,
+    pub(crate) kind: InputKind,
 }
 
 #[derive(Debug)]
-pub(crate) enum What {
+pub(crate) enum InputKind {
     Arrived {
         from: PublicKey,
         packet: Packet,
@@ -78,7 +78,7 @@ pub(crate) enum Output {
         to: PublicKey,
         packet: Packet,
     },
-    /// We published an announcement.
+    /// This node published an announcement.
     Announced(Bytes),
     Changed(String),
     Find(String),
@@ -100,11 +100,17 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(crate) fn new(config: Config, mesh: MeshId, key: &SecretKey, life: u64, seed: u64) -> Self {
+    pub(crate) fn new(
+        config: Config,
+        mesh: MeshId,
+        key: &SecretKey,
+        incarnation: u64,
+        seed: u64,
+    ) -> Self {
         let (profile, settings) = (Profile::default(), roster::Config::default());
-        let roster = Roster::new(settings, mesh, key.clone(), life, profile, seed);
+        let roster = Roster::new(settings, mesh, key.clone(), incarnation, profile, seed);
         Self {
-            directory: Directory::new(config.clone(), mesh, key.clone(), life, seed),
+            directory: Directory::new(config.clone(), mesh, key.clone(), incarnation, seed),
             config,
             left: false,
             me: key.public(),
@@ -164,7 +170,7 @@ impl Member {
         self.outputs.push_back(Output::Send { to, packet });
     }
 
-    /// Sends what is seen for the first time to all neighbours but the one that it came from.
+    /// Forwards a message seen for the first time to all neighbours except its sender.
     fn spread(&mut self, from: PublicKey, author: PublicKey, bytes: &Bytes) -> bool {
         let new = self.seen.insert(SEEN.hasher().update(author.as_bytes()).update(bytes).finish());
         for to in self.neighbours.clone().into_iter().filter(|to| new && *to != from) {
@@ -192,25 +198,25 @@ impl Protocol for Member {
 
     fn handle(&mut self, now: Time, input: Input) {
         (self.now, self.wall) = (now, input.wall);
-        match input.what {
-            What::Arrived { from, packet } => self.on_packet(from, packet),
-            What::Connected(peer) => {
+        match input.kind {
+            InputKind::Arrived { from, packet } => self.on_packet(from, packet),
+            InputKind::Connected(peer) => {
                 self.neighbours.insert(peer);
                 self.tell_roster(roster::Input::Connected { peer });
                 self.tell_directory(Event::Connected { peer });
             }
-            What::Disconnected(peer) => {
+            InputKind::Disconnected(peer) => {
                 self.neighbours.remove(&peer);
                 self.tell_roster(roster::Input::Disconnected { peer });
                 self.tell_directory(Event::Disconnected { peer });
             }
-            What::User(event) => self.tell_directory(event),
-            What::Leave => {
+            InputKind::User(event) => self.tell_directory(event),
+            InputKind::Leave => {
                 self.left = true;
                 self.tell_directory(Event::Stop);
                 self.tell_roster(roster::Input::Leave);
             }
-            What::Timeout => {
+            InputKind::Timeout => {
                 self.tell_roster(roster::Input::Timeout);
                 self.tell_directory(Event::Timeout);
             }

@@ -1,25 +1,25 @@
-//! Two correct ends, their users, and what each may see.
+//! A correct caller and server, their applications, and checks on what each observes.
 
 use super::*;
 
-/// What the caller's user knows of a call.
-struct Asked {
+/// The calling application's view of a call.
+struct ClientCall {
     streaming: bool,
     body: usize,
     deadline: Time,
     is_cancelled: bool,
     items: usize,
-    /// What the reader was given and hasn't taken.
+    /// Items delivered to the reader but not yet consumed.
     unread: VecDeque<usize>,
     outcome: Option<Outcome>,
 }
 
-/// What the server's user knows of a call.
+/// The serving application's view of a call.
 #[derive(Default)]
-struct Served {
+struct ServerCall {
     streaming: bool,
     is_started: bool,
-    /// Whether the handler has said its last word.
+    /// Whether the handler has finished.
     is_done: bool,
     is_waiting: bool,
     reply: Option<usize>,
@@ -30,15 +30,15 @@ struct Served {
 pub(super) struct Pair {
     run: Run,
     now: Time,
-    /// Whether deadlines are far beyond the run, so that they can't hide that something is stuck.
-    is_patient: bool,
+    /// Whether deadlines lie far beyond the run, so that they can't mask a stall.
+    has_long_deadlines: bool,
     caller: Caller,
     server: Server,
     bounds: (usize, usize),
     to_server: Pipe,
     to_caller: Pipe,
-    asked: BTreeMap<u64, Asked>,
-    served: BTreeMap<u64, Served>,
+    asked: BTreeMap<u64, ClientCall>,
+    served: BTreeMap<u64, ServerCall>,
     is_lost: bool,
     events: u64,
     trace: Vec<u8>,
@@ -49,7 +49,7 @@ impl Pair {
     pub(super) fn new(mut run: Run) -> Self {
         let (calling, serving) = (caller_config(&mut run), server_config());
         Self {
-            is_patient: run.draw.chance(0.5),
+            has_long_deadlines: run.draw.chance(0.5),
             run,
             now: Time::from_millis(5000),
             bounds: (caller_bound(&calling), server_bound(&serving)),
@@ -101,7 +101,7 @@ impl Pair {
         }
     }
 
-    /// No new calls, no more time: all that is under way must come to its end.
+    /// Stops new calls and the clock. All calls in flight must still finish.
     fn settle(&mut self) {
         for _ in 0..20_000 {
             let readers = self.asked.values().filter(|asked| !asked.unread.is_empty()).count();
@@ -129,8 +129,8 @@ impl Pair {
         let number = self.asked.keys().last().map_or(1, |last| last + self.run.draw.number(1..=2));
         let streaming = self.run.draw.chance(0.4);
         let body = length(&mut self.run);
-        let left = if self.is_patient { 3_600_000 } else { self.run.draw.number(0..=300) };
-        let asked = Asked {
+        let left = if self.has_long_deadlines { 3_600_000 } else { self.run.draw.number(0..=300) };
+        let asked = ClientCall {
             streaming,
             body,
             deadline: self.now + Duration::from_millis(left),
@@ -174,7 +174,7 @@ impl Pair {
         self.run.draw.pick(&open).copied()
     }
 
-    /// A handler does something; in a hurry it ends.
+    /// Runs one step of a handler, or finishes it if `hurry` is set.
     fn handle(&mut self, call: Option<u64>, hurry: bool) {
         let Some(call) = call else { return };
         let served = self.served.get_mut(&call).expect("it arrived");
@@ -250,7 +250,7 @@ impl Pair {
         }
     }
 
-    /// Time passes, and the timers may be late.
+    /// Advances time. Timers may fire late.
     fn wait(&mut self) {
         self.now = self.now + Duration::from_micros(self.run.draw.number(0..=8000));
         if self.run.draw.chance(0.8) {
@@ -354,7 +354,8 @@ impl Pair {
                         (request.streaming, request.length as usize)
                     });
                     assert!(deadline > self.now || request.remaining == Duration::ZERO);
-                    let served = Served { streaming: request.streaming, ..Served::default() };
+                    let served =
+                        ServerCall { streaming: request.streaming, ..ServerCall::default() };
                     assert!(self.served.insert(call, served).is_none(), "arrived twice");
                     arrived.push(call);
                 }

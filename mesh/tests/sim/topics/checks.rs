@@ -1,4 +1,4 @@
-//! What was published and what was delivered, and whether the one follows from the other.
+//! The history of publications and deliveries, and checks that they are consistent.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,15 +11,15 @@ use aether_sim::{NodeId, World};
 
 use super::{Event, Topics};
 
-const TOLD: Domain = Domain::new("aether tests sim told");
+const SUMMARY: Domain = Domain::new("aether tests sim told");
 
-/// Below this number the beginning of a stream may be missing untold: whoever comes late looks back
-/// no further.
+/// Below this number the start of a stream may be missing unreported: it is the lookback limit of a
+/// late reader.
 const LOOKBACK: u64 = 32;
 
-/// An envelope in short.
+/// A summary of an envelope.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct Summary {
     topic: usize,
     author: NodeId,
     incarnation: u64,
@@ -29,10 +29,10 @@ pub(crate) struct Told {
     hash: Hash,
 }
 
-impl Told {
+impl Summary {
     pub(crate) fn new(topic: usize, author: NodeId, envelope: &Envelope) -> Self {
         let Envelope { incarnation, number, first, count, .. } = *envelope;
-        let hash = TOLD.hash(envelope.bytes());
+        let hash = SUMMARY.hash(envelope.bytes());
         Self { topic, author, incarnation, number, first, count, hash }
     }
 
@@ -41,7 +41,7 @@ impl Told {
     }
 }
 
-impl fmt::Debug for Told {
+impl fmt::Debug for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { topic, author, incarnation, number, first, count, .. } = self;
         write!(f, "{author}/{topic}/{incarnation}/{number} with {first}+{count}")
@@ -53,54 +53,54 @@ type Stream = (usize, NodeId, u64);
 
 #[derive(Debug)]
 struct Record {
-    told: Told,
+    summary: Summary,
     at: Time,
     delivered_to: BTreeSet<NodeId>,
 }
 
-/// The last delivery of one author's envelopes on one topic in one life of a reader.
+/// The last delivery from one author on one topic, in one incarnation of a reader.
 #[derive(Debug, Default)]
-struct Last {
+struct LastDelivery {
     incarnation: u64,
     number: u64,
-    /// The first message that it doesn't hold; none if there was no delivery.
+    /// The message number after that delivery, or `None` if there was none.
     next: Option<u64>,
 }
 
-/// Every message between two deliveries is told as missed. Before the first delivery some may be
-/// that lie between envelopes from before the subscription.
-fn counted(before: Last, told: &Told, missed: u64) -> Result<(), String> {
-    let lacking = told.first.saturating_sub(before.next.unwrap_or(1));
-    let exact = before.next.is_some() && told.number > LOOKBACK;
-    if missed == lacking || missed < lacking && !exact {
+/// Checks that every message between two deliveries is reported as missed. The first delivery may
+/// also report messages lost between envelopes that predate the subscription.
+fn check_missed(before: LastDelivery, summary: &Summary, missed: u64) -> Result<(), String> {
+    let missing = summary.first.saturating_sub(before.next.unwrap_or(1));
+    let exact = before.next.is_some() && summary.number > LOOKBACK;
+    if missed == missing || missed < missing && !exact {
         return Ok(());
     }
-    Err(format!("told of {missed} missed messages before {told:?}, after {before:?}"))
+    Err(format!("told of {missed} missed messages before {summary:?}, after {before:?}"))
 }
 
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct History {
     liar: Option<NodeId>,
     published: BTreeMap<Stream, Vec<Record>>,
-    last: BTreeMap<(NodeId, u32, usize, NodeId), Last>,
+    last: BTreeMap<(NodeId, u32, usize, NodeId), LastDelivery>,
 }
 
-impl Book {
+impl History {
     pub(crate) fn new(liar: Option<NodeId>) -> Self {
         Self { liar, published: BTreeMap::new(), last: BTreeMap::new() }
     }
 
-    /// Reads what happened in the last step.
+    /// Records and checks the events of the last step.
     pub(crate) fn read(&mut self, world: &World<Topics>) -> Result<(), String> {
         for (node, event) in world.observed() {
             match event {
-                Event::Published(told) => self.published(world.now(), told)?,
-                Event::Delivered(told, missed) => {
-                    let before = self.in_order((*node, world.life(*node)), told)?;
-                    // A liar may sign and number whatever it likes.
-                    if Some(told.author) != self.liar {
-                        self.genuine(*node, told)?;
-                        counted(before, told, *missed)
+                Event::Published(summary) => self.published(world.now(), summary)?,
+                Event::Delivered(summary, missed) => {
+                    let before = self.check_order((*node, world.life(*node)), summary)?;
+                    // A Byzantine node may sign and number its envelopes arbitrarily.
+                    if Some(summary.author) != self.liar {
+                        self.check_genuine(*node, summary)?;
+                        check_missed(before, summary, *missed)
                             .map_err(|error| format!("{node}: {error}"))?;
                     }
                 }
@@ -110,53 +110,58 @@ impl Book {
         Ok(())
     }
 
-    /// An author numbers envelopes and messages from one, without holes.
-    fn published(&mut self, at: Time, told: &Told) -> Result<(), String> {
-        let stream = self.published.entry((told.topic, told.author, told.incarnation)).or_default();
-        let next = stream
-            .last()
-            .map_or((1, 1), |Record { told, .. }| (told.number + 1, told.first + told.count));
-        if (told.number, told.first) != next {
-            return Err(format!("{told:?} is published where {next:?} is due"));
+    /// Checks that an author numbers envelopes and messages from one, without gaps.
+    fn published(&mut self, at: Time, summary: &Summary) -> Result<(), String> {
+        let stream =
+            self.published.entry((summary.topic, summary.author, summary.incarnation)).or_default();
+        let next = stream.last().map_or((1, 1), |Record { summary, .. }| {
+            (summary.number + 1, summary.first + summary.count)
+        });
+        if (summary.number, summary.first) != next {
+            return Err(format!("{summary:?} is published where {next:?} is due"));
         }
-        stream.push(Record { told: told.clone(), at, delivered_to: BTreeSet::new() });
+        stream.push(Record { summary: summary.clone(), at, delivered_to: BTreeSet::new() });
         Ok(())
     }
 
-    /// What is delivered was published, byte for byte.
-    fn genuine(&mut self, reader: NodeId, told: &Told) -> Result<(), String> {
-        let stream = self.published.get_mut(&(told.topic, told.author, told.incarnation));
-        let index = usize::try_from(told.number - 1).unwrap_or(usize::MAX);
+    /// Checks that a delivered envelope was published, byte for byte.
+    fn check_genuine(&mut self, reader: NodeId, summary: &Summary) -> Result<(), String> {
+        let stream = self.published.get_mut(&(summary.topic, summary.author, summary.incarnation));
+        let index = usize::try_from(summary.number - 1).unwrap_or(usize::MAX);
         let record = stream.and_then(|stream| stream.get_mut(index));
-        match record.filter(|record| record.told == *told) {
+        match record.filter(|record| record.summary == *summary) {
             Some(record) => {
                 record.delivered_to.insert(reader);
                 Ok(())
             }
-            None => Err(format!("{reader} delivers {told:?}, which nobody published")),
+            None => Err(format!("{reader} delivers {summary:?}, which nobody published")),
         }
     }
 
-    /// Lives and numbers only grow. Answers what was delivered before in the same life.
-    fn in_order(&mut self, (reader, life): (NodeId, u32), told: &Told) -> Result<Last, String> {
-        let key = (reader, life, told.topic, told.author);
-        let Told { incarnation, number, first, count, .. } = *told;
-        let last = Last { incarnation, number, next: Some(first + count) };
+    /// Checks that incarnations and numbers only grow. Returns the incarnation's previous delivery.
+    fn check_order(
+        &mut self,
+        (reader, reader_run): (NodeId, u32),
+        summary: &Summary,
+    ) -> Result<LastDelivery, String> {
+        let key = (reader, reader_run, summary.topic, summary.author);
+        let Summary { incarnation, number, first, count, .. } = *summary;
+        let last = LastDelivery { incarnation, number, next: Some(first + count) };
         let before = self.last.insert(key, last).unwrap_or_default();
         if (before.incarnation, before.number) >= (incarnation, number) {
-            return Err(format!("{reader} delivers {told:?} after {before:?}"));
+            return Err(format!("{reader} delivers {summary:?} after {before:?}"));
         }
-        Ok(if before.incarnation == incarnation { before } else { Last::default() })
+        Ok(if before.incarnation == incarnation { before } else { LastDelivery::default() })
     }
 
-    /// What was published at or after a time and isn't delivered to all others of `readers`.
+    /// Returns the envelopes published at or after `since` that some other reader is missing.
     pub(crate) fn lost(&self, since: Time, readers: &[NodeId]) -> Vec<String> {
         let records = self.published.values().flatten().filter(|record| record.at >= since);
         let lost = records.flat_map(|record| {
             let lacks = |reader: &&NodeId| {
-                **reader != record.told.author && !record.delivered_to.contains(reader)
+                **reader != record.summary.author && !record.delivered_to.contains(reader)
             };
-            readers.iter().filter(lacks).map(|reader| format!("{:?} to {reader}", record.told))
+            readers.iter().filter(lacks).map(|reader| format!("{:?} to {reader}", record.summary))
         });
         lost.collect()
     }

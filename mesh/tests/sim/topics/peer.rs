@@ -16,13 +16,13 @@ use aether_mesh::proto::{
 };
 use aether_sim::Draw;
 
-/// Messages' bytes that a topic may hold back, as the driver bounds them.
+/// Maximum bytes of queued messages per topic, as the driver would enforce.
 const MAX_WAITING: usize = 16 * 1024;
 
-/// Message ids that gossip remembers.
+/// Maximum message ids in gossip's seen cache.
 const MAX_SEEN: usize = 4096;
 
-/// What a node is made of.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     pub(crate) key: SecretKey,
@@ -33,7 +33,7 @@ pub(crate) struct Setup {
     pub(crate) budget: budget::Config,
 }
 
-/// What happens to a node of either kind. `wall` is its clock in milliseconds.
+/// An input to an honest or Byzantine node. `wall` is its clock in milliseconds.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     Connected(PublicKey),
@@ -87,9 +87,9 @@ pub(crate) struct Peer {
     neighbours: BTreeSet<PublicKey>,
     seen: BTreeSet<[u8; 20]>,
     seen_order: VecDeque<[u8; 20]>,
-    /// Messages that gossip holds until the verdict: their topic and bytes.
+    /// The topic and bytes of gossiped messages that await a verdict.
     awaiting: BTreeMap<[u8; 20], (usize, Vec<u8>)>,
-    /// Signature checks under way on other cores, by when they end.
+    /// Signature checks running on other cores, by completion time.
     checking: BTreeMap<(Time, u64), (TopicId, Envelope, Origin)>,
     checks: u64,
     draw: Draw,
@@ -125,13 +125,13 @@ impl Peer {
         peer
     }
 
-    /// Whether all that others can make grow is within its bounds.
+    /// Checks that all state that peers can grow is within its bounds.
     pub(crate) fn check_bounds(&self) -> Result<(), String> {
         let Setup { inbox, outbox, budget, .. } = &self.setup;
         let held = (self.inbox.bytes(), 2 * (inbox.max_held + inbox.max_recent));
         let peers = (self.budget.len(), budget.max_peers);
         let topics = self.setup.topics.map(|topic| {
-            // The last envelope may overstep the window.
+            // The last envelope may exceed the window.
             let window = outbox.window + outbox.max_batch.max(8 * 1024);
             let on_the_way = (self.outbox.on_the_way_bytes(&topic), window);
             (on_the_way, (self.outbox.waiting_bytes(&topic), MAX_WAITING))
@@ -190,7 +190,7 @@ impl Peer {
     fn gossiped(&mut self, from: PublicKey, topic: usize, envelope: &[u8]) {
         let topic_id = self.setup.topics[topic];
         let id = gossip_id(&topic_id.gossip_name(), envelope);
-        if !self.see(id) {
+        if !self.mark_seen(id) {
             return;
         }
         self.awaiting.insert(id, (topic, envelope.to_vec()));
@@ -199,8 +199,8 @@ impl Peer {
         self.inbox.handle(self.now, input);
     }
 
-    /// Whether a message id is new to gossip.
-    fn see(&mut self, id: [u8; 20]) -> bool {
+    /// Marks a message id as seen. Returns whether it is new.
+    fn mark_seen(&mut self, id: [u8; 20]) -> bool {
         if !self.seen.insert(id) {
             return false;
         }
@@ -291,7 +291,7 @@ impl Peer {
         }
     }
 
-    /// Acts on all outputs of the three, and on what follows from that.
+    /// Applies the outputs of all three state machines until none remain.
     fn drain(&mut self) {
         loop {
             if let Some(output) = self.inbox.poll_output() {
@@ -337,7 +337,7 @@ impl Peer {
         let header = Header { incarnation: self.incarnation, number, first, time: self.wall };
         let envelope = Envelope::seal(&self.setup.key, &self.setup.mesh, &topic, header, &payload);
         assert_eq!(envelope.count, count, "the outbox counts its messages");
-        self.see(gossip_id(&topic.gossip_name(), envelope.bytes()));
+        self.mark_seen(gossip_id(&topic.gossip_name(), envelope.bytes()));
         self.outputs.push_back(Output::Published { topic, envelope: envelope.clone() });
         let n = usize::from(topic == self.setup.topics[1]);
         self.flood(n, envelope.bytes(), None);
@@ -356,7 +356,7 @@ impl Peer {
     }
 }
 
-/// A CBOR byte string of `len` bytes in all, as the message of a user.
+/// Returns a user message: a CBOR byte string of `len` encoded bytes.
 pub(crate) fn byte_string(len: usize) -> Vec<u8> {
     let body = u16::try_from(len.saturating_sub(3)).expect("messages of the simulation are small");
     let mut message = vec![0x59];

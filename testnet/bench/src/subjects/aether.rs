@@ -8,10 +8,10 @@ use tokio::task::JoinSet;
 
 use super::{Cluster, State, Tracker, Transport, enough_neighbours, outbound_bytes, until};
 
-/// Topics that each node reads: the bench's, and Aether's own for services and for blobs.
+/// The number of topics per node: the benchmark's, plus Aether's own for services and blobs.
 const TOPICS: usize = 3;
 
-/// A message that is a byte string in CBOR too: 64 bytes take 66.
+/// A payload that serializes as a CBOR byte string: 64 bytes encode to 66.
 #[derive(Debug)]
 pub(crate) struct Payload(pub(crate) Vec<u8>);
 
@@ -120,7 +120,7 @@ impl Aether {
     }
 }
 
-/// How many neighbours a node has in the gossip meshes of all its topics together.
+/// Returns a node's number of gossip mesh neighbours, summed over all its topics.
 async fn neighbours(node: &Node) -> anyhow::Result<usize> {
     Ok(node.status().await?.connections.iter().map(|connection| connection.meshes).sum())
 }

@@ -1,5 +1,5 @@
-//! libp2p's gossipsub as it comes: its defaults, signed messages, `ValidationMode::Strict`, on a
-//! swarm that does nothing else. Every node dials all before it.
+//! Stock libp2p gossipsub: default settings, signed messages and `ValidationMode::Strict`, on a
+//! swarm with no other behaviour. Each node dials all earlier nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,18 +24,18 @@ use super::{Cluster, State, Tracker, Transport, enough_neighbours, outbound_byte
 
 const TOPIC: &str = "bench";
 
-/// Payloads and questions that wait for a node. A payload waits here, not in gossipsub, which has
-/// no way to make its user wait.
+/// The capacity of a node's command queue. Payloads wait here, because gossipsub has no
+/// back-pressure.
 const QUEUE: usize = 64;
 
 enum Command {
     Publish(Vec<u8>),
-    Look(oneshot::Sender<Look>),
+    CountPeers(oneshot::Sender<PeerCounts>),
 }
 
-/// A node's view of the others.
-struct Look {
-    readers: usize,
+/// A node's numbers of subscribed peers and mesh neighbours.
+struct PeerCounts {
+    subscribers: usize,
     neighbours: usize,
 }
 
@@ -77,9 +77,9 @@ impl Cluster for Plain {
     async fn state(&self) -> anyhow::Result<State> {
         let mut edges = 0;
         for node in &self.nodes {
-            edges += look(node).await?.neighbours;
+            edges += count_peers(node).await?.neighbours;
         }
-        // All nodes count in one registry, by address, so the sum is theirs.
+        // All nodes share one registry, labelled by address, so the sum covers all of them.
         let mut metrics = String::new();
         encode(&mut metrics, &self.registry)?;
         let mesh_degree = edges as f64 / self.nodes.len() as f64;
@@ -95,8 +95,10 @@ impl Plain {
     async fn has_formed(&self) -> anyhow::Result<bool> {
         let others = self.nodes.len() - 1;
         for node in &self.nodes {
-            let look = look(node).await?;
-            if look.readers < others || look.neighbours < enough_neighbours(self.nodes.len()) {
+            let counts = count_peers(node).await?;
+            if counts.subscribers < others
+                || counts.neighbours < enough_neighbours(self.nodes.len())
+            {
                 return Ok(false);
             }
         }
@@ -117,7 +119,7 @@ fn swarm(registry: &mut Registry) -> anyhow::Result<Swarm<Behaviour>> {
             Ok(behaviour)
         })
         .map_err(|error| anyhow::anyhow!("{error}"))?
-        // Gossipsub keeps a connection for as long as it is in the mesh; the others stay too.
+        // Gossipsub only keeps mesh connections alive; keep the others open too.
         .with_swarm_config(|config| config.with_idle_connection_timeout(Duration::from_secs(3600)))
         .build();
     Ok(swarm)
@@ -132,9 +134,9 @@ async fn listen(swarm: &mut Swarm<Behaviour>, transport: Transport) -> anyhow::R
     }
 }
 
-async fn look(node: &mpsc::Sender<Command>) -> anyhow::Result<Look> {
+async fn count_peers(node: &mpsc::Sender<Command>) -> anyhow::Result<PeerCounts> {
     let (reply, answer) = oneshot::channel();
-    node.send(Command::Look(reply)).await.context("the node has stopped")?;
+    node.send(Command::CountPeers(reply)).await.context("the node has stopped")?;
     answer.await.context("the node has stopped")
 }
 
@@ -146,7 +148,7 @@ async fn drive(
     loop {
         tokio::select! {
             command = commands.recv() => match command {
-                Some(command) => act(swarm.behaviour_mut(), command),
+                Some(command) => on_command(swarm.behaviour_mut(), command),
                 None => return,
             },
             event = swarm.select_next_some() => {
@@ -160,20 +162,20 @@ async fn drive(
     }
 }
 
-fn act(gossip: &mut Behaviour, command: Command) {
+fn on_command(gossip: &mut Behaviour, command: Command) {
     let topic = IdentTopic::new(TOPIC).hash();
     match command {
         Command::Publish(payload) => {
-            // What gossipsub refuses is a loss, and the run doesn't count.
+            // A refused message counts as lost, which invalidates the run.
             if let Err(error) = gossip.publish(topic, payload) {
                 eprintln!("gossipsub refused a message: {error}");
             }
         }
-        Command::Look(reply) => {
-            let readers = gossip.all_peers().filter(|(_, read)| read.contains(&&topic)).count();
+        Command::CountPeers(reply) => {
+            let subscribers = gossip.all_peers().filter(|(_, read)| read.contains(&&topic)).count();
             let neighbours = gossip.mesh_peers(&topic).count();
-            // Who asked may have gone.
-            let _ = reply.send(Look { readers, neighbours });
+            // The requester may be gone.
+            let _ = reply.send(PeerCounts { subscribers, neighbours });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which node got which message, and when.
+//! Delivery tracking: which node received which message, and when.
 
 use std::{
     sync::atomic::{AtomicU32, AtomicU64, Ordering},
@@ -9,45 +9,45 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::Semaphore;
 
-/// Without any delivery for so long, what is still missing is lost.
+/// The time without any delivery after which outstanding messages count as lost.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Random bytes that payloads are cut from.
+/// The size of the pool of random bytes from which payloads are sliced.
 const POOL: usize = 1 << 20;
 
-/// Payloads of one size. The first 8 bytes are the message's number, so that no two are the same;
-/// the others are cut from a megabyte of random bytes, each time at another place.
+/// A generator of fixed-size payloads. The first 8 bytes are the message number, which makes each
+/// payload unique; the rest is sliced at a random offset from a megabyte of random bytes.
 #[derive(Debug)]
 pub struct Payloads {
     pool: Vec<u8>,
     size: usize,
-    draw: ChaCha8Rng,
+    rng: ChaCha8Rng,
 }
 
 impl Payloads {
-    /// Payloads of `size` bytes: at least 8, at most a megabyte.
+    /// Creates a generator of `size`-byte payloads: at least 8 bytes, at most a megabyte.
     pub fn new(size: usize, seed: u64) -> Self {
         let size = size.clamp(8, POOL);
-        let mut draw = ChaCha8Rng::seed_from_u64(seed);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut pool = vec![0; POOL + size];
-        draw.fill_bytes(&mut pool);
-        Self { pool, size, draw }
+        rng.fill_bytes(&mut pool);
+        Self { pool, size, rng }
     }
 
-    /// The payload of the message with this number.
+    /// Returns a payload for the message with this number.
     pub fn cut(&mut self, number: u64) -> Vec<u8> {
-        let at = self.draw.next_u32() as usize % POOL;
+        let at = self.rng.next_u32() as usize % POOL;
         let mut payload = self.pool[at..at + self.size].to_vec();
         payload[..8].copy_from_slice(&number.to_be_bytes());
         payload
     }
 }
 
-/// Which receiver got which message, and when the last of them did. All times are of one clock.
+/// A record of each message's receivers and the time of its last delivery, on a single clock.
 #[derive(Debug)]
 pub struct Tracker {
     origin: Instant,
-    /// A bit for each receiver.
+    /// A mask with one bit per receiver.
     all: u32,
     size: usize,
     messages: Vec<Message>,
@@ -64,24 +64,24 @@ struct Message {
     seen: AtomicU32,
 }
 
-/// What became of all messages.
+/// The delivery statistics of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Outcome {
-    /// Messages times receivers.
+    /// The number of deliveries: messages times receivers.
     pub(crate) deliveries: u64,
-    /// Deliveries that never came.
+    /// The number of missing deliveries.
     pub(crate) lost: u64,
-    /// Deliveries that came once more.
+    /// The number of duplicate deliveries.
     pub(crate) duplicates: u64,
-    /// From the first publish to the last delivery.
+    /// The time from the first publish to the last delivery.
     pub(crate) took: Duration,
-    /// From publish to the last receiver, of each message that reached all.
+    /// The time from publish to last delivery, for each message that reached all receivers.
     pub(crate) latencies: Vec<Duration>,
 }
 
 impl Tracker {
-    /// For at most 32 receivers of at most `capacity` messages of `size` bytes. With a window, no
-    /// more than so many messages may be on their way at a time.
+    /// Creates a tracker for at most 32 receivers and `capacity` messages of `size` bytes. `window`
+    /// limits the number of messages in flight.
     pub fn new(receivers: usize, capacity: usize, size: usize, window: Option<usize>) -> Self {
         assert!((1..=32).contains(&receivers), "a receiver is a bit");
         #[expect(clippy::disallowed_methods, reason = "the bench measures time")]
@@ -98,30 +98,30 @@ impl Tracker {
         }
     }
 
-    /// Time since the tracker was made, in nanoseconds, and never 0, which stands for "not yet".
+    /// Returns the nanoseconds since the tracker was created; never 0, which means "not yet".
     fn nanos(&self) -> u64 {
         u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// How many messages it has room for.
+    /// Returns the maximum number of tracked messages.
     pub(crate) fn capacity(&self) -> u64 {
         self.messages.len() as u64
     }
 
-    /// Waits for a place in the window; `false` if none became free in 10 seconds, which is how a
-    /// loss shows here.
-    pub(crate) async fn place(&self) -> bool {
+    /// Waits for a slot in the window. Returns `false` if none frees up within 10 seconds, which
+    /// indicates a lost message.
+    pub(crate) async fn acquire_slot(&self) -> bool {
         let Some(window) = &self.window else { return true };
         match tokio::time::timeout(GRACE, window.acquire()).await {
-            Ok(Ok(place)) => {
-                place.forget();
+            Ok(Ok(permit)) => {
+                permit.forget();
                 true
             }
             _ => false,
         }
     }
 
-    /// A message is about to be published.
+    /// Records that a message is about to be published.
     pub(crate) fn sent(&self, number: u64) {
         if let Some(message) = self.message(number) {
             message.sent.store(self.nanos(), Ordering::Relaxed);
@@ -132,7 +132,7 @@ impl Tracker {
         self.messages.get(usize::try_from(number).ok()?)
     }
 
-    /// A receiver got a payload. One that isn't ours counts as nothing.
+    /// Records a delivery. Ignores payloads that don't belong to this run.
     pub fn delivered(&self, receiver: usize, payload: &[u8]) {
         let Some(number) = payload.first_chunk().map(|bytes| u64::from_be_bytes(*bytes)) else {
             return;
@@ -156,8 +156,8 @@ impl Tracker {
         }
     }
 
-    /// Waits until the first `published` messages have reached all receivers, or nothing came for
-    /// 10 seconds.
+    /// Waits until the first `published` messages have reached all receivers, or nothing has been
+    /// delivered for 10 seconds.
     pub(crate) async fn settle(&self, published: u64) {
         let mut last = (self.deliveries.load(Ordering::Relaxed), self.nanos());
         while self.complete.load(Ordering::Acquire) < published {
@@ -171,7 +171,7 @@ impl Tracker {
         }
     }
 
-    /// What became of the first `published` messages.
+    /// Returns the statistics of the first `published` messages.
     pub(crate) fn outcome(&self, published: u64) -> Outcome {
         let published = usize::try_from(published).unwrap_or(usize::MAX).min(self.messages.len());
         let messages = &self.messages[..published];
@@ -240,14 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn a_window_lets_so_many_out_and_a_delivery_makes_room() {
+    fn a_window_bounds_sends_and_a_delivery_frees_a_slot() {
         let tracker = Tracker::new(1, 3, 64, Some(2));
-        let place = || tracker.place().now_or_never();
+        let permit = || tracker.acquire_slot().now_or_never();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let _context = runtime.enter();
-        assert_eq!((place(), place()), (Some(true), Some(true)));
-        assert_eq!(place(), None, "both places are taken");
+        assert_eq!((permit(), permit()), (Some(true), Some(true)));
+        assert_eq!(permit(), None, "both places are taken");
         tracker.delivered(0, &Payloads::new(64, 1).cut(0));
-        assert_eq!((place(), place()), (Some(true), None));
+        assert_eq!((permit(), permit()), (Some(true), None));
     }
 }

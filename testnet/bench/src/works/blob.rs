@@ -1,17 +1,16 @@
-//! Blobs beside a bare stream, iroh-blobs, and plain TCP: speed, bytes in excess, processor time,
+//! Blobs compared with a raw stream, iroh-blobs and plain TCP: speed, byte overhead, CPU time and
 //! memory.
 //!
-//! A file of random bytes goes from one provider, or from four that hold all of it, to a getter.
-//! A run counts if what came is what was sent.
+//! A downloader fetches a file of random bytes from one provider, or from four that each have the
+//! whole file. A run is valid if the file arrives intact.
 //!
-//! - **Aether**: nodes with stores on disk, on real sockets, all in one process. It is measured
-//!   from the call of `get` until the blob is whole in the getter's store, verified and synced.
-//! - **Stream**: the same nodes with a raw libp2p stream for each provider, of which each sends its
-//!   share from a file; the getter writes to a file, and syncs it at the end. Nothing is verified
-//!   beyond the transport.
-//! - **iroh-blobs** (QUIC), whose files are synced at the end, too, and **TCP** (neither encrypted,
-//!   verified nor synced) run in programs of `testnet/peers`, and are left out by name where those
-//!   aren't built.
+//! - **Aether**: nodes with on-disk stores and real sockets, all in one process. Measured from the
+//!   call to `get` until the blob is complete, verified and synced in the downloader's store.
+//! - **Stream**: the same nodes with one raw libp2p stream per provider. Each provider sends its
+//!   share from a file; the downloader writes to a file and syncs it at the end. Nothing is
+//!   verified beyond the transport.
+//! - **iroh-blobs** (QUIC, also synced at the end) and **TCP** (not encrypted, verified or synced)
+//!   run as programs of `testnet/peers`, and are reported as skipped if those aren't built.
 
 pub mod trial;
 
@@ -19,7 +18,7 @@ use trial::{Subject, Trial};
 
 use super::{
     Effort,
-    runs::{self, compare, take_turns},
+    runs::{self, compare, interleave},
     transfer::{FIGURES, Sample},
 };
 use crate::{
@@ -36,7 +35,7 @@ const MIB: u64 = 1024 * 1024;
 
 type Runs = runs::Runs<Trial>;
 
-/// Measures everything, on both transports.
+/// Runs all blob benchmarks, on both transports.
 pub async fn measure(effort: Effort, report: &mut Report) {
     for transport in [Transport::Tcp, Transport::Quic] {
         for providers in [1, 4] {
@@ -54,7 +53,7 @@ struct Bench {
 
 impl Bench {
     async fn transfers(self, report: &mut Report) {
-        // iroh-blobs has no TCP, and TCP no QUIC.
+        // iroh-blobs only runs over QUIC, and the TCP baseline only over TCP.
         let other = match self.transport {
             Transport::Tcp => Subject::Tcp,
             Transport::Quic => Subject::IrohBlobs,
@@ -64,7 +63,7 @@ impl Bench {
         let taken = if is_built { 3 } else { 2 };
         let mut all: Vec<Runs> =
             subjects.into_iter().take(taken).map(|subject| self.runs(subject)).collect();
-        take_turns(self.effort.runs, &mut all).await;
+        interleave(self.effort.runs, &mut all).await;
         let (aether, stream) = (&all[0], &all[1]);
         let conditions = format!(
             "{} MiB, one process, {}, synced, {AETHER} verified, {}",
@@ -80,7 +79,7 @@ impl Bench {
         let name = other.name();
         let Some(beside) = all.get(2) else {
             eprintln!("{WORK}: {name} is left out: testnet/peers/build.sh builds it");
-            let metric = self.metric(FIGURES[0].0, &other.beside());
+            let metric = self.metric(FIGURES[0].0, &other.metric_suffix());
             let row = Row::new(WORK, name, &metric, FIGURES[0].1, None);
             return report.push(row.under("left out: it isn't built"));
         };
@@ -91,7 +90,7 @@ impl Bench {
             self.effort.describe(),
         );
         for figure in FIGURES {
-            let metric = self.metric(figure.0, &other.beside());
+            let metric = self.metric(figure.0, &other.metric_suffix());
             let base = beside.row(name, &metric, &conditions, figure);
             compare(report, base, [aether.row(AETHER, &metric, &conditions, figure)]);
         }
@@ -107,7 +106,7 @@ impl Bench {
 
     fn runs(self, subject: Subject) -> Runs {
         let Self { transport, providers, .. } = self;
-        Runs::of(WORK, Trial { subject, transport, providers, bytes: self.bytes(), seed: 0 })
+        Runs::new(WORK, Trial { subject, transport, providers, bytes: self.bytes(), seed: 0 })
     }
 }
 

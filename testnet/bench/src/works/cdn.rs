@@ -1,25 +1,24 @@
-//! An HTTP cache beside nginx's and Varnish, as Debian has them: how many requests a second each
-//! answers by what it has stored, and how well it chooses what to store.
+//! The HTTP cache compared with Debian's nginx and Varnish: cache hits per second, and the hit
+//! ratio under eviction.
 //!
-//! `wrk` asks for one address again and again, from one thread by 32 connections that stay open,
-//! over loopback and in the clear. Or it asks for many, some far more often than others, that have
-//! two and a half times as much as each cache may hold. Aether and nginx have one worker thread
-//! each, Varnish as many as it wants; none of them logs. All are on the machine that `wrk` is on,
-//! so they share its cores.
+//! `wrk` requests one URL repeatedly, from one thread over 32 persistent, unencrypted loopback
+//! connections. In the mixed load it requests many URLs with skewed popularity, totalling two and a
+//! half times each cache's capacity. Aether and nginx have one worker thread each, Varnish as many
+//! as it wants; none of them logs. All run on the same machine as `wrk` and share its cores.
 //!
-//! Needs `nginx` and `wrk`, and measures `varnishd` where it is installed.
+//! Requires `nginx` and `wrk`. Also measures `varnishd` if it is installed.
 //!
-//! Apart from that it asks a cache, without any network, for long rows of pages, to see how well it
-//! chooses what to keep: beside `libcachesim`, where `testnet/peers` is built.
+//! A separate benchmark replays long request traces against the cache, without a network, to
+//! evaluate its eviction policies. It compares them with `libcachesim` if `testnet/peers` is built.
 
-mod choosing;
+mod eviction;
 pub mod trial;
 
 use trial::{Sample, Subject, Trial};
 
 use super::{
     Effort,
-    runs::{self, Figure, Runs, compare, take_turns},
+    runs::{self, Figure, Runs, compare, interleave},
 };
 use crate::{process::fresh, report::Report};
 
@@ -29,26 +28,26 @@ const RATE: Figure<Sample> = ("hits", "requests/s", |sample| sample.rate);
 const P99: Figure<Sample> = ("p99", "ms, 99 %", |sample| sample.p99 * 1e3);
 const CPU: Figure<Sample> = ("cpu", "s/1000 requests", |sample| sample.cpu);
 const MIXED: Figure<Sample> = ("mixed", "requests/s", |sample| sample.rate);
-const STORED: Figure<Sample> = ("stored", "% were stored", |sample| sample.stored * 100.0);
+const HIT_RATIO: Figure<Sample> = ("stored", "% were stored", |sample| sample.stored * 100.0);
 
-/// Sizes of what is asked for, in bytes.
+/// The response sizes, in bytes.
 const SIZES: [(&str, usize); 3] = [("1k", 1 << 10), ("64k", 64 << 10), ("10m", 10 << 20)];
 
-/// Pages of a site that no cache can hold, and their size.
-const MANY: (usize, usize) = (40_000, 16 << 10);
+/// The page count and page size of a site that fits in none of the caches.
+const LARGE_SITE: (usize, usize) = (40_000, 16 << 10);
 
-/// Measures everything.
+/// Runs all cache benchmarks.
 pub async fn measure(effort: Effort, report: &mut Report) {
     let hits = SIZES.map(|(name, bytes)| (name, 1, bytes, &[RATE, P99, CPU][..]));
-    let mix = ("mix", MANY.0, MANY.1, &[MIXED, STORED, CPU][..]);
+    let mix = ("mix", LARGE_SITE.0, LARGE_SITE.1, &[MIXED, HIT_RATIO, CPU][..]);
     for (name, pages, bytes, figures) in hits.into_iter().chain([mix]) {
         let subjects = [Subject::Aether, Subject::Nginx, Subject::Varnish];
         let subjects = subjects.into_iter().filter(|it| *it != Subject::Varnish || it.is_here());
-        // A cache has to be full before it shows what it keeps.
+        // Eviction only matters once the cache is full.
         let seconds = effort.seconds() * if pages == 1 { 1 } else { 4 };
         let trial = |subject| Trial { subject, pages, bytes, seconds, seed: 0 };
-        let mut all: Vec<_> = subjects.map(|it| Runs::of(WORK, trial(it))).collect();
-        take_turns(effort.runs, &mut all).await;
+        let mut all: Vec<_> = subjects.map(|it| Runs::new(WORK, trial(it))).collect();
+        interleave(effort.runs, &mut all).await;
         let what = match pages {
             1 => format!("{bytes} bytes from memory"),
             _ => format!("{pages} pages of {bytes} bytes, Zipf 0.9, room for 256 MiB"),
@@ -66,7 +65,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
             compare(report, None, all[2..].iter().map(row));
         }
     }
-    choosing::measure(effort, report).await;
+    eviction::measure(effort, report).await;
 }
 
 impl runs::Trial for Trial {

@@ -1,20 +1,20 @@
-//! Spaces: durable puts a second, bytes written for each byte put, and what two replicas say to
-//! find what they lack.
+//! Spaces: durable puts per second, write amplification, and the traffic that two replicas need to
+//! sync.
 //!
-//! - **In batches**: one node with a store on disk; eight writers put keys of 20 bytes and random
-//!   values of 100 in batches of 1,000, and wait until each batch is synced. *Engine* is the store
-//!   alone, given the same keys and values in the same batches.
-//! - **From 64**: 64 writers each put one key at a time and wait for it. *Disk* is what 64 writers
-//!   could do who share one sync each time: 64 divided by the median time of a sync of 4 KiB to a
-//!   file in the same folder, measured in the same run.
-//! - **Written**: bytes that the process gave to the disk (`/proc/self/io`) until the node is shut
-//!   down, for each byte of keys and values.
-//! - **Kept**: bytes in the data folder for each key, without the engine's journal of 64 MiB, when
-//!   each was written eleven times, in another order each time and in batches of 1,000, and the
-//!   space was compacted and closed.
-//! - **Sync**: two replicas in memory, as they run on a node but for disk and network. All that
-//!   they say is counted from the moment they meet until they hold the same. Differences are
-//!   entries of one put each, all by one of the two.
+//! - **In batches**: one node with an on-disk store. Eight writers put 20-byte keys with random
+//!   100-byte values in batches of 1,000, and wait for each batch to be synced. *Engine* is the
+//!   bare store, given the same keys and values in the same batches.
+//! - **From 64**: 64 writers each put one key at a time and wait for it. *Disk* is the ideal rate
+//!   of 64 writers that share every sync: 64 divided by the median time to sync 4 KiB to a file in
+//!   the same folder, measured in the same run.
+//! - **Written**: bytes that the process wrote to disk (`/proc/self/io`) until the node shut down,
+//!   per byte of keys and values.
+//! - **Kept**: bytes per key in the data folder, excluding the engine's 64 MiB journal. Each key is
+//!   written eleven times, in batches of 1,000 and in a new order each round; then the space is
+//!   compacted and closed.
+//! - **Sync**: two in-memory replicas, running as on a node but without disk or network. Counts all
+//!   traffic from connection to convergence. The differences are single-put entries, all written by
+//!   one replica.
 
 pub mod trial;
 
@@ -22,7 +22,7 @@ use trial::{Sample, Subject, Trial};
 
 use super::{
     Effort,
-    runs::{self, Figure, compare, take_turns},
+    runs::{self, Figure, compare, interleave},
 };
 use crate::{
     process::fresh,
@@ -38,21 +38,21 @@ const RATE: Figure<Sample> = ("rate", "puts/s", |sample| sample.operations / sam
 const DISK: Figure<Sample> = ("disk", "puts/s", |sample| 64.0 / sample.sync_seconds);
 const WRITTEN: Figure<Sample> = ("written", "bytes/byte", |sample| sample.written / sample.given);
 const KEPT: Figure<Sample> = ("kept", "bytes/key", |sample| sample.written / sample.operations);
-/// Twice what is alive, and 64 bytes.
+/// The size budget per key: twice the live data, plus 64 bytes.
 const ALLOWED: Figure<Sample> =
     ("allowed", "bytes/key", |sample| 2.0 * sample.given / sample.operations + 64.0);
-const SAID: Figure<Sample> = ("said", "bytes", |sample| sample.written);
-const LEAST: Figure<Sample> = ("least", "bytes", |sample| 2.0 * sample.given + 1024.0);
+const SENT: Figure<Sample> = ("said", "bytes", |sample| sample.written);
+const SYNC_BUDGET: Figure<Sample> = ("least", "bytes", |sample| 2.0 * sample.given + 1024.0);
 
-/// Measures everything.
+/// Runs all space benchmarks.
 pub async fn measure(effort: Effort, report: &mut Report) {
     puts(effort, report).await;
-    kept(effort, report).await;
+    footprint(effort, report).await;
     sync(effort, report).await;
 }
 
 fn runs(subject: Subject, operations: u64) -> Runs {
-    Runs::of(WORK, Trial { subject, operations, seed: 0 })
+    Runs::new(WORK, Trial { subject, operations, seed: 0 })
 }
 
 async fn puts(effort: Effort, report: &mut Report) {
@@ -62,7 +62,7 @@ async fn puts(effort: Effort, report: &mut Report) {
         runs(Subject::Engine, batched),
         runs(Subject::Single, single),
     ];
-    take_turns(effort.runs, &mut all).await;
+    interleave(effort.runs, &mut all).await;
     let [batches, engine, single] = &all;
     let conditions = format!(
         "{batched} puts of 120 bytes in batches of 1,000 from 8 writers, one process, durable, \
@@ -85,10 +85,10 @@ async fn puts(effort: Effort, report: &mut Report) {
     compare(report, base, [aether]);
 }
 
-async fn kept(effort: Effort, report: &mut Report) {
+async fn footprint(effort: Effort, report: &mut Report) {
     let keys = if effort.quick { 20_000 } else { 200_000 };
     let mut all = [runs(Subject::Kept, keys)];
-    take_turns(effort.runs.min(3), &mut all).await;
+    interleave(effort.runs.min(3), &mut all).await;
     let [kept] = &all;
     let conditions = format!(
         "{keys} keys of 20 bytes with values of 100, each written eleven times, then compacted, \
@@ -103,7 +103,7 @@ async fn sync(effort: Effort, report: &mut Report) {
     let keys = if effort.quick { 10_000 } else { 1_000_000 };
     let differences = [0, 100, 10_000];
     let mut all = differences.map(|differences| runs(Subject::Sync { differences }, keys));
-    take_turns(effort.runs.min(3), &mut all).await;
+    interleave(effort.runs.min(3), &mut all).await;
     for (differences, runs) in differences.into_iter().zip(&all) {
         let conditions = format!(
             "two replicas of {keys} keys, {differences} entries differ, in memory, signatures \
@@ -111,9 +111,9 @@ async fn sync(effort: Effort, report: &mut Report) {
             effort.describe()
         );
         let metric = format!("sync-{differences}");
-        // What a session may say at most: twice what differs, and a KiB.
-        let base = runs.row("allowed", &metric, &conditions, LEAST);
-        compare(report, base, [runs.row(AETHER, &metric, &conditions, SAID)]);
+        // The traffic budget of a session: twice the size of the differences, plus 1 KiB.
+        let base = runs.row("allowed", &metric, &conditions, SYNC_BUDGET);
+        compare(report, base, [runs.row(AETHER, &metric, &conditions, SENT)]);
     }
 }
 

@@ -1,18 +1,18 @@
-//! Topics beside plain gossipsub: throughput, latency, bytes, processor time, memory.
+//! Topics compared with plain gossipsub: throughput, latency, bytes, CPU time and memory.
 //!
-//! Eight nodes in one process, all connected to all over loopback, read one topic; node 0
-//! publishes. Each run is a fresh process; the subjects take turns.
+//! Eight nodes in one process, fully connected over loopback, subscribe to one topic; node 0
+//! publishes. Each run is a fresh process, and the subjects alternate.
 //!
 //! - **Throughput** is deliveries (messages times receivers) divided by the time from the first
-//!   publish to the last delivery, and only a run without loss counts. Aether is published to in a
-//!   loop that its own back-pressure holds. Plain gossipsub has none, so a window bounds how many
-//!   messages are on their way; the window is the one, of [`WINDOWS`], at which a first run
-//!   without loss was fastest, so that plain is quoted at its best.
-//! - **Latency** is the time from publish to the last of the receivers, at a low, steady rate.
-//! - **Bytes** are what all nodes wrote to their streams, before encryption and the transport's
-//!   own framing, divided by the bytes of payload delivered.
-//! - **CPU** is of the whole process during the load: publisher, receivers, and the bench's own
-//!   bookkeeping, which is the same for both.
+//!   publish to the last delivery. Only lossless runs count. Aether's publish loop is limited by
+//!   its own back-pressure. Plain gossipsub has none, so a window bounds the messages in flight. To
+//!   show it at its best, it gets the window from [`WINDOWS`] that was fastest in a lossless
+//!   preliminary run.
+//! - **Latency** is the time from publish to delivery at the last receiver, at a low, steady rate.
+//! - **Bytes** is the total that all nodes wrote to their streams, before encryption and transport
+//!   framing, divided by the payload bytes delivered.
+//! - **CPU** covers the whole process during the load: the publisher, the receivers, and the
+//!   benchmark's own bookkeeping, which is the same for both subjects.
 
 pub mod trial;
 
@@ -20,7 +20,7 @@ use trial::{Load, Sample, Trial};
 
 use super::{
     Effort,
-    runs::{self, Figure, compare, take_turns},
+    runs::{self, Figure, compare, interleave},
 };
 use crate::{
     process::fresh,
@@ -33,16 +33,16 @@ const AETHER: &str = "aether";
 const EXPRESS: &str = "aether, express";
 const PLAIN: &str = "plain gossipsub";
 
-/// Nodes in a run.
+/// The number of nodes in a run.
 pub const NODES: usize = 8;
-/// Windows that plain gossipsub is tried with, in messages.
+/// The window sizes to try for plain gossipsub, in messages.
 pub const WINDOWS: [usize; 4] = [16, 64, 256, 1024];
-/// Sizes of payloads, in bytes, with their names in metrics.
+/// The payload sizes in bytes, with their names in metrics.
 pub const SIZES: [(usize, &str); 3] = [(64, "64"), (1024, "1k"), (32 * 1024, "32k")];
-/// Messages a second when latency is measured.
+/// Messages per second in latency runs.
 const RATE: u64 = 200;
 
-/// Measures everything, on both transports.
+/// Runs all gossip benchmarks, on both transports.
 pub async fn measure(effort: Effort, report: &mut Report) {
     for transport in [Transport::Tcp, Transport::Quic] {
         let bench = Bench { effort, transport };
@@ -53,7 +53,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     }
 }
 
-/// What is measured of a throughput run, the throughput first.
+/// The figures of a throughput run, starting with the throughput itself.
 const THROUGHPUT: [Figure<Sample>; 5] = [
     ("throughput", "deliveries/s", |sample| sample.deliveries as f64 / sample.seconds),
     ("bytes", "B/delivered B", |sample| sample.sent_bytes as f64 / sample.payload_bytes as f64),
@@ -79,7 +79,7 @@ impl Bench {
         let mut runs = [(Subject::Aether, None), (Subject::Plain, Some(window))]
             .map(|(subject, window)| (subject, Load::Throughput { seconds, window }))
             .map(|(subject, load)| self.trial(subject, size, load));
-        take_turns(self.effort.runs, &mut runs).await;
+        interleave(self.effort.runs, &mut runs).await;
         let [aether, plain] = runs;
         let conditions = format!("{}, plain's window {window}", self.conditions(&aether, &plain));
         for figure in THROUGHPUT {
@@ -94,7 +94,7 @@ impl Bench {
         let load = |express| Load::Latency { messages, rate: RATE, express };
         let mut runs = [(Subject::Aether, false), (Subject::Plain, false), (Subject::Aether, true)]
             .map(|(subject, express)| self.trial(subject, 64, load(express)));
-        take_turns(self.effort.runs, &mut runs).await;
+        interleave(self.effort.runs, &mut runs).await;
         let [batched, plain, express] = runs;
         let rate = format!("{RATE} messages/s");
         for figure in LATENCY {
@@ -110,16 +110,16 @@ impl Bench {
 
     fn trial(self, subject: Subject, size: usize, load: Load) -> Runs {
         let transport = self.transport;
-        Runs::of(WORK, Trial { subject, transport, nodes: NODES, size, load, seed: 0 })
+        Runs::new(WORK, Trial { subject, transport, nodes: NODES, size, load, seed: 0 })
     }
 
-    /// The window at which plain gossipsub is fastest without loss; the smallest if there is none.
+    /// Returns plain gossipsub's fastest lossless window, or the smallest if none is lossless.
     async fn best_window(self, size: usize, seconds: f64) -> usize {
         let (mut best, mut fastest) = (WINDOWS[0], 0.0);
         for window in WINDOWS {
             let load = Load::Throughput { seconds, window: Some(window) };
             let mut runs = self.trial(Subject::Plain, size, load);
-            runs.one_more().await;
+            runs.run_once().await;
             let speed = runs.clean().map(THROUGHPUT[0].2).next().unwrap_or(0.0);
             if speed > fastest {
                 (best, fastest) = (window, speed);

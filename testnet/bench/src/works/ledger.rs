@@ -1,16 +1,17 @@
-//! The ledger: how many signed payments a second four validators make final, each of them checking
-//! every signature.
+//! The ledger: signed payments finalized per second by four validators that each verify every
+//! signature.
 //!
-//! Four validators in one process, durable and encrypted, by loopback. Payments of one coin among
-//! 256 accounts, signed beforehand, a quarter of them submitted at each validator.
+//! The validators run in one process, durable and encrypted, over loopback. The load is pre-signed
+//! one-coin payments among 256 accounts, a quarter submitted to each validator.
 //!
-//! - **Transfers**: all are submitted at once; how many a second are final. Beside that, in the
-//!   same run and process, *the unavoidable*: four threads with a store each, which do for blocks
-//!   of the same length only what a validator can't do without: one strict check of each signature,
-//!   the balances, the Merkle tree over them, and one synced write a block. And *signatures alone*:
-//!   four threads that check them and do nothing else.
-//! - **Half load**: payments at half of that rate, whether or not earlier ones are final (an open
-//!   loop). Latency is from when a payment was due until it is final where it was submitted.
+//! - **Transfers**: payments finalized per second when all are submitted at once. Two baselines are
+//!   measured in the same run and process. *Unavoidable* is four threads with a store each, doing
+//!   only a validator's essential work for blocks of the same size: one strict check per signature,
+//!   the balances, their Merkle tree, and one synced write per block. *Signatures alone* is four
+//!   threads that only verify the signatures.
+//! - **Half load**: payments arrive at half that rate, whether or not earlier ones are final (an
+//!   open loop). Latency is from a payment's scheduled time to finality on the submitting
+//!   validator.
 
 pub mod trial;
 
@@ -20,7 +21,7 @@ use trial::{Sample, Trial};
 
 use super::{
     Effort,
-    runs::{self, Figure, Runs, compare, take_turns},
+    runs::{self, Figure, Runs, compare, interleave},
 };
 use crate::{
     process::fresh_within,
@@ -29,8 +30,8 @@ use crate::{
 
 const WORK: &str = "ledger";
 const AETHER: &str = "aether";
-/// The median latency that is asked for at half load, in milliseconds.
-const ASKED: f64 = 50.0;
+/// The target median latency at half load, in milliseconds.
+const TARGET: f64 = 50.0;
 
 const RATE: Figure<Sample> = ("transfers", "payments/s", |sample| sample.rate);
 const UNAVOIDABLE: Figure<Sample> = ("transfers", "payments/s", |sample| sample.unavoidable);
@@ -38,12 +39,12 @@ const SIGNATURES: Figure<Sample> = ("transfers", "payments/s", |sample| sample.s
 const P50: Figure<Sample> = ("p50", "ms, median", |sample| sample.p50 * 1e3);
 const P99: Figure<Sample> = ("p99", "ms, 99 %", |sample| sample.p99 * 1e3);
 
-/// Measures everything.
+/// Runs all ledger benchmarks.
 pub async fn measure(effort: Effort, report: &mut Report) {
     let payments = if effort.quick { 10_000 } else { 50_000 };
     let trial = Trial { payments, seconds: effort.seconds(), seed: 0 };
-    let mut runs = [Runs::of(WORK, trial)];
-    take_turns(effort.runs, &mut runs).await;
+    let mut runs = [Runs::new(WORK, trial)];
+    interleave(effort.runs, &mut runs).await;
     let [runs] = &runs;
     let conditions = format!(
         "4 validators, one process, durable, encrypted, all signatures verified by each, \
@@ -56,8 +57,8 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     let base = runs.row("signatures alone", metric, &conditions, SIGNATURES);
     compare(report, base, [runs.row(AETHER, metric, &conditions, RATE)]);
     let conditions = format!("{conditions}, at half of the rate");
-    let asked = Row::new(WORK, "asked for", "p50-at-half", P50.1, Some(ASKED)).under(&conditions);
-    compare(report, Some(asked), [runs.row(AETHER, "p50-at-half", &conditions, P50)]);
+    let target = Row::new(WORK, "asked for", "p50-at-half", P50.1, Some(TARGET)).under(&conditions);
+    compare(report, Some(target), [runs.row(AETHER, "p50-at-half", &conditions, P50)]);
     compare(report, None, [runs.row(AETHER, "p99-at-half", &conditions, P99)]);
 }
 

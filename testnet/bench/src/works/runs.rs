@@ -1,29 +1,29 @@
-//! Runs of one trial, and the rows that come of them.
+//! Repeated runs of a trial, and the resulting rows.
 
 use crate::report::{Report, Row, median};
 
-/// What a run does, and how one is made.
+/// The parameters of a run, and the means to execute it.
 pub(super) trait Trial: std::fmt::Debug {
-    /// What a run measures.
+    /// The measurements of one run.
     type Sample: Sample;
 
-    /// Makes one run in a process of its own, all that is random drawn from this seed.
+    /// Executes one run in its own process, deriving all randomness from `seed`.
     async fn run(&self, seed: u64) -> anyhow::Result<Self::Sample>;
 }
 
-/// What a run measured.
+/// The measurements of one run.
 pub(super) trait Sample {
-    /// What runs that don't count have done.
+    /// A phrase that describes the failure of invalid runs.
     const TROUBLE: &str;
 
-    /// Whether the run counts.
+    /// Whether the run is valid.
     fn is_clean(&self) -> bool;
 
-    /// The run in a few words, for whoever waits.
+    /// Returns a short summary for progress output.
     fn summary(&self) -> String;
 }
 
-/// A figure of a sample: its name, its unit, and how it is had.
+/// A figure of a sample: its name, its unit, and the function that computes it.
 pub(super) type Figure<S> = (&'static str, &'static str, fn(&S) -> f64);
 
 /// All runs of one trial so far.
@@ -35,12 +35,12 @@ pub(super) struct Runs<T: Trial> {
 }
 
 impl<T: Trial> Runs<T> {
-    pub(super) fn of(work: &'static str, trial: T) -> Self {
+    pub(super) fn new(work: &'static str, trial: T) -> Self {
         Self { work, trial, samples: Vec::new(), failed: 0 }
     }
 
-    /// Makes another run, with a seed of its own, and says on standard error how it went.
-    pub(super) async fn one_more(&mut self) {
+    /// Executes another run with a new seed, and logs the result to stderr.
+    pub(super) async fn run_once(&mut self) {
         let seed = self.samples.len() as u64 + self.failed;
         eprint!("{}: {:?}: ", self.work, self.trial);
         match self.trial.run(seed).await {
@@ -56,23 +56,23 @@ impl<T: Trial> Runs<T> {
         }
     }
 
-    /// What each of them does.
+    /// Returns the parameters shared by all runs.
     pub(super) fn trial(&self) -> &T {
         &self.trial
     }
 
-    /// What came to its end.
+    /// Returns the samples of all completed runs.
     pub(super) fn samples(&self) -> &[T::Sample] {
         &self.samples
     }
 
-    /// What counts.
+    /// Returns the samples of the valid runs.
     pub(super) fn clean(&self) -> impl Iterator<Item = &T::Sample> {
         self.samples.iter().filter(|sample| sample.is_clean())
     }
 
-    /// The row of one figure: its median over the runs that count, if those are more than half.
-    /// No row if no run came to its end.
+    /// Returns a figure's row. Its value is the median of the valid runs, if more than half are
+    /// valid. Returns `None` if no run completed.
     pub(super) fn row(
         &self,
         subject: &str,
@@ -98,16 +98,16 @@ impl<T: Trial> Runs<T> {
     }
 }
 
-/// Makes so many runs of each trial, all trials in turn.
-pub(super) async fn take_turns<T: Trial>(rounds: u32, all: &mut [Runs<T>]) {
+/// Runs each trial `rounds` times, round-robin.
+pub(super) async fn interleave<T: Trial>(rounds: u32, all: &mut [Runs<T>]) {
     for _ in 0..rounds {
         for runs in &mut *all {
-            runs.one_more().await;
+            runs.run_once().await;
         }
     }
 }
 
-/// Puts the rows into the report, compared with the baseline's, and the baseline's after them.
+/// Adds the rows to the report, each compared with the baseline, followed by the baseline's row.
 pub(super) fn compare(
     report: &mut Report,
     base: Option<Row>,
@@ -145,7 +145,7 @@ mod tests {
         }
     }
 
-    /// Fails at its first run; the second one counts, the third one doesn't, and so on.
+    /// The first run fails, the second is valid, the third is invalid, and so on.
     impl Trial for Doubled {
         type Sample = Even;
 
@@ -158,13 +158,13 @@ mod tests {
     const FIGURE: Figure<Even> = ("number", "u", |sample| sample.0 as f64);
 
     async fn row(rounds: u32) -> Option<Row> {
-        let mut all = [Runs::of("gossip", Doubled)];
-        take_turns(rounds, &mut all).await;
+        let mut all = [Runs::new("gossip", Doubled)];
+        interleave(rounds, &mut all).await;
         all[0].row("aether", "number", "so", FIGURE)
     }
 
     #[tokio::test]
-    async fn runs_that_do_not_count_are_told_and_not_quoted() {
+    async fn runs_that_do_not_count_are_reported_and_not_quoted() {
         assert_eq!(row(1).await, None, "no run came to its end");
         let half = row(2).await.unwrap();
         assert_eq!(

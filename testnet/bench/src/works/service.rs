@@ -1,22 +1,21 @@
-//! Services beside plain request-response, and beside NATS: calls a second, latency, processor
-//! time, memory.
+//! Services compared with plain request-response and NATS: calls per second, latency, CPU time and
+//! memory.
 //!
-//! One node calls another, which answers with what it was sent: random bytes, new ones for each
-//! call. As many tasks as calls may be in flight make one call after the other, each awaited, for a
-//! fixed time; what they did before that time, while connections and caches warmed up, isn't
-//! counted. A run counts if every call came back with what was sent.
+//! One node calls another, which echoes the request: fresh random bytes for each call. One task per
+//! in-flight call makes sequential calls for a fixed time, after an unmeasured warm-up of
+//! connections and caches. A run is valid if every reply matches its request.
 //!
-//! - **Aether** and **request-response** run both nodes in one process, on real sockets, with one
-//!   multi-threaded runtime, so that neither pays for a context switch that the other one saves.
-//!   Aether keeps its defaults, but for the number of calls that a service answers at once.
-//! - **Request-response** is libp2p's, with a codec of a length and the bytes, with room for as
-//!   many streams as there are calls and then some, and with longer queues in its swarm. Its
-//!   requests come from tasks by a queue, as in libp2p's own examples; it answers in its swarm's
-//!   task, without a handler's. It is quoted at its best: streams negotiate lazily or not,
-//!   whichever was faster in a first run.
-//! - **NATS** is request and reply between two clients in one process, by a server in its own, over
-//!   plain TCP without encryption; its processor time is of both processes. It is measured where
-//!   `testnet/peers` is built and a `nats-server` is installed, and left out by name where not.
+//! - **Aether** and **request-response** run both nodes in one process, on real sockets and one
+//!   multi-threaded runtime, so that neither pays for context switches that the other avoids.
+//!   Aether uses its defaults, except for the service's concurrency limit.
+//! - **Request-response** is libp2p's, with a length-prefixed codec, a stream limit above the
+//!   number of calls, and longer swarm queues. Tasks submit requests through a queue, as in
+//!   libp2p's examples; replies are sent from the swarm's task, with no handler task. It is
+//!   reported at its best: with lazy or eager stream negotiation, whichever was faster in a
+//!   preliminary run.
+//! - **NATS** is request-reply between two clients in one process, through a server in another,
+//!   over unencrypted TCP; its CPU time covers both processes. It needs `testnet/peers` built and
+//!   `nats-server` installed, and is reported as skipped otherwise.
 
 mod aether;
 mod plain;
@@ -26,7 +25,7 @@ use trial::{Sample, Subject, Trial};
 
 use super::{
     Effort,
-    runs::{self, Figure, compare, take_turns},
+    runs::{self, Figure, compare, interleave},
 };
 use crate::{
     process::{fresh, output, peer},
@@ -40,18 +39,18 @@ const PLAIN: &str = "request-response";
 const NATS: &str = "nats";
 const PEER_NATS: &str = "peer-nats";
 
-/// Sizes of requests and replies in bytes, with their names in metrics and the calls in flight.
+/// The loads: request and reply size in bytes, its name in metrics, and the calls in flight.
 pub const LOADS: [(usize, &str, &[usize]); 2] =
     [(64, "64", &[1, 32, 256]), (16 * 1024, "16k", &[32])];
 
-/// Measures everything, on both transports.
+/// Runs all service benchmarks, on both transports.
 pub async fn measure(effort: Effort, report: &mut Report) {
     let nats = find_nats().await;
     for transport in [Transport::Tcp, Transport::Quic] {
         for (size, name, depths) in LOADS {
             for depth in depths {
                 let bench = Bench { effort, transport, size, name, depth: *depth };
-                // NATS has no QUIC.
+                // NATS doesn't support QUIC.
                 let nats = nats.as_ref().ok().filter(|_| transport == Transport::Tcp);
                 bench.calls(nats, report).await;
             }
@@ -64,7 +63,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     }
 }
 
-/// The version of the NATS server that would be used, or why there is none.
+/// Returns the version of the NATS server, or the reason why it is unavailable.
 async fn find_nats() -> Result<String, String> {
     let Some(program) = peer(PEER_NATS) else {
         return Err(format!("{PEER_NATS} isn't built; testnet/peers/build.sh builds it"));
@@ -103,7 +102,7 @@ impl Bench {
         let taken = if nats.is_some() { 3 } else { 2 };
         let mut all: Vec<_> =
             subjects.into_iter().take(taken).map(|subject| self.runs(subject)).collect();
-        take_turns(self.effort.runs, &mut all).await;
+        interleave(self.effort.runs, &mut all).await;
         let (aether, plain) = (&all[0], &all[1]);
         let negotiation = if is_lazy { "lazily" } else { "eagerly" };
         let effort = self.effort.describe();
@@ -137,7 +136,7 @@ impl Bench {
     fn runs(self, subject: Subject) -> Runs {
         let Self { transport, size, depth, effort, .. } = self;
         let seconds = if effort.quick { 0.5 } else { 3.0 };
-        Runs::of(WORK, Trial { subject, transport, depth, size, seconds, seed: 0 })
+        Runs::new(WORK, Trial { subject, transport, depth, size, seconds, seed: 0 })
     }
 
     /// Whether request-response is faster when streams are negotiated lazily.
@@ -145,7 +144,7 @@ impl Bench {
         let mut speeds = [0.0; 2];
         for (speed, is_lazy) in speeds.iter_mut().zip([false, true]) {
             let mut runs = self.runs(Subject::RequestResponse { is_lazy });
-            runs.one_more().await;
+            runs.run_once().await;
             *speed = runs.clean().map(FIGURES[0].2).next().unwrap_or(0.0);
         }
         speeds[1] > speeds[0]

@@ -1,9 +1,9 @@
-//! Steady writing for minutes: whether anything stops, grows without end, or slows down.
+//! Soak test: writes for minutes to detect stalls, unbounded growth and slowdowns.
 //!
-//! Writers write as fast as they can, each waiting for one write before the next: to the store
-//! alone, to a map of a space, to a group and to a ledger of four members in one process. Every ten
-//! seconds a line says how many writes a second there were, how long the longest took, and what the
-//! process and the engine's journals have. It is no comparison, so `all` leaves it out.
+//! Each writer writes as fast as it can, one write at a time: to the bare store, to a map of a
+//! space, and to a group and a ledger of four members in one process. Every ten seconds a line
+//! reports writes per second, the slowest write, process memory and the size of the engine's
+//! journals. There is no baseline, so `all` skips this workload.
 
 pub mod trial;
 
@@ -13,19 +13,19 @@ use trial::{LONGEST, MOST_JOURNALS, MOST_MEMORY, Sample, Subject, Trial};
 
 use crate::process::fresh_within;
 
-/// How long a run may take beside its writing.
-const AROUND: Duration = Duration::from_secs(300);
+/// The time allowed for a run in addition to its write phase.
+const EXTRA_TIME: Duration = Duration::from_secs(300);
 
-/// Writes for so long in each way, and tells whether all went on steadily.
+/// Writes to each subject for `length`, and returns whether all stayed within the limits.
 pub async fn measure(length: Duration) -> bool {
     let mut is_steady = true;
     for subject in [Subject::Store, Subject::Space, Subject::Group, Subject::Ledger] {
         let trial = Trial { subject, seconds: length.as_secs(), seed: 1 };
         let name = format!("{subject:?}").to_lowercase();
         eprintln!("{name}: {} minutes", length.as_secs_f64() / 60.0);
-        match fresh_within(length + AROUND, "soak", &trial).await {
+        match fresh_within(length + EXTRA_TIME, "soak", &trial).await {
             Ok(sample) => {
-                let found = wrongs(&sample);
+                let found = violations(&sample);
                 is_steady &= found.is_empty();
                 println!("{name}: {}{}", sample.summary(), found.concat());
             }
@@ -38,7 +38,7 @@ pub async fn measure(length: Duration) -> bool {
     is_steady
 }
 
-fn wrongs(sample: &Sample) -> Vec<String> {
+fn violations(sample: &Sample) -> Vec<String> {
     let mut wrongs = Vec::new();
     if sample.longest > LONGEST.as_secs_f64() {
         wrongs.push(format!("; WRONG: a write took more than {LONGEST:?}"));

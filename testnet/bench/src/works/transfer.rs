@@ -1,4 +1,4 @@
-//! What is said of a file on its way from one process to another, whoever carries it.
+//! Measurements of a file transfer between processes, common to all subjects.
 //!
 //! The programs in `testnet/peers` that copy a file print a [`Sample`] as JSON.
 
@@ -9,20 +9,20 @@ use super::runs::{self, Figure};
 const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Bytes of the file.
+    /// The size of the file, in bytes.
     pub bytes: u64,
-    /// Bytes that the getter received, with the carrier's own framing and without the transport's.
+    /// Bytes that the downloader received, including protocol but not transport framing.
     pub received: u64,
-    /// Whether what came is what was sent.
+    /// Whether the received file equals the original.
     pub is_intact: bool,
-    /// From the first request to the last byte in the getter's file.
+    /// The time from the first request until the last byte is in the downloader's file.
     pub seconds: f64,
-    /// Processor time of all processes meanwhile, in seconds.
+    /// CPU time of all processes during the transfer, in seconds.
     pub cpu_seconds: f64,
-    /// The most resident memory of the whole run, of all processes, in bytes.
+    /// Peak resident memory of all processes over the whole run, in bytes.
     pub peak: u64,
 }
 
@@ -39,7 +39,7 @@ impl runs::Sample for Sample {
     }
 }
 
-/// What is measured of a transfer.
+/// The figures of a transfer.
 pub(super) const FIGURES: [Figure<Sample>; 4] = [
     ("speed", "MiB/s", |sample| sample.bytes as f64 / MIB / sample.seconds),
     ("excess", "% of the file", |sample| {

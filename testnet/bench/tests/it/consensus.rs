@@ -1,10 +1,10 @@
-//! Validators in processes of their own, and nodes that don't encrypt.
+//! Validators in separate processes, and nodes without encryption.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{path::Path, time::Duration};
 
-use aether_bench::{process::Asked, works::consensus::member::Host};
+use aether_bench::{process::JsonProcess, works::consensus::member::Host};
 use aether_mesh::{Builder, Multiaddr, Node, Preset};
 use peer_sample::group::{Ask, Load, Taken};
 use serde_json::Value;
@@ -12,14 +12,14 @@ use tokio::process::Command;
 
 const WITHIN: Duration = Duration::from_secs(120);
 
-fn start(data: &Path, index: usize, is_encrypted: bool) -> Asked {
+fn start(data: &Path, index: usize, is_encrypted: bool) -> JsonProcess {
     let host = Host { nodes: 2, data: Some(data.join(index.to_string())), is_encrypted };
     let mut command = Command::new(env!("CARGO_BIN_EXE_aether-bench"));
     command.args(["consensus", "--host", &serde_json::to_string(&host).unwrap()]);
-    Asked::start(&mut command).unwrap()
+    JsonProcess::start(&mut command).unwrap()
 }
 
-/// Two processes with two validators each agree on what is submitted to all.
+/// Checks that two processes with two validators each agree on commands submitted to all four.
 async fn agree(is_encrypted: bool) {
     let data = tempfile::tempdir().unwrap();
     let mut all = [0, 1].map(|index| start(data.path(), index, is_encrypted));
@@ -63,11 +63,11 @@ async fn is_reached(from: &Node, to: &Node) -> bool {
 }
 
 #[tokio::test]
-async fn only_who_is_told_not_to_encrypts_nothing() {
+async fn encryption_is_off_only_on_request() {
     let (plain, other) = (node().without_encryption(), node().without_encryption());
     let (plain, other) = (plain.spawn().await.unwrap(), other.spawn().await.unwrap());
     assert!(is_reached(&plain, &other).await);
-    // This program can do without encryption, and its nodes don't unless they are told to.
+    // This program supports plaintext, but its nodes still encrypt by default.
     let usual = node().spawn().await.unwrap();
     assert!(!is_reached(&plain, &usual).await);
     assert!(!is_reached(&usual, &plain).await);

@@ -10,13 +10,14 @@ use aether_bench::{
 };
 
 mod consensus;
+mod released;
 
 const NODES: usize = 3;
 
 async fn sample(subject: Subject, transport: Transport, size: usize, load: Load) -> Sample {
     let trial = Trial { subject, transport, nodes: NODES, size, load, seed: 7 };
     let sample = run(&trial).await.expect("a small run ends well");
-    // On a machine that is busy with other tests, who is sent as much as may be misses some of it.
+    // On a machine busy with other tests, receivers miss some messages at full throughput.
     let is_clean = match load {
         Load::Latency { .. } => sample.is_clean(),
         Load::Throughput { .. } => sample.duplicates == 0,
@@ -24,7 +25,7 @@ async fn sample(subject: Subject, transport: Transport, size: usize, load: Load)
     assert!(is_clean, "{trial:?}: {sample:?}");
     assert_eq!(sample.mesh_degree, 2.0, "all are in each other's mesh");
     assert_eq!(sample.payload_bytes, sample.deliveries * size as u64);
-    // Node 0 sends each payload twice, and a forward makes it more; nothing makes it four times.
+    // Node 0 sends each payload twice and forwarding adds more, but the ratio stays below four.
     let ratio = sample.sent_bytes as f64 / sample.payload_bytes as f64;
     assert!(ratio >= 1.0 && (size < 1024 || ratio < 4.0), "{trial:?}: {sample:?}");
     assert!(sample.cpu_seconds > 0.0 && sample.peak >= sample.resident, "{sample:?}");

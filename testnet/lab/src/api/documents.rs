@@ -1,4 +1,4 @@
-//! Documents of spaces, which begin with an empty text, of one node.
+//! Client methods for documents, which start with an empty text.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -6,24 +6,24 @@ use serde_json::json;
 
 use super::{Api, CALL_TIMEOUT, check};
 
-/// `GET /v1/spaces/{space}/documents/{document}`, as far as a lab reads it.
+/// The fields that the lab reads from `GET /v1/spaces/{space}/documents/{document}`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct Document {
-    /// Hashes of the changes on which no other builds.
+    /// The hashes of the document's heads.
     pub version: Vec<String>,
-    /// What is in it.
+    /// The document's content.
     pub content: DocumentContent,
 }
 
-/// What is in a [`Document`].
+/// The content of a [`Document`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct DocumentContent {
-    /// The text that it began with.
+    /// The current value of the text that every document starts with.
     pub text: String,
 }
 
 impl Api {
-    /// A document, and its version.
+    /// Returns a document and its version.
     pub async fn document(&self, space: &str, document: &str) -> Result<Document> {
         let found: Document = self.get(&path(space, document)).await?;
         let mut version = found.version;
@@ -31,7 +31,7 @@ impl Api {
         Ok(Document { version, ..found })
     }
 
-    /// Inserts into the text of a document. Durable when it returns.
+    /// Inserts text into a document. The edit is durable when this returns.
     pub async fn insert_text(
         &self,
         space: &str,
@@ -43,8 +43,8 @@ impl Api {
         self.post(&format!("{}/splices", path(space, document)), &splices).await.map(drop)
     }
 
-    /// Does to the text of a document what makes `text` of the one at a version. Durable when it
-    /// returns.
+    /// Applies the diff between the text at version `base` and `text` to a document. The edit is
+    /// durable when this returns.
     pub async fn merge_text(
         &self,
         space: &str,

@@ -1,4 +1,4 @@
-//! Groups, of one node.
+//! Client methods for groups.
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -6,41 +6,41 @@ use serde_json::{Value, json};
 
 use super::Api;
 
-/// `GET /v1/groups/{group}`, as far as a lab reads it.
+/// The fields that the lab reads from `GET /v1/groups/{group}`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct GroupStatus {
     /// The group.
     pub group: Group,
-    /// What its members agree on, once it has begun.
+    /// The consensus state, once the group has started.
     pub agreed: Option<Agreed>,
 }
 
 /// A group, in a [`GroupStatus`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct Group {
-    /// Its id, in hexadecimal digits.
+    /// The group id, in hexadecimal.
     pub id: String,
 }
 
-/// What a group's members agree on, in a [`GroupStatus`].
+/// A group's consensus state, in a [`GroupStatus`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct Agreed {
-    /// The newest final block.
+    /// The height of the latest final block.
     pub height: u64,
-    /// A hash of the state after it.
+    /// The state root after that block.
     pub root: String,
-    /// The view that its validators are in.
+    /// The validators' current view.
     pub view: u64,
-    /// Whether the node is a validator that votes.
+    /// Whether the node is a voting validator.
     pub is_voting: bool,
-    /// Validators that were proved to have lied.
+    /// Validators that are proven to have equivocated.
     pub liars: Vec<Accused>,
 }
 
-/// A validator that was proved to have lied, in [`Agreed`].
+/// A validator that is proven to have equivocated, in [`Agreed`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct Accused {
-    /// Who.
+    /// The validator's peer id.
     pub peer: String,
 }
 
@@ -55,44 +55,44 @@ struct Member {
 }
 
 impl Api {
-    /// Founds a group with so many validators, and gives its ticket.
+    /// Founds a group with this many validators, and returns its ticket.
     pub async fn create_group(&self, name: &str, validators: usize) -> Result<String> {
         let body = json!({ "name": name, "validators": validators });
         self.post("/v1/groups", &body).await?;
         self.group_ticket(name).await
     }
 
-    /// What lets others into a group.
+    /// Returns the ticket for joining a group.
     pub async fn group_ticket(&self, group: &str) -> Result<String> {
         let ticket: Value = self.get(&format!("/v1/groups/{group}/ticket")).await?;
         Ok(ticket["ticket"].as_str().context("a group has a ticket")?.to_owned())
     }
 
-    /// Joins a group, to vote or to follow.
+    /// Joins a group as a validator or a follower.
     pub async fn join_group(&self, ticket: &str, follow: bool) -> Result<()> {
         let body = json!({ "ticket": ticket, "follow": follow });
         self.post("/v1/groups/join", &body).await.map(drop)
     }
 
-    /// How it stands with a group.
+    /// Returns a group's status.
     pub async fn group_status(&self, group: &str) -> Result<GroupStatus> {
         self.get(&format!("/v1/groups/{group}")).await
     }
 
-    /// The peer ids of a group's validators, in their order.
+    /// Returns the peer ids of a group's validators, in validator order.
     pub async fn validators(&self, group: &str) -> Result<Vec<String>> {
         let found: Members = self.get(&format!("/v1/groups/{group}/members")).await?;
         Ok(found.members.into_iter().map(|member| member.peer).collect())
     }
 
-    /// Adds one to a number that a group agrees on, and gives the sum.
+    /// Increments a counter in a group and returns the new value.
     pub async fn count(&self, group: &str, name: &str) -> Result<u64> {
         let path = format!("/v1/groups/{group}/items/{name}/add");
         let change = self.post(&path, &json!({ "add": 1 })).await?;
         change["after"]["value"].as_u64().context("a sum is a number")
     }
 
-    /// A number that a group agrees on, as it is after all that was final.
+    /// Reads a counter in a group. The value reflects all previously finalized commands.
     pub async fn counted(&self, group: &str, name: &str) -> Result<u64> {
         let found: Value = self.get(&format!("/v1/groups/{group}/items/{name}")).await?;
         found["value"].as_u64().context("a count is a number")

@@ -1,4 +1,4 @@
-//! Ledgers, of one node.
+//! Client methods for ledgers.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,28 @@ use serde_json::json;
 
 use super::{Api, CALL_TIMEOUT, check};
 
-/// What a node says of a transaction.
+/// The status that a node reports for a submitted transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Submitted {
-    /// It has taken effect.
+    /// The transaction took effect.
     Final,
-    /// It isn't agreed on yet.
+    /// The transaction is not final yet.
     Waiting,
-    /// It has no effect, and why.
+    /// The transaction was refused, for the given reason.
     Refused(String),
 }
 
-/// An account of a ledger, as far as a lab reads it.
+/// The fields that the lab reads from a ledger account.
 #[derive(Clone, Debug, Deserialize)]
 pub struct LedgerAccount {
-    /// What it has.
+    /// The account's balance.
     pub coins: u64,
-    /// How many of its transactions are final.
+    /// The number of final transactions from the account.
     pub nonce: u64,
 }
 
 impl Api {
-    /// Founds a ledger with so many validators and these accounts, and gives its ticket.
+    /// Founds a ledger with this many validators and these accounts, and returns its ticket.
     pub async fn create_ledger(
         &self,
         name: &str,
@@ -44,7 +44,7 @@ impl Api {
         self.group_ticket(name).await
     }
 
-    /// Submits a transaction, and waits for a moment until it is final.
+    /// Submits a transaction and waits briefly for it to become final.
     pub async fn submit(&self, ledger: &str, transaction: Vec<u8>) -> Result<Submitted> {
         let call = self.http.post(format!("{}/v1/ledgers/{ledger}/transactions", self.url));
         let call = call.header("content-type", "application/octet-stream").body(transaction);
@@ -57,12 +57,12 @@ impl Api {
         }
     }
 
-    /// What an account has, after all that was final.
+    /// Returns an account's state, reflecting all previously finalized transactions.
     pub async fn ledger_account(&self, ledger: &str, address: &str) -> Result<LedgerAccount> {
         self.get(&format!("/v1/ledgers/{ledger}/accounts/{address}")).await
     }
 
-    /// A proof of what an account has.
+    /// Returns a proof of an account's balance.
     pub async fn ledger_proof(&self, ledger: &str, address: &str) -> Result<Vec<u8>> {
         let url = format!("{}/v1/ledgers/{ledger}/accounts/{address}/proof", self.url);
         let response = check(self.http.get(url).timeout(CALL_TIMEOUT).send().await?).await?;

@@ -1,4 +1,4 @@
-//! Spaces and their maps, of one node.
+//! Client methods for spaces and their maps.
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -6,30 +6,30 @@ use serde_json::{Value, json};
 
 use super::{Api, CALL_TIMEOUT, check};
 
-/// `GET /v1/spaces/{space}?state=true`, as far as a lab compares it.
+/// The fields that the lab compares from `GET /v1/spaces/{space}?state=true`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct SpaceState {
-    /// A hash of what all collections show.
+    /// A hash of the visible state of all collections.
     pub state: String,
-    /// How it stands with the space.
+    /// The space's status.
     pub status: SpaceStatus,
 }
 
-/// How it stands with a space, in a [`SpaceState`].
+/// A space's status, in a [`SpaceState`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct SpaceStatus {
-    /// A hash of all that is held.
+    /// A hash of all stored entries.
     pub digest: String,
-    /// Feeds whose authors signed two entries of one number.
+    /// The number of feeds whose author signed two entries with the same sequence number.
     pub forked: usize,
 }
 
-/// `GET /v1/spaces/{space}/maps/{map}`.
+/// The response to `GET /v1/spaces/{space}/maps/{map}`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct MapPage {
     /// Keys and values.
     pub entries: Vec<MapEntry>,
-    /// Where the next page begins.
+    /// The cursor for the next page.
     pub next: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub struct MapEntry {
 }
 
 impl Api {
-    /// Founds a space, and gives its id and its ticket.
+    /// Creates a space and returns its id and ticket.
     pub async fn create_space(&self, name: &str) -> Result<(String, String)> {
         let space = self.post("/v1/spaces", &json!({ "name": name })).await?;
         let id = space["id"].as_str().context("a space has an id")?.to_owned();
@@ -57,29 +57,29 @@ impl Api {
         self.post("/v1/spaces/join", &json!({ "ticket": ticket })).await.map(drop)
     }
 
-    /// A space's hashes.
+    /// Returns a space's hashes.
     pub async fn space_state(&self, space: &str) -> Result<SpaceState> {
         self.get(&format!("/v1/spaces/{space}?state=true")).await
     }
 
-    /// Puts all of this into a map at once.
+    /// Puts all entries of `put` into a map in one batch.
     pub async fn put_all(&self, space: &str, map: &str, put: &Value) -> Result<()> {
         let path = format!("/v1/spaces/{space}/maps/{map}");
         self.post(&path, &json!({ "put": put })).await.map(drop)
     }
 
-    /// A page of a map.
+    /// Returns a page of a map.
     pub async fn map_page(&self, space: &str, map: &str, after: Option<&str>) -> Result<MapPage> {
         let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
         self.get(&format!("/v1/spaces/{space}/maps/{map}?limit=1000{after}")).await
     }
 
-    /// All values of a key.
+    /// Returns all concurrent values of a key.
     pub async fn map_values(&self, space: &str, map: &str, key: &str) -> Result<Vec<Value>> {
         self.get(&format!("/v1/spaces/{space}/maps/{map}/{key}?all=true")).await
     }
 
-    /// Posts JSON, and gives what is answered; nothing is `null`.
+    /// Posts JSON and returns the response; an empty body becomes `null`.
     pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value> {
         let call = self.http.post(format!("{}{path}", self.url)).timeout(CALL_TIMEOUT);
         let call = call.header("content-type", "application/json").body(body.to_string());

@@ -1,4 +1,4 @@
-//! The site that a node serves.
+//! Client methods for the site that a node serves.
 
 use anyhow::Result;
 use serde::Deserialize;
@@ -6,33 +6,33 @@ use serde_json::json;
 
 use super::{Api, CALL_TIMEOUT, check};
 
-/// `GET /v1/cdn`.
+/// The response to `GET /v1/cdn`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Site {
-    /// Where the node serves it.
+    /// The URL at which the node serves the site.
     pub url: String,
-    /// How many nodes do.
+    /// The number of edges that serve the site.
     pub edges: usize,
-    /// What lets others do so.
+    /// The ticket with which other edges join.
     pub ticket: String,
 }
 
-/// Who has done a purge.
+/// The result of a purge.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Purged {
-    /// How many were to.
+    /// The number of edges that should purge.
     pub edges: usize,
-    /// How many have.
+    /// The number of edges that confirmed.
     pub done: usize,
 }
 
 impl Api {
-    /// The site that the node serves.
+    /// Returns the site that the node serves.
     pub async fn site(&self) -> Result<Site> {
         self.get("/v1/cdn").await
     }
 
-    /// Has all edges forget what is at paths that begin so.
+    /// Purges all paths with this prefix on all edges.
     pub async fn purge(&self, prefix: &str) -> Result<Purged> {
         let call = self.http.post(format!("{}/v1/cdn/purge", self.url));
         let call = call.json(&json!({ "prefix": prefix })).timeout(CALL_TIMEOUT);

@@ -1,4 +1,4 @@
-//! One connection of a flooder's.
+//! A single connection of the flooder.
 
 use std::{future::poll_fn, io, net::SocketAddr, task::Poll, time::Duration};
 
@@ -16,36 +16,36 @@ use libp2p::{
 };
 use tokio::{io::AsyncReadExt as _, io::AsyncWriteExt as _, net::TcpStream};
 
-use super::{Tally, speech::Speech};
+use super::{Tally, stream_plan::StreamPlan};
 
-/// How long a flooder waits before it replaces what was refused or closed.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The delay before a refused or closed connection or stream is replaced.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// How long a connection may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The time limit for establishing a connection.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Streams of the other end that are kept, unanswered.
-const KEPT: usize = 64;
+/// The maximum number of inbound streams held open without a response.
+const MAX_INBOUND: usize = 64;
 
-/// Bytes of a stream's answers that the other end gets rid of, though nobody reads them.
+/// The receive window: the bytes that the target can send on a stream that is never read.
 const WINDOW: u32 = 64 * 1024;
 
-/// What is done in one go before other connections have their turn.
-const AT_ONCE: usize = 64;
+/// The number of steps per poll before yielding to other connections.
+const POLL_BUDGET: usize = 64;
 
-/// What the streams of a connection say, by their number.
-pub(super) type Script<'a> = &'a (dyn Fn(usize) -> Speech + Sync);
+/// A function from a stream's number within its connection to the stream's plan.
+pub(super) type Script<'a> = &'a (dyn Fn(usize) -> StreamPlan + Sync);
 
-/// Opens connections, one after the other, each with a new identity. On each it keeps so many
-/// streams open as the other end lets it, up to `depth`.
+/// Opens one connection after another, each with a new identity. Holds as many streams open on each
+/// as the target allows, up to `depth`.
 pub(super) async fn flood(address: &Multiaddr, depth: usize, script: Script<'_>, tally: &Tally) {
     loop {
-        tally.connections.another();
-        if let Ok(Ok(muxer)) = tokio::time::timeout(PATIENCE, dial(address)).await {
+        tally.connections.record_attempt();
+        if let Ok(Ok(muxer)) = tokio::time::timeout(DIAL_TIMEOUT, dial(address)).await {
             let _open = tally.connections.open();
             hold(muxer, depth, script, tally).await;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -62,19 +62,19 @@ fn transport(key: &Keypair) -> io::Result<Boxed<StreamMuxerBox>> {
         .multiplex(yamux::Config::default())
         .map(|(_, muxer), _| StreamMuxerBox::new(muxer));
     let mut quic = quic::Config::new(key);
-    // Yamux has no smaller window for what isn't read; QUIC has.
+    // QUIC allows a smaller receive window; Yamux doesn't.
     quic.max_stream_data = WINDOW;
     let quic = quic::tokio::Transport::new(quic).map(|(_, muxer), _| StreamMuxerBox::new(muxer));
     let either = OrTransport::new(quic, tcp).map(|either, _| either.into_inner());
     Ok(either.boxed())
 }
 
-/// Keeps a connection until the other end closes it.
+/// Drives a connection until the target closes it.
 async fn hold(mut muxer: StreamMuxerBox, depth: usize, script: Script<'_>, tally: &Tally) {
-    let (mut kept, mut speaking) = (Vec::new(), FuturesUnordered::new());
+    let (mut inbound, mut outbound) = (Vec::new(), FuturesUnordered::new());
     let mut number = 0;
     poll_fn(|cx| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..POLL_BUDGET {
             match muxer.poll_unpin(cx) {
                 Poll::Ready(Ok(_)) => continue,
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
@@ -82,17 +82,17 @@ async fn hold(mut muxer: StreamMuxerBox, depth: usize, script: Script<'_>, tally
             }
             match muxer.poll_inbound_unpin(cx) {
                 Poll::Ready(Ok(stream)) => {
-                    kept.truncate(KEPT - 1);
-                    kept.push(stream);
+                    inbound.truncate(MAX_INBOUND - 1);
+                    inbound.push(stream);
                     continue;
                 }
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
                 Poll::Pending => {}
             }
-            if speaking.len() < depth {
+            if outbound.len() < depth {
                 match muxer.poll_outbound_unpin(cx) {
                     Poll::Ready(Ok(stream)) => {
-                        speaking.push(speak(stream, script(number), tally));
+                        outbound.push(run_stream(stream, script(number), tally));
                         number += 1;
                         continue;
                     }
@@ -100,7 +100,7 @@ async fn hold(mut muxer: StreamMuxerBox, depth: usize, script: Script<'_>, tally
                     Poll::Pending => {}
                 }
             }
-            match speaking.poll_next_unpin(cx) {
+            match outbound.poll_next_unpin(cx) {
                 Poll::Ready(Some(())) => {}
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,
             }
@@ -111,53 +111,53 @@ async fn hold(mut muxer: StreamMuxerBox, depth: usize, script: Script<'_>, tally
     .await;
 }
 
-/// Says a speech, and keeps its stream. Returns when it may be replaced.
-async fn speak(stream: SubstreamBox, speech: Speech, tally: &Tally) {
-    tally.streams.another();
-    // An error means that the other end has closed it, which is its right.
-    let _ = say(stream, speech, tally).await;
-    tokio::time::sleep(AGAIN).await;
+/// Executes a stream's plan and holds the stream open. Returns when it may be replaced.
+async fn run_stream(stream: SubstreamBox, plan: StreamPlan, tally: &Tally) {
+    tally.streams.record_attempt();
+    // An error means that the target closed the stream, which is legitimate.
+    let _ = execute(stream, plan, tally).await;
+    tokio::time::sleep(RETRY_DELAY).await;
 }
 
-async fn say(mut stream: SubstreamBox, mut speech: Speech, tally: &Tally) -> io::Result<()> {
-    stream.write_all(&speech.opening).await?;
+async fn execute(mut stream: SubstreamBox, mut plan: StreamPlan, tally: &Tally) -> io::Result<()> {
+    stream.write_all(&plan.opening).await?;
     stream.flush().await?;
-    let mut heard = vec![0; speech.agreed.len()];
-    stream.read_exact(&mut heard).await?;
-    if heard != speech.agreed {
+    let mut received = vec![0; plan.expected.len()];
+    stream.read_exact(&mut received).await?;
+    if received != plan.expected {
         return Ok(());
     }
     let _open = tally.streams.open();
-    while let Some(bytes) = (speech.more)() {
+    while let Some(bytes) = (plan.next_chunk)() {
         stream.write_all(&bytes).await?;
         stream.flush().await?;
         tally.said.fetch_add(bytes.len(), std::sync::atomic::Ordering::Relaxed);
     }
-    if !speech.is_reading {
+    if !plan.is_reading {
         std::future::pending::<()>().await;
     }
-    let mut heard = [0; 1024];
-    while stream.read(&mut heard).await? > 0 {}
+    let mut received = [0; 1024];
+    while stream.read(&mut received).await? > 0 {}
     Ok(())
 }
 
-/// Opens TCP connections, one after the other, that never end their handshake.
+/// Opens one TCP connection after another, never completing the handshake.
 pub(super) async fn half_open(address: &Multiaddr, beginning: &[u8], tally: &Tally) {
     let Some(address) = socket(address) else { return };
     loop {
-        tally.connections.another();
+        tally.connections.record_attempt();
         if let Ok(mut stream) = TcpStream::connect(address).await {
             let _open = tally.connections.open();
-            let mut heard = [0; 1024];
+            let mut received = [0; 1024];
             if stream.write_all(beginning).await.is_ok() {
-                while stream.read(&mut heard).await.is_ok_and(|read| read > 0) {}
+                while stream.read(&mut received).await.is_ok_and(|read| read > 0) {}
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Where a TCP address leads.
+/// Returns the socket address of a TCP multiaddress.
 fn socket(address: &Multiaddr) -> Option<SocketAddr> {
     let mut parts = address.iter();
     match (parts.next()?, parts.next()?) {

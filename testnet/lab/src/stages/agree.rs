@@ -1,11 +1,11 @@
-//! Four nodes found a group together, a fifth follows, and all of them count: each adds to one
-//! number, over and over. Meanwhile a validator is killed with -9 and comes back; another is
-//! stopped (SIGSTOP) for a while, which to the others is as if it were cut off; and the place of a
-//! third is taken by [one who lies](crate::liar). One of four may fail at a time, so the count goes
-//! on, no sum is given twice, and the others prove who lied.
+//! Four nodes found a group, a fifth follows, and all of them repeatedly increment one counter.
+//! Meanwhile one validator is killed with SIGKILL and restarted; another is suspended (SIGSTOP) for
+//! a while, which looks like a partition to the others; and a third is replaced by [an
+//! equivocator](crate::liar). Four validators tolerate one fault at a time, so counting continues,
+//! no value is returned twice, and the others prove who equivocated.
 //!
-//! Then all four validators are killed at once, again and again, at drawn moments. Nothing is
-//! agreed until they are back, and then the group goes on by itself with all that it had answered.
+//! Then all four validators are repeatedly killed at once, at random moments. Nothing is finalized
+//! until they restart; the group then resumes unaided, with every acknowledged increment.
 
 use std::{
     cell::{Cell, RefCell},
@@ -18,46 +18,46 @@ use futures::future::{join_all, try_join_all};
 
 use crate::{
     api::{Agreed, Api},
+    equivocator::Equivocator,
     lab::{Lab, now},
-    liar::Liar,
-    progress::while_it_moves,
+    progress::unless_stalled,
     report::float,
 };
 
 const STAGE: &str = "agree";
 
-/// How many nodes it takes: those that vote, and one that follows.
+/// The number of nodes required: the validators and one follower.
 const NODES: usize = 5;
 const VALIDATORS: usize = 4;
 
-/// How often all validators are killed at once, unless [`super::KILLS_VARIABLE`] says another
-/// number.
+/// The number of times that all validators are killed at once, unless [`super::KILLS_VARIABLE`]
+/// overrides it.
 const KILLS: usize = 3;
-/// The longest time from the first sum of a life to its end, in milliseconds.
-const LONGEST: usize = 500;
+/// The maximum time from an incarnation's first increment to its kill, in milliseconds.
+const MAX_UPTIME: usize = 500;
 
-/// The validators to which something happens. The first is the address of all others.
+/// The validators that suffer faults. Node 0 is spared, being the seed for the others.
 const KILLED: usize = 1;
-const CUT: usize = 2;
-const LYING: usize = 3;
+const SUSPENDED: usize = 2;
+const BYZANTINE: usize = 3;
 
-/// How long nothing happens, and how long the one that is cut off is away.
+/// The pause between faults, and the time for which a validator is suspended.
 const QUIET: Duration = Duration::from_millis(500);
-const AWAY: Duration = Duration::from_secs(1);
+const DOWNTIME: Duration = Duration::from_secs(1);
 
-/// How often a node is asked again.
+/// The interval for polling a node or retrying a request.
 const PAUSE: Duration = Duration::from_millis(50);
 
 const GROUP: &str = "counters";
-const NUMBER: &str = "count";
+const COUNTER: &str = "count";
 
-/// Those who count, and how far they are.
+/// The shared state of the clients that increment the counter.
 #[derive(Default)]
-struct Counting {
-    /// The nodes' interfaces; nothing for one that doesn't run.
+struct Workload {
+    /// The API client of each node; `None` while the node is down.
     nodes: RefCell<Vec<Option<Api>>>,
     sums: RefCell<Vec<u64>>,
-    /// Additions that nobody has answered: they may have been made.
+    /// The number of increments without a response, which may or may not have been applied.
     unanswered: Cell<usize>,
     is_over: Cell<bool>,
 }
@@ -71,28 +71,28 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     found(lab).await?;
     lab.report.time(STAGE, "founded by four strangers", started.elapsed());
 
-    let counting = Counting::default();
+    let load = Workload::default();
     for node in &lab.cluster.nodes()[..NODES] {
-        counting.nodes.borrow_mut().push(Some(node.api()?.clone()));
+        load.nodes.borrow_mut().push(Some(node.api()?.clone()));
     }
     let started = now();
-    let patience = lab.timeout();
-    let writing = join_all((0..NODES).map(|node| count(&counting, node)));
-    let happening = async {
-        let happened = happen(lab, &counting).await;
-        counting.is_over.set(true);
-        happened
+    let timeout = lab.timeout();
+    let writing = join_all((0..NODES).map(|node| count(&load, node)));
+    let faults = async {
+        let result = inject_faults(lab, &load).await;
+        load.is_over.set(true);
+        result
     };
-    let both = async { futures::join!(happening, writing).0 };
-    let done = || counting.sums.borrow().len();
-    match while_it_moves(patience, done, both).await {
-        Some(happened) => happened?,
-        None => bail!("the count has stood still for {patience:?}"),
+    let both = async { futures::join!(faults, writing).0 };
+    let done = || load.sums.borrow().len();
+    match unless_stalled(timeout, done, both).await {
+        Some(result) => result?,
+        None => bail!("the count has stood still for {timeout:?}"),
     }
-    report(lab, &counting, started.elapsed()).await
+    report(lab, &load, started.elapsed()).await
 }
 
-/// Four nodes join as validators, the fifth to follow.
+/// Founds the group with four validators and one follower.
 async fn found(lab: &mut Lab) -> Result<()> {
     let nodes = lab.cluster.nodes();
     let ticket = nodes[0].api()?.create_group(GROUP, VALIDATORS).await?;
@@ -100,129 +100,129 @@ async fn found(lab: &mut Lab) -> Result<()> {
         node.api()?.join_group(&ticket, at >= VALIDATORS).await?;
     }
     for node in 0..NODES {
-        agreed(lab, node, |agreed| agreed.is_voting || node >= VALIDATORS).await?;
+        wait_for(lab, node, |agreed| agreed.is_voting || node >= VALIDATORS).await?;
     }
     Ok(())
 }
 
-/// Waits until a node says of the group what is wanted.
-async fn agreed(lab: &Lab, node: usize, is_wanted: impl Fn(&Agreed) -> bool) -> Result<Agreed> {
-    super::agreed(lab, GROUP, node, is_wanted).await
+/// Waits until a node's consensus state satisfies `is_wanted`.
+async fn wait_for(lab: &Lab, node: usize, is_wanted: impl Fn(&Agreed) -> bool) -> Result<Agreed> {
+    super::wait_for(lab, GROUP, node, is_wanted).await
 }
 
-/// Adds one after the other through a node, while it runs.
-async fn count(counting: &Counting, node: usize) {
-    while !counting.is_over.get() {
-        let api = counting.nodes.borrow()[node].clone();
+/// Increments the counter in a loop through one node, pausing while the node is down.
+async fn count(load: &Workload, node: usize) {
+    while !load.is_over.get() {
+        let api = load.nodes.borrow()[node].clone();
         let Some(api) = api else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        match api.count(GROUP, NUMBER).await {
-            Ok(sum) => counting.sums.borrow_mut().push(sum),
+        match api.count(GROUP, COUNTER).await {
+            Ok(sum) => load.sums.borrow_mut().push(sum),
             Err(_) => {
-                counting.unanswered.set(counting.unanswered.get() + 1);
+                load.unanswered.set(load.unanswered.get() + 1);
                 tokio::time::sleep(PAUSE).await;
             }
         }
     }
 }
 
-/// All that happens to validators, one after the other.
-async fn happen(lab: &mut Lab, counting: &Counting) -> Result<()> {
+/// Injects the validator faults, one after another.
+async fn inject_faults(lab: &mut Lab, load: &Workload) -> Result<()> {
     tokio::time::sleep(QUIET).await;
     println!("  kill -9 of node{KILLED}");
-    kill(lab, counting, KILLED)?;
+    kill(lab, load, KILLED)?;
     tokio::time::sleep(QUIET).await;
-    restart(lab, counting, KILLED).await?;
+    restart(lab, load, KILLED).await?;
 
-    println!("  node{CUT} is stopped for {AWAY:?}");
-    lab.cluster.stop(CUT)?;
-    tokio::time::sleep(AWAY).await;
-    lab.cluster.go_on(CUT)?;
-    let height = agreed(lab, 0, |_| true).await?.height;
-    agreed(lab, CUT, |agreed| agreed.height >= height).await?;
+    println!("  node{SUSPENDED} is stopped for {DOWNTIME:?}");
+    lab.cluster.stop(SUSPENDED)?;
+    tokio::time::sleep(DOWNTIME).await;
+    lab.cluster.go_on(SUSPENDED)?;
+    let height = wait_for(lab, 0, |_| true).await?.height;
+    wait_for(lab, SUSPENDED, |agreed| agreed.height >= height).await?;
 
-    println!("  node{LYING} lies");
-    kill(lab, counting, LYING)?;
-    // It has a node of its own, which takes room.
-    Box::pin(lie(lab)).await?;
-    restart(lab, counting, LYING).await?;
+    println!("  node{BYZANTINE} lies");
+    kill(lab, load, BYZANTINE)?;
+    // Boxed because the future contains a whole node.
+    Box::pin(equivocate(lab)).await?;
+    restart(lab, load, BYZANTINE).await?;
     tokio::time::sleep(QUIET).await;
 
     let kills = super::kills(KILLS)?;
     println!("  kill -9 of all validators at once, {kills} times");
     let mut slowest = Duration::ZERO;
     for _ in 0..kills {
-        let pause = Duration::from_millis(u64::try_from(lab.draw(LONGEST))?);
+        let pause = Duration::from_millis(u64::try_from(lab.draw(MAX_UPTIME))?);
         tokio::time::sleep(pause).await;
-        slowest = slowest.max(kill_all(lab, counting).await?);
+        slowest = slowest.max(kill_all(lab, load).await?);
     }
     lab.report.measure(STAGE, "kills of all validators", float(kills), "");
     lab.report.time(STAGE, "longest until it goes on by itself", slowest);
     Ok(())
 }
 
-/// Kills all validators at once and starts them again; answers how long it took from the start to
-/// the next sum.
-async fn kill_all(lab: &mut Lab, counting: &Counting) -> Result<Duration> {
-    counting.nodes.borrow_mut()[..VALIDATORS].fill(None);
+/// Kills all validators at once and restarts them. Returns the time from the restart to the next
+/// successful increment.
+async fn kill_all(lab: &mut Lab, load: &Workload) -> Result<Duration> {
+    load.nodes.borrow_mut()[..VALIDATORS].fill(None);
     let all: Vec<usize> = (0..VALIDATORS).collect();
     lab.kill(&all)?;
     let (started, timeout) = (now(), lab.timeout());
-    // The others are told its new address.
+    // Start node 0 first: the others need its new address as their seed.
     lab.cluster.launch(&all[..1], timeout).await?;
     lab.cluster.launch(&all[1..], timeout).await?;
-    let before = counting.sums.borrow().len();
+    let before = load.sums.borrow().len();
     for node in all {
-        counting.nodes.borrow_mut()[node] = Some(lab.cluster.nodes()[node].api()?.clone());
+        load.nodes.borrow_mut()[node] = Some(lab.cluster.nodes()[node].api()?.clone());
     }
-    while counting.sums.borrow().len() == before {
+    while load.sums.borrow().len() == before {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Ok(started.elapsed())
 }
 
-fn kill(lab: &mut Lab, counting: &Counting, node: usize) -> Result<()> {
-    counting.nodes.borrow_mut()[node] = None;
+fn kill(lab: &mut Lab, load: &Workload, node: usize) -> Result<()> {
+    load.nodes.borrow_mut()[node] = None;
     lab.kill(&[node])
 }
 
-async fn restart(lab: &mut Lab, counting: &Counting, node: usize) -> Result<()> {
+async fn restart(lab: &mut Lab, load: &Workload, node: usize) -> Result<()> {
     let timeout = lab.timeout();
     lab.cluster.launch(&[node], timeout).await?;
-    agreed(lab, node, |agreed| agreed.is_voting).await?;
-    counting.nodes.borrow_mut()[node] = Some(lab.cluster.nodes()[node].api()?.clone());
+    wait_for(lab, node, |agreed| agreed.is_voting).await?;
+    load.nodes.borrow_mut()[node] = Some(lab.cluster.nodes()[node].api()?.clone());
     Ok(())
 }
 
-/// Somebody takes the place of a validator and lies until all others know.
-async fn lie(lab: &Lab) -> Result<()> {
+/// Impersonates a validator and equivocates until the group has proof of it.
+async fn equivocate(lab: &Lab) -> Result<()> {
     let (nodes, started) = (lab.cluster.nodes(), now());
     let api = nodes[0].api()?;
     let id = api.group_status(GROUP).await?.group.id;
     let validators = api.validators(GROUP).await?;
     let seed = nodes[0].addresses.first().context("the first node listens")?;
-    let (key, mesh) = (nodes[LYING].data.join("identity.key"), lab.cluster.mesh());
-    let mut liar = Liar::start(&key, mesh, seed, &id, &validators).await?;
-    while agreed(lab, 0, |_| true).await?.liars.is_empty() {
-        // Of a view that is over nobody listens to votes, and views are short.
-        let view = agreed(lab, 0, |_| true).await?.view;
-        liar.lie(view + 2).await?;
+    let (key, mesh) = (nodes[BYZANTINE].data.join("identity.key"), lab.cluster.mesh());
+    let mut equivocator = Equivocator::start(&key, mesh, seed, &id, &validators).await?;
+    while wait_for(lab, 0, |_| true).await?.liars.is_empty() {
+        // Vote ahead: views are short, and votes for past views are ignored.
+        let view = wait_for(lab, 0, |_| true).await?.view;
+        equivocator.lie(view + 2).await?;
         if started.elapsed() > lab.timeout() {
             bail!("nobody has found out who lies, after {:?}", lab.timeout());
         }
         tokio::time::sleep(PAUSE).await;
     }
-    liar.stop().await;
+    equivocator.stop().await;
     Ok(())
 }
 
-/// What a node has counted. One that came back last may still look for the others, and says so.
-async fn counted(lab: &Lab, node: usize) -> Result<u64> {
+/// Reads the counter on a node. Retries, since a just-restarted node fails until it reconnects.
+async fn read_counter(lab: &Lab, node: usize) -> Result<u64> {
     let (started, api) = (now(), lab.cluster.nodes()[node].api()?);
     loop {
-        match api.counted(GROUP, NUMBER).await {
+        match api.counted(GROUP, COUNTER).await {
             Err(error) if started.elapsed() > lab.timeout() => return Err(error),
             Err(_) => tokio::time::sleep(PAUSE).await,
             counted => return counted,
@@ -230,34 +230,34 @@ async fn counted(lab: &Lab, node: usize) -> Result<u64> {
     }
 }
 
-async fn report(lab: &mut Lab, counting: &Counting, took: Duration) -> Result<()> {
-    let sums = counting.sums.take();
+async fn report(lab: &mut Lab, load: &Workload, took: Duration) -> Result<()> {
+    let sums = load.sums.take();
     let different: BTreeSet<u64> = sums.iter().copied().collect();
-    let unanswered = counting.unanswered.get();
+    let unanswered = load.unanswered.get();
     lab.report.measure(STAGE, "added", float(sums.len()), "");
     let rate = float(sums.len()) / took.as_secs_f64().max(0.001);
     lab.report.measure(STAGE, "rate, with all that happened", rate, "additions/s");
     lab.report.measure(STAGE, "without an answer", float(unanswered), "");
     lab.report.none(STAGE, "sums given twice", sums.len() - different.len());
 
-    let totals = try_join_all((0..NODES).map(|node| counted(lab, node))).await?;
+    let totals = try_join_all((0..NODES).map(|node| read_counter(lab, node))).await?;
     let total = usize::try_from(totals[0])?;
     let others = totals.iter().filter(|other| **other != totals[0]).count();
     lab.report.measure(STAGE, "counted", float(total), "");
     lab.report.none(STAGE, "nodes that count otherwise", others);
-    // What nobody has answered was added or not; all else is exact.
+    // Unanswered increments may or may not have been applied; all others must match exactly.
     let unknown = total.saturating_sub(different.len());
     lab.report.none(STAGE, "counted too much", unknown.saturating_sub(unanswered));
     lab.report.none(STAGE, "added and not counted", different.len().saturating_sub(total));
 
-    let height = agreed(lab, 0, |_| true).await?.height;
+    let height = wait_for(lab, 0, |_| true).await?.height;
     let (mut proved, mut wronged, mut roots) = (0, 0, BTreeSet::new());
-    let liar = lab.cluster.nodes()[LYING].peer.clone();
+    let equivocator = lab.cluster.nodes()[BYZANTINE].peer.clone();
     for node in 0..NODES {
-        let found = agreed(lab, node, |agreed| agreed.height >= height).await?;
+        let found = wait_for(lab, node, |agreed| agreed.height >= height).await?;
         roots.insert((found.height, found.root));
-        proved += usize::from(found.liars.iter().any(|it| it.peer == liar));
-        wronged += found.liars.iter().filter(|it| it.peer != liar).count();
+        proved += usize::from(found.liars.iter().any(|it| it.peer == equivocator));
+        wronged += found.liars.iter().filter(|it| it.peer != equivocator).count();
     }
     let heights: BTreeSet<u64> = roots.iter().map(|(height, _)| *height).collect();
     lab.report.none(STAGE, "forks", roots.len() - heights.len());

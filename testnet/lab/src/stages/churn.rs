@@ -1,6 +1,6 @@
-//! A fifth of the nodes, drawn by the seed, is killed with -9 all at once and started again, three
-//! times: the others may have noticed by then, or not yet. Once the roster has settled, what is
-//! published reaches everyone.
+//! Three times, a seeded random fifth of the nodes is killed at once with SIGKILL and restarted,
+//! before or after the others notice. Once the roster has converged, published messages reach every
+//! node.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::{
 const STAGE: &str = "churn";
 
 const ROUNDS: usize = 3;
-/// Longest time that the dead stay dead, in milliseconds; about what others need to notice.
-const MAX_AWAY: usize = 10_000;
+/// The maximum downtime in milliseconds, roughly the time that failure detection takes.
+const MAX_DOWNTIME: usize = 10_000;
 /// Lines per node.
 const LINES: usize = 20;
 
@@ -25,10 +25,10 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     for round in 1..=ROUNDS {
         let fifth = (lab.nodes() / 5).max(1);
         let victims = lab.draw_nodes(fifth);
-        let away = Duration::from_millis(u64::try_from(lab.draw(MAX_AWAY))?);
-        println!("  kill -9 of {victims:?}, away for {away:?}");
+        let downtime = Duration::from_millis(u64::try_from(lab.draw(MAX_DOWNTIME))?);
+        println!("  kill -9 of {victims:?}, away for {downtime:?}");
         lab.kill(&victims)?;
-        tokio::time::sleep(away).await;
+        tokio::time::sleep(downtime).await;
         let started = now();
         let timeout = lab.timeout();
         lab.cluster.launch(&victims, timeout).await?;

@@ -1,6 +1,6 @@
-//! Nodes serve a site from their caches. All clients come at once, and the origin is asked for each
-//! page once. What is purged is fetched anew by whichever edge is asked. When the origin is down,
-//! what is stale stands in; when an edge is killed, the others go on.
+//! Nodes serve a site from their caches. All clients arrive at once, yet the origin gets one
+//! request per page. Purged pages are refetched by whichever edge gets the request. Stale pages are
+//! served while the origin is down, and the remaining edges keep serving when one is killed.
 
 use std::{
     collections::BTreeMap,
@@ -21,50 +21,52 @@ use crate::{
 
 const STAGE: &str = "edge";
 
-/// Nodes that serve the site.
+/// The number of nodes that serve the site.
 const EDGES: usize = 3;
-/// Pages of it, the last of which is large.
+/// The number of pages. The last one is large.
 const PAGES: usize = 40;
-/// Clients of each edge, each of which wants all pages.
+/// The number of clients per edge. Each requests all pages.
 const CLIENTS: usize = 5;
-/// How long pages are fresh, in seconds: until the origin is down, and not for much longer.
-const FRESH: u64 = 12;
+/// The pages' max-age in seconds, chosen to expire shortly after the origin goes down.
+const MAX_AGE: u64 = 12;
 
-/// How often each page was asked for.
-type Asked = Arc<Mutex<BTreeMap<String, usize>>>;
+/// The number of requests for each page.
+type RequestCounts = Arc<Mutex<BTreeMap<String, usize>>>;
 
-/// A web server in this process, until it is dropped.
+/// An in-process web server that runs until it is dropped.
 struct Origin {
     url: String,
-    asked: Asked,
+    requests: RequestCounts,
     _server: JoinSet<()>,
 }
 
 impl Origin {
     async fn start() -> Result<Self> {
-        let (listener, asked) = (TcpListener::bind("127.0.0.1:0").await?, Asked::default());
-        let (url, counted) = (format!("http://{}", listener.local_addr()?), asked.clone());
+        let (listener, requests) =
+            (TcpListener::bind("127.0.0.1:0").await?, RequestCounts::default());
+        let (url, counted) = (format!("http://{}", listener.local_addr()?), requests.clone());
         let answer = move |uri: Uri| async move {
             let mut counted = counted.lock().unwrap_or_else(PoisonError::into_inner);
             *counted.entry(uri.path().to_owned()).or_default() += 1;
-            ([("cache-control", format!("max-age={FRESH}"))], page(uri.path()))
+            ([("cache-control", format!("max-age={MAX_AGE}"))], page(uri.path()))
         };
         let mut server = JoinSet::new();
         server.spawn(async move {
-            // It ends with the stage.
+            // The server stops with the stage.
             let _ = axum::serve(listener, Router::new().fallback(answer)).await;
         });
-        Ok(Self { url, asked, _server: server })
+        Ok(Self { url, requests, _server: server })
     }
 
-    /// How often pages were asked for since the last call, and the most for one of them.
-    fn asked(&self) -> (usize, usize) {
-        let asked = std::mem::take(&mut *self.asked.lock().unwrap_or_else(PoisonError::into_inner));
-        (asked.values().sum(), asked.values().copied().max().unwrap_or_default())
+    /// Returns the number of requests since the last call, and the maximum for any one page.
+    fn take_counts(&self) -> (usize, usize) {
+        let requests =
+            std::mem::take(&mut *self.requests.lock().unwrap_or_else(PoisonError::into_inner));
+        (requests.values().sum(), requests.values().copied().max().unwrap_or_default())
     }
 }
 
-/// What is at a path: between some bytes and a megabyte.
+/// Returns the content of a page: between a few bytes and a megabyte.
 fn page(path: &str) -> String {
     let is_large = path.ends_with(&format!("/{}", PAGES - 1));
     format!("{path}\n").repeat(if is_large { 120_000 } else { path.len() * 10 })
@@ -77,30 +79,36 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let started = now();
 
     let wrong = visit(&edges).await?;
-    let (asked, most) = origin.asked();
+    let (requests, most) = origin.take_counts();
     lab.report.time(STAGE, "all pages for all clients at once", started.elapsed());
     lab.report.none(STAGE, "wrong pages", wrong);
-    lab.report.check(STAGE, "requests to the origin", float(asked), "", asked == PAGES);
+    lab.report.check(STAGE, "requests to the origin", float(requests), "", requests == PAGES);
     lab.report.check(STAGE, "the most for one page", float(most), "", most == 1);
     let wrong = visit(&edges).await?;
     lab.report.none(STAGE, "wrong pages, again", wrong);
-    lab.report.none(STAGE, "requests to the origin, again", origin.asked().0);
+    lab.report.none(STAGE, "requests to the origin, again", origin.take_counts().0);
 
     let purged = lab.cluster.nodes()[nodes[0]].api()?.purge("/1").await?;
     let is_done = (purged.edges, purged.done) == (edges.len(), edges.len());
     lab.report.check(STAGE, "edges that have purged", float(purged.done), "", is_done);
-    let meant = (0..PAGES).filter(|page| page.to_string().starts_with('1')).count();
+    let matching = (0..PAGES).filter(|page| page.to_string().starts_with('1')).count();
     let wrong = visit(&edges).await?;
-    let (asked, _) = origin.asked();
+    let (requests, _) = origin.take_counts();
     lab.report.none(STAGE, "wrong pages, purged", wrong);
-    lab.report.check(STAGE, "requests for what was purged", float(asked), "", asked == meant);
+    lab.report.check(
+        STAGE,
+        "requests for what was purged",
+        float(requests),
+        "",
+        requests == matching,
+    );
 
     miss_a_purge(lab, &nodes, &edges).await?;
     let wrong = visit(&edges).await?;
     lab.report.none(STAGE, "wrong pages, all have purged", wrong);
 
     drop(origin);
-    tokio::time::sleep(Duration::from_secs(FRESH).saturating_sub(started.elapsed())).await;
+    tokio::time::sleep(Duration::from_secs(MAX_AGE).saturating_sub(started.elapsed())).await;
     let wrong = visit(&edges).await?;
     lab.report.none(STAGE, "wrong pages, without the origin", wrong);
     lab.kill(&nodes[..1])?;
@@ -111,20 +119,23 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     form::wait(lab).await.map(drop)
 }
 
-/// Purges while an edge hears nothing: it does so once it hears again.
+/// Purges while an edge is suspended, and checks that the edge purges too once it resumes.
 async fn miss_a_purge(lab: &mut Lab, nodes: &[usize], edges: &[String]) -> Result<()> {
     let (Some(away), Some(url)) = (nodes.last(), edges.last()) else { return Ok(()) };
     lab.cluster.stop(*away)?;
     let purged = lab.cluster.nodes()[nodes[0]].api()?.purge("/3").await?;
     lab.cluster.go_on(*away)?;
-    let is_told = purged.done == edges.len() - 1;
-    lab.report.check(STAGE, "edges that purge, one away", float(purged.done), "", is_told);
+    let is_done = purged.done == edges.len() - 1;
+    lab.report.check(STAGE, "edges that purge, one away", float(purged.done), "", is_done);
     let (started, timeout, http) = (now(), lab.timeout(), crate::api::Api::client()?);
     loop {
         let answer = http.get(format!("{url}/35")).send().await?;
-        let told = answer.headers().get_all("cache-status").iter().next_back();
-        // It has nothing under the address any more.
-        if told.and_then(|told| told.to_str().ok()).is_some_and(|told| told.contains("uri-miss")) {
+        let status = answer.headers().get_all("cache-status").iter().next_back();
+        // `uri-miss` means that the edge no longer has the page cached.
+        if status
+            .and_then(|status| status.to_str().ok())
+            .is_some_and(|status| status.contains("uri-miss"))
+        {
             lab.report.time(STAGE, "until it has purged, too", started.elapsed());
             return Ok(());
         }
@@ -133,7 +144,7 @@ async fn miss_a_purge(lab: &mut Lab, nodes: &[usize], edges: &[String]) -> Resul
     }
 }
 
-/// Has nodes serve the site: the first founds it, and the others take part. Where each serves it.
+/// Creates the site on the first node and has the others join. Returns each edge's URL.
 async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String>> {
     let (first, others) = nodes.split_first().context("there are nodes")?;
     let listen = ("AETHER_CDN__LISTEN", "127.0.0.1:0".to_owned());
@@ -158,8 +169,8 @@ async fn open(lab: &mut Lab, nodes: &[usize], origin: &str) -> Result<Vec<String
         };
         urls.push(site.url);
     }
-    // From then on all know the same of the site, and each has a connection to each: those that
-    // were just restarted may be looked for where they were before.
+    // Once a purge reaches every edge, all agree on the site and are fully connected. Until then,
+    // just-restarted edges may still be dialed at their old addresses.
     for node in nodes {
         let api = lab.cluster.nodes()[*node].api()?;
         while api.purge("/").await?.done < nodes.len() {
@@ -177,7 +188,7 @@ async fn restart(lab: &mut Lab, node: usize, settings: &[(&str, String)]) -> Res
     form::wait(lab).await.map(drop)
 }
 
-/// Has clients of all edges get all pages, each in an order of its own: how many were wrong.
+/// Has clients of all edges fetch all pages, each in its own order. Returns how many were wrong.
 async fn visit(edges: &[String]) -> Result<usize> {
     let http = crate::api::Api::client()?;
     let client = async |number: usize| {

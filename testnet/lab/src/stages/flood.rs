@@ -1,13 +1,13 @@
-//! A stranger floods one node, in turns, with all that a peer may begin and needn't end. Its memory
-//! stays under a limit such as an operator would set; meanwhile the others are served, some of them
-//! by way of that node, and afterwards a new node joins through it.
+//! A malicious peer floods one node with each kind of exchange that a peer can start and leave
+//! unfinished. The node's memory stays below a limit that an operator might set. Meanwhile honest
+//! nodes are served, some through that node, and afterwards a new node joins through it.
 //!
-//! What the limit does, and what it doesn't: above `network.max_memory` a node makes and accepts no
-//! connection, and it makes QUIC's windows small enough for so many connections. What it has
-//! accepted is held by the bounds of each connection, and of each protocol over all of them, which
-//! know nothing of the limit; and memory that has been freed isn't all given back to the system. So
-//! the limit is no promise whatever an attacker does and for however long: this stage shows what
-//! seconds of each attack come to. `AETHER_FLOOD_SECONDS` makes each turn last longer.
+//! The limit is not a hard cap. Above `network.max_memory` a node neither dials nor accepts
+//! connections, and it sizes QUIC's windows to fit the number of connections. Accepted connections
+//! are constrained only by per-connection bounds and by each protocol's global bounds, which are
+//! independent of the limit; and not all freed memory is returned to the OS. So the limit is no
+//! guarantee against every attack of any duration: this stage shows the cost of a few seconds of
+//! each. `AETHER_FLOOD_SECONDS` lengthens each attack.
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result, bail};
 use super::{form, serve};
 use crate::{
     api::{Api, CallError},
-    flood::{Flood, Target, Turn},
+    flood::{Attack, Flood, Target},
     lab::{Lab, now},
     memory,
     report::{float, percentile},
@@ -30,57 +30,56 @@ use crate::{
 
 const STAGE: &str = "flood";
 
-/// The node that is flooded: not the first, whose address the others have been told.
+/// The node to flood. It isn't node 0, which is the seed for the others.
 const VICTIM: usize = 1;
 
-/// The workers, of which the second is flooded.
+/// The workers' names. The second worker is flooded.
 const WORKERS: [&str; 2] = ["w0", "w1"];
 
 const MIB: usize = 1024 * 1024;
 
-/// What the node may have in memory, in MiB. It takes about 35 when it is idle, and 230 in the
-/// worst turn.
+/// The node's memory limit, in MiB. It uses about 35 when idle, and 230 under the worst attack.
 const LIMIT: usize = 320;
 
-/// Connections that the node takes.
+/// The node's connection limit.
 const CONNECTIONS: usize = 64;
 
-/// Bytes of the blob that is asked for.
+/// The size of the blob that the flooder requests, in bytes.
 const BLOB: usize = 16 * MIB;
 
-/// How long a turn takes, unless [`SECONDS`] says otherwise.
-const TURN: Duration = Duration::from_millis(2500);
+/// The duration of each attack, unless [`SECONDS`] overrides it.
+const ATTACK_TIME: Duration = Duration::from_millis(2500);
 
-/// The variable that makes each turn last so many seconds.
+/// The environment variable that sets the duration of each attack, in seconds.
 const SECONDS: &str = "AETHER_FLOOD_SECONDS";
 
-/// What a call and a message have time for.
+/// The deadline for each call and message.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Between two calls, two messages, and two looks at the node.
+/// The interval between calls, between messages, and between polls of the node.
 const PAUSE: Duration = Duration::from_millis(50);
 
-const TURNS: [(Turn, &str); 8] = [
-    (Turn::Handshakes, "half-open handshakes"),
-    (Turn::Connections, "connections"),
-    (Turn::Streams, "streams"),
-    (Turn::Answers, "unread answers"),
-    (Turn::Windows, "filled windows"),
-    (Turn::Frames, "unfinished frames"),
-    (Turn::Blobs, "unread blobs"),
-    (Turn::Bodies(serve::SERVICE), "unfinished bodies"),
+const ATTACKS: [(Attack, &str); 8] = [
+    (Attack::Handshakes, "half-open handshakes"),
+    (Attack::Connections, "connections"),
+    (Attack::Streams, "streams"),
+    (Attack::Answers, "unread answers"),
+    (Attack::Windows, "filled windows"),
+    (Attack::Frames, "unfinished frames"),
+    (Attack::Blobs, "unread blobs"),
+    (Attack::Bodies(serve::SERVICE), "unfinished bodies"),
 ];
 
-/// How honest nodes fared.
+/// The results of honest traffic during the flood.
 #[derive(Debug, Default)]
-struct Honest {
+struct HonestStats {
     calls: Vec<Duration>,
     failed: Vec<String>,
     messages: Vec<Duration>,
     late: usize,
 }
 
-/// Who is flooded, and the process that it is.
+/// A flood target and its process id.
 struct Victim {
     target: Target,
     pid: u32,
@@ -100,12 +99,12 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     lab.report.measure(STAGE, "limit of connections", float(CONNECTIONS), "");
     lab.report.measure(STAGE, "memory before", mib(memory::resident(pid)?), "MiB");
 
-    let mut honest = Honest::default();
+    let mut honest = HonestStats::default();
     let mut most = 0;
-    for (turn, name) in TURNS {
-        let is_bodies = matches!(turn, Turn::Bodies(_));
+    for (attack, name) in ATTACKS {
+        let is_bodies = matches!(attack, Attack::Bodies(_));
         let victim = &victims[usize::from(is_bodies)];
-        most = most.max(take(lab, turn, name, victim, &mut honest).await?);
+        most = most.max(run_attack(lab, attack, name, victim, &mut honest).await?);
         lab.cluster.check()?;
     }
     let fits = most <= CONNECTIONS;
@@ -116,7 +115,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     restart(lab, &[]).await
 }
 
-/// Starts the node that is flooded anew, with these settings.
+/// Restarts the victim with these settings.
 async fn restart(lab: &mut Lab, settings: &[(&str, String)]) -> Result<()> {
     lab.kill(&[VICTIM])?;
     lab.cluster.configure(VICTIM, settings);
@@ -125,8 +124,7 @@ async fn restart(lab: &mut Lab, settings: &[(&str, String)]) -> Result<()> {
     form::wait(lab).await.map(drop)
 }
 
-/// Starts workers, adds a blob, and finds out where those are that will be flooded: the node, and
-/// a worker.
+/// Starts the workers, adds a blob, and returns the two flood targets: the node and a worker.
 async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     let node = &lab.cluster.nodes()[VICTIM];
     let api = node.api()?.clone();
@@ -156,7 +154,7 @@ async fn prepare(lab: &mut Lab, workers: &mut Workers) -> Result<[Victim; 2]> {
     Ok([victim(addresses, node_pid)?, victim(worker, worker_pid)?])
 }
 
-/// Where a peer is, once the node knows.
+/// Waits until the node knows a peer's addresses, and returns them.
 async fn addresses_of(api: &Api, peer: &str, timeout: Duration) -> Result<Vec<String>> {
     let started = now();
     loop {
@@ -169,18 +167,18 @@ async fn addresses_of(api: &Api, peer: &str, timeout: Duration) -> Result<Vec<St
     }
 }
 
-/// Lets the flooder have a turn while the others go on. How many connections the node had at most.
-async fn take(
+/// Runs one attack alongside honest traffic. Returns the node's peak number of connections.
+async fn run_attack(
     lab: &mut Lab,
-    turn: Turn,
+    attack: Attack,
     name: &str,
     victim: &Victim,
-    honest: &mut Honest,
+    honest: &mut HonestStats,
 ) -> Result<usize> {
     let is_forgotten = memory::forget_peak(victim.pid);
-    let flood = Flood::start(turn, victim.target.clone())?;
-    let (most, seen) = go_on(lab, victim.pid, length()?, honest).await?;
-    // Where the peak can't be begun anew it is that of all turns until now.
+    let flood = Flood::start(attack, victim.target.clone())?;
+    let (most, seen) = honest_load(lab, victim.pid, attack_time()?, honest).await?;
+    // If the kernel's peak can't be reset, it includes earlier attacks: use the sampled one.
     let peak = if is_forgotten { memory::peak(victim.pid)? } else { seen };
     let tally = flood.tally();
     let (connections, streams) = (&tally.connections, &tally.streams);
@@ -194,9 +192,9 @@ async fn take(
         count("streams tried", streams.tried());
         count("streams held", streams.most());
     }
-    let said = tally.said.load(Ordering::Relaxed);
-    if said > 0 {
-        report.measure(STAGE, &format!("said, {name}"), float(said) / float(MIB), "MiB");
+    let sent = tally.said.load(Ordering::Relaxed);
+    if sent > 0 {
+        report.measure(STAGE, &format!("said, {name}"), float(sent) / float(MIB), "MiB");
     }
     let fits = peak <= (LIMIT * MIB) as u64;
     report.check(STAGE, &format!("peak of memory, {name}"), mib(peak), "MiB", fits);
@@ -204,36 +202,36 @@ async fn take(
     Ok(most)
 }
 
-/// How long a turn takes.
-fn length() -> Result<Duration> {
-    let Ok(seconds) = std::env::var(SECONDS) else { return Ok(TURN) };
+/// Returns the duration of each attack.
+fn attack_time() -> Result<Duration> {
+    let Ok(seconds) = std::env::var(SECONDS) else { return Ok(ATTACK_TIME) };
     let seconds = seconds.parse().with_context(|| format!("{SECONDS} is a number of seconds"))?;
     Ok(Duration::from_secs(seconds))
 }
 
-/// Calls and publishes for a turn's time, and watches the node: how many connections it had at
-/// most, and bytes in memory.
-async fn go_on(
+/// Makes calls and publishes for the duration of an attack, while monitoring the victim. Returns
+/// the peak number of connections and the peak resident bytes.
+async fn honest_load(
     lab: &mut Lab,
     pid: u32,
-    turn: Duration,
-    honest: &mut Honest,
+    attack: Duration,
+    honest: &mut HonestStats,
 ) -> Result<(usize, u64)> {
     let apis: Vec<Api> =
         lab.cluster.nodes().iter().map(|node| Ok(node.api()?.clone())).collect::<Result<_>>()?;
     let started = now();
-    let goes_on = || started.elapsed() < turn;
+    let is_running = || started.elapsed() < attack;
     let state = RefCell::new(honest);
     let (connections, resident) = (Cell::new(0), Cell::new(0));
     let calls = async {
         for number in (0..apis.len()).cycle() {
-            if !goes_on() {
+            if !is_running() {
                 break;
             }
-            let asked = now();
+            let sent_at = now();
             let answer = apis[number].call(serve::SERVICE, "count", 100, DEADLINE).await;
             match answer {
-                Ok(_) => state.borrow_mut().calls.push(asked.elapsed()),
+                Ok(_) => state.borrow_mut().calls.push(sent_at.elapsed()),
                 Err(CallError(error)) => state.borrow_mut().failed.push(error),
             }
             tokio::time::sleep(PAUSE).await;
@@ -242,7 +240,7 @@ async fn go_on(
     };
     let messages = async {
         for author in (0..apis.len()).cycle() {
-            if !goes_on() {
+            if !is_running() {
                 break;
             }
             let took = lab.time_one(author).await?;
@@ -254,7 +252,7 @@ async fn go_on(
         anyhow::Ok(())
     };
     let watch = async {
-        while goes_on() {
+        while is_running() {
             connections.set(connections.get().max(apis[VICTIM].status().await?.connections));
             resident.set(resident.get().max(memory::resident(pid)?));
             tokio::time::sleep(PAUSE).await;
@@ -265,9 +263,9 @@ async fn go_on(
     Ok((connections.get(), resident.get()))
 }
 
-fn report(lab: &mut Lab, honest: &Honest) {
+fn report(lab: &mut Lab, honest: &HonestStats) {
     let report = &mut lab.report;
-    let Honest { calls, failed, messages, late } = honest;
+    let HonestStats { calls, failed, messages, late } = honest;
     let any = !calls.is_empty() && !messages.is_empty();
     report.check(STAGE, "calls answered meanwhile", float(calls.len()), "", any);
     report.none(STAGE, "calls failed", failed.len());
@@ -283,7 +281,7 @@ fn report(lab: &mut Lab, honest: &Honest) {
     }
 }
 
-/// Waits until the node has let go of the flooder, and lets a new node join through it.
+/// Waits until the node has dropped the flooder's connections, then joins a new node through it.
 async fn recover(lab: &mut Lab, workers: &mut Workers, pid: u32) -> Result<()> {
     let (started, timeout) = (now(), lab.timeout());
     let honest = lab.nodes() + WORKERS.len() - 1;

@@ -1,5 +1,5 @@
-//! All nodes find each other, having been told one address: every one lists every other as a
-//! member, and gossip can go from each to each.
+//! All nodes discover each other from one seed address: each lists every other as a member, and the
+//! gossip graph is connected.
 
 use anyhow::Result;
 
@@ -11,17 +11,17 @@ use crate::{
 const STAGE: &str = "form";
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
-    let begun = now();
+    let started = now();
     lab.wait_for_members().await?;
-    lab.report.time(STAGE, "every node lists every other", begun.elapsed());
-    let begun = now();
+    lab.report.time(STAGE, "every node lists every other", started.elapsed());
+    let started = now();
     let edges = lab.wait_for_gossip().await?;
-    lab.report.time(STAGE, "gossip graph connected", begun.elapsed());
+    lab.report.time(STAGE, "gossip graph connected", started.elapsed());
     lab.report.measure(STAGE, "edges of the gossip graph", float(edges), "");
     Ok(())
 }
 
-/// The same without the report: how every other stage begins, and ends what it broke.
+/// Waits for the mesh to form, without reporting. Runs before other stages and after faults.
 pub(super) async fn wait(lab: &mut Lab) -> Result<usize> {
     lab.wait_for_members().await?;
     lab.wait_for_gossip().await

@@ -1,6 +1,6 @@
-//! A node is killed with -9 again and again while it is written to, at drawn moments, and some
-//! times while it starts. It opens by itself each time, with all that it had acknowledged. No other
-//! node has what it holds, so nothing comes back from elsewhere.
+//! A node is repeatedly killed with SIGKILL at random moments during writes, and sometimes during
+//! startup. Each time it recovers unaided, with every acknowledged write. No other node has its
+//! data, so nothing can be restored by replication.
 
 use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
@@ -16,22 +16,22 @@ use crate::{
 
 const STAGE: &str = "kills";
 
-/// How often it is killed, unless [`super::KILLS_VARIABLE`] says another number.
+/// The number of kills, unless [`super::KILLS_VARIABLE`] overrides it.
 const KILLS: usize = 5;
 
-/// The longest time from the first write of a life to its end, in milliseconds.
-const LONGEST: usize = 800;
-/// Each so manieth life ends while the node starts, within so many milliseconds.
-const EARLY: usize = 4;
-const EARLIEST: usize = 300;
+/// The maximum time from an incarnation's first write to its kill, in milliseconds.
+const MAX_UPTIME: usize = 800;
+/// Every how many rounds the node is also killed during startup, and within how many milliseconds.
+const EARLY_KILL_EVERY: usize = 4;
+const EARLY_KILL_WITHIN: usize = 300;
 
-/// How many write to the map at once, and how many keys each puts at a time.
+/// The number of concurrent map writers, and the number of keys per batch.
 const WRITERS: usize = 4;
 const BATCH: usize = 5;
 
 const DOCUMENT: &str = "diary";
 
-/// What one life of the node has acknowledged.
+/// The writes that one incarnation of the node acknowledged.
 #[derive(Default)]
 struct Acknowledged {
     /// Batches of keys, by their writer and number.
@@ -42,18 +42,19 @@ struct Acknowledged {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let kills = super::kills(KILLS)?;
-    // The first is the address of all others.
+    // Spare node 0, which is the seed for the others.
     let victim = lab.nodes() - 1;
     let (space, _) = api(lab, victim)?.create_space("kills").await?;
     println!("  kill -9 of {}, {kills} times", lab.cluster.nodes()[victim].name);
     let (mut lines, mut slowest) = (Vec::new(), Duration::ZERO);
     let (mut batches, mut lost, mut torn) = (0, 0, 0);
-    for life in 0..kills {
-        let time = Duration::from_millis(u64::try_from(lab.draw(LONGEST))?);
+    for incarnation in 0..kills {
+        let time = Duration::from_millis(u64::try_from(lab.draw(MAX_UPTIME))?);
         let written =
-            write_for(&api(lab, victim)?, &space, life, time, || lab.kill(&[victim])).await?;
-        if life % EARLY == EARLY - 1 {
-            let time = Duration::from_millis(u64::try_from(lab.draw(EARLIEST))?);
+            write_for(&api(lab, victim)?, &space, incarnation, time, || lab.kill(&[victim]))
+                .await?;
+        if incarnation % EARLY_KILL_EVERY == EARLY_KILL_EVERY - 1 {
+            let time = Duration::from_millis(u64::try_from(lab.draw(EARLY_KILL_WITHIN))?);
             lab.cluster.launch_briefly(victim, time).await?;
         }
         let started = now();
@@ -63,9 +64,9 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
 
         batches += written.batches.len();
         lines.extend(written.lines);
-        let found = read_all(&api(lab, victim)?, &space, life).await?;
+        let found = read_all(&api(lab, victim)?, &space, incarnation).await?;
         lost += missing(&written.batches, &found);
-        // A batch that wasn't acknowledged is there, or isn't.
+        // Even an unacknowledged batch must be either complete or absent.
         torn += found.values().filter(|keys| **keys != BATCH).count();
     }
     let text = api(lab, victim)?.document(&space, DOCUMENT).await?.content.text;
@@ -87,15 +88,15 @@ fn api(lab: &Lab, node: usize) -> Result<Api> {
     lab.cluster.nodes()[node].api().cloned()
 }
 
-fn map(life: usize) -> String {
-    format!("life{life}")
+fn map(incarnation: usize) -> String {
+    format!("life{incarnation}")
 }
 
-/// Writes until the node is killed, which is after some time.
+/// Writes until the node is killed, which happens after `time`.
 async fn write_for(
     api: &Api,
     space: &str,
-    life: usize,
+    incarnation: usize,
     time: Duration,
     kill: impl FnOnce() -> Result<()>,
 ) -> Result<Acknowledged> {
@@ -107,8 +108,8 @@ async fn write_for(
                 let key = |at: usize| format!("w{writer}-{number:05}-{at}");
                 let keys: BTreeMap<String, Value> =
                     (0..BATCH).map(|at| (key(at), json!(number))).collect();
-                // It fails when the node is dead.
-                if api.put_all(space, &map(life), &json!(keys)).await.is_err() {
+                // The write fails once the node is dead.
+                if api.put_all(space, &map(incarnation), &json!(keys)).await.is_err() {
                     return;
                 }
                 all.borrow_mut().batches.push((writer, number));
@@ -117,7 +118,7 @@ async fn write_for(
     };
     let type_lines = async {
         for number in 0.. {
-            let line = format!("life {life}, line {number}");
+            let line = format!("life {incarnation}, line {number}");
             if api.insert_text(space, DOCUMENT, 0, &format!("{line}\n")).await.is_err() {
                 return;
             }
@@ -133,11 +134,15 @@ async fn write_for(
     Ok(all.into_inner())
 }
 
-/// How many keys there are of each batch of a life.
-async fn read_all(api: &Api, space: &str, life: usize) -> Result<BTreeMap<(usize, usize), usize>> {
+/// Returns the number of keys present from each batch of an incarnation.
+async fn read_all(
+    api: &Api,
+    space: &str,
+    incarnation: usize,
+) -> Result<BTreeMap<(usize, usize), usize>> {
     let (mut all, mut after) = (BTreeMap::new(), None::<String>);
     loop {
-        let page = api.map_page(space, &map(life), after.as_deref()).await?;
+        let page = api.map_page(space, &map(incarnation), after.as_deref()).await?;
         for entry in page.entries {
             *all.entry(batch_of(&entry.key)?).or_default() += 1;
         }
@@ -148,7 +153,7 @@ async fn read_all(api: &Api, space: &str, life: usize) -> Result<BTreeMap<(usize
     }
 }
 
-/// The writer and the number of the batch that a key is of.
+/// Parses a key into its writer and batch number.
 fn batch_of(key: &str) -> Result<(usize, usize)> {
     let mut parts = key.strip_prefix('w').unwrap_or_default().split('-');
     let mut next = || parts.next().and_then(|part| part.parse().ok());

@@ -1,6 +1,6 @@
-//! All nodes write to one map at once, each its own keys, and of a hundredth of them two the same.
-//! In the middle of it one is killed with -9, and started again. What was acknowledged is there on
-//! all nodes in the end, and all of them hold and show the same.
+//! All nodes write their own keys to one map concurrently; one key in a hundred is written by two
+//! nodes. Midway, one node is killed with SIGKILL and restarted. In the end every acknowledged
+//! write is on all nodes, and all have the same entries and state.
 
 use std::{cell::Cell, collections::BTreeMap, time::Duration};
 
@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
-use super::accident::{self, Writer};
+use super::crash::{self, Writer};
 use crate::{
     api::Api,
     lab::{Lab, now},
@@ -17,20 +17,20 @@ use crate::{
 
 const STAGE: &str = "maps";
 
-/// How many keys there are, unless [`KEYS_VARIABLE`] says another number.
+/// The number of keys, unless [`KEYS_VARIABLE`] overrides it.
 const KEYS: usize = 20_000;
 const KEYS_VARIABLE: &str = "AETHER_MAPS_KEYS";
 
-/// Keys that are written at once.
+/// The number of keys per batch.
 const BATCH: usize = 250;
 
-/// Of so many keys one is written by two nodes.
+/// One in this many keys is written by two nodes.
 const SHARED: usize = 100;
 
 const MAP: &str = "keys";
 
-/// What nodes write, and how far they are.
-struct Writing {
+/// The writers' parameters and progress.
+struct Workload {
     space: String,
     keys: usize,
     nodes: usize,
@@ -48,27 +48,27 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
         node.api()?.join_space(&ticket).await?;
     }
     let (acknowledged, retried) = (Cell::new(0), Cell::new(0));
-    let writing = Writing { space, keys, nodes: lab.nodes(), acknowledged, retried };
+    let load = Workload { space, keys, nodes: lab.nodes(), acknowledged, retried };
 
     let started = now();
-    let done = || writing.acknowledged.get();
-    accident::amid(lab, |writer| write(&writing, writer), done, writing.keys).await?;
+    let done = || load.acknowledged.get();
+    crash::run_writers(lab, |writer| write(&load, writer), done, load.keys).await?;
     let took = started.elapsed();
-    let written = writing.acknowledged.get();
+    let written = load.acknowledged.get();
     lab.report.measure(STAGE, "keys", float(keys), "");
     lab.report.measure(STAGE, "writes acknowledged", float(written), "");
     let rate = float(written) / took.as_secs_f64().max(0.001);
     lab.report.measure(STAGE, "rate, a kill in between", rate, "keys/s");
-    lab.report.measure(STAGE, "batches tried again", float(writing.retried.get()), "");
+    lab.report.measure(STAGE, "batches tried again", float(load.retried.get()), "");
 
     let ended = now();
-    let forked = wait_until_equal(lab, &writing.space).await?;
+    let forked = wait_until_equal(lab, &load.space).await?;
     lab.report.time(STAGE, "all hold and show the same after", ended.elapsed());
     lab.report.none(STAGE, "forked feeds", forked);
-    compare(lab, &writing).await
+    compare(lab, &load).await
 }
 
-impl Writing {
+impl Workload {
     fn key(number: usize) -> String {
         format!("k{number:07}")
     }
@@ -77,14 +77,14 @@ impl Writing {
         json!({ "number": number, "by": node })
     }
 
-    /// The node whose key this is, and the one that writes it as well.
+    /// Returns the node that owns a key, and the second node that writes it, if any.
     fn authors(&self, number: usize) -> (usize, Option<usize>) {
         let own = number % self.nodes;
         let is_shared = (number / self.nodes).is_multiple_of(SHARED);
         (own, is_shared.then_some((own + 1) % self.nodes))
     }
 
-    /// What a node writes, in batches.
+    /// Returns the keys that a node writes, in batches.
     fn batches(&self, node: usize) -> Vec<Vec<usize>> {
         let is_its = |number: &usize| {
             let (own, other) = self.authors(*number);
@@ -95,35 +95,35 @@ impl Writing {
     }
 }
 
-/// Writes what is a node's to write. What fails is written again once the node is back, if it is
-/// the one that dies; what was acknowledged isn't.
-async fn write(writing: &Writing, mut writer: Writer) -> Result<()> {
+/// Writes a node's keys. On the victim, a failed batch is retried after the restart; acknowledged
+/// batches are not rewritten.
+async fn write(load: &Workload, mut writer: Writer) -> Result<()> {
     let node = writer.node;
-    for batch in writing.batches(node) {
+    for batch in load.batches(node) {
         let put: BTreeMap<String, Value> = batch
             .iter()
-            .map(|&number| (Writing::key(number), Writing::value(number, node)))
+            .map(|&number| (Workload::key(number), Workload::value(number, node)))
             .collect();
         let put = json!(put);
-        while let Err(error) = writer.api.put_all(&writing.space, MAP, &put).await {
-            writer.failed(error, "a batch").await?;
-            writing.retried.set(writing.retried.get() + 1);
+        while let Err(error) = writer.api.put_all(&load.space, MAP, &put).await {
+            writer.on_error(error, "a batch").await?;
+            load.retried.set(load.retried.get() + 1);
         }
-        writing.acknowledged.set(writing.acknowledged.get() + batch.len());
+        load.acknowledged.set(load.acknowledged.get() + batch.len());
     }
     Ok(())
 }
 
-/// Waits until the digests and the states of all nodes are one, and gives how many feeds forked.
+/// Waits until all nodes have the same digest and state. Returns the number of forked feeds.
 async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<usize> {
     let (started, timeout) = (now(), lab.timeout());
     loop {
         lab.cluster.check()?;
-        let asked = lab.cluster.nodes().iter().map(|node| async {
+        let requests = lab.cluster.nodes().iter().map(|node| async {
             let state = node.api()?.space_state(space).await;
             state.with_context(|| format!("{} doesn't tell its state", node.name))
         });
-        let mut states = try_join_all(asked).await?;
+        let mut states = try_join_all(requests).await?;
         let forked = states[0].status.forked;
         states.dedup();
         if states.len() == 1 {
@@ -136,16 +136,16 @@ async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<usize> {
     }
 }
 
-/// Reads all on all nodes, and reports what is missing or odd.
-async fn compare(lab: &mut Lab, writing: &Writing) -> Result<()> {
+/// Reads the whole map on every node, and reports missing or unexpected values.
+async fn compare(lab: &mut Lab, load: &Workload) -> Result<()> {
     let (mut missing, mut wrong) = (0, 0);
     for node in lab.cluster.nodes() {
-        let found = read_all(node.api()?, &writing.space).await?;
-        wrong += found.len().saturating_sub(writing.keys);
-        for number in 0..writing.keys {
-            let (own, other) = writing.authors(number);
-            let by = |node| Some(Writing::value(number, node));
-            match found.get(&Writing::key(number)) {
+        let found = read_all(node.api()?, &load.space).await?;
+        wrong += found.len().saturating_sub(load.keys);
+        for number in 0..load.keys {
+            let (own, other) = load.authors(number);
+            let by = |node| Some(Workload::value(number, node));
+            match found.get(&Workload::key(number)) {
                 None => missing += 1,
                 value if value.cloned() == by(own) || value.cloned() == other.and_then(by) => {}
                 Some(_) => wrong += 1,
@@ -154,8 +154,8 @@ async fn compare(lab: &mut Lab, writing: &Writing) -> Result<()> {
     }
     let (mut shared, mut conflicts) = (0, 0);
     let api = lab.cluster.nodes()[0].api()?;
-    for number in (0..writing.keys).filter(|number| writing.authors(*number).1.is_some()) {
-        let values = api.map_values(&writing.space, MAP, &Writing::key(number)).await?;
+    for number in (0..load.keys).filter(|number| load.authors(*number).1.is_some()) {
+        let values = api.map_values(&load.space, MAP, &Workload::key(number)).await?;
         (shared, conflicts) = (shared + 1, conflicts + usize::from(values.len() > 1));
     }
     lab.report.none(STAGE, "acknowledged and missing", missing);
@@ -185,10 +185,10 @@ mod tests {
     fn every_key_has_its_author_and_a_hundredth_have_two() {
         let (space, keys) = (String::new(), 10_000);
         let (acknowledged, retried) = (Cell::new(0), Cell::new(0));
-        let writing = Writing { space, keys, nodes: 5, acknowledged, retried };
+        let load = Workload { space, keys, nodes: 5, acknowledged, retried };
         let mut written = vec![0; keys];
         for node in 0..5 {
-            for number in writing.batches(node).concat() {
+            for number in load.batches(node).concat() {
                 written[number] += 1;
             }
         }

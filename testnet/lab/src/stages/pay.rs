@@ -1,10 +1,10 @@
-//! Four nodes keep a ledger, all others follow, and a hundred accounts pay each other through all
-//! of them, each payment at another node; one of ten is submitted twice. Meanwhile a validator is
-//! killed with -9 and comes back: what waited there is submitted elsewhere.
+//! Four validators run a ledger and all other nodes follow. A hundred accounts pay each other, each
+//! payment through a different node; one in ten is submitted twice. Meanwhile a validator is killed
+//! with SIGKILL and restarted, and its pending payments are resubmitted elsewhere.
 //!
-//! Then each account tries what it mustn't: to use a nonce again, to pay more than it has, with a
-//! forged signature, and with one for another ledger. In the end each has what the payments come
-//! to, no coin was made or lost, and the proof of a balance is checked without a node.
+//! Then each account submits invalid transactions: a reused nonce, an overdraft, a forged
+//! signature, and a signature for another ledger. In the end every balance matches the payments,
+//! the coin supply is unchanged, and a balance proof verifies without a node.
 
 use std::{
     cell::{Cell, RefCell},
@@ -23,28 +23,28 @@ use futures::future::try_join_all;
 use crate::{
     api::{Api, Submitted},
     lab::{Lab, now},
-    progress::while_it_moves,
+    progress::unless_stalled,
     report::float,
 };
 
 const STAGE: &str = "pay";
 const LEDGER: &str = "coins";
 
-/// How many nodes it takes: those that vote, and one that follows.
+/// The number of nodes required: the validators and one follower.
 const NODES: usize = 5;
 const VALIDATORS: usize = 4;
-/// The validator that is killed. The first is the address of all others.
+/// The validator to kill. Node 0 is spared, being the seed for the others.
 const KILLED: usize = 1;
 
 const ACCOUNTS: usize = 100;
-/// Payments in all, unless [`PAYMENTS_VARIABLE`] says another number.
+/// The total number of payments, unless [`PAYMENTS_VARIABLE`] overrides it.
 const PAYMENTS: usize = 1000;
 const PAYMENTS_VARIABLE: &str = "AETHER_PAYMENTS";
-/// What a transaction costs, and what accounts have for each that they make.
+/// The transaction fee, and an account's initial coins per payment that it makes.
 const FEE: u64 = 1;
 const COINS: u64 = 4;
 
-/// How long to wait before a payment is submitted elsewhere.
+/// The delay before a payment is resubmitted to another node.
 const PAUSE: Duration = Duration::from_millis(50);
 
 const KEY: Domain = Domain::new("aether 2026-12 lab account key v1");
@@ -57,12 +57,12 @@ fn address(account: usize) -> Address {
     Signers::one(key(account).public()).address()
 }
 
-/// Whom an account pays with one of its transactions: never itself.
+/// Returns the recipient of an account's transaction, which is never the account itself.
 const fn payee(account: usize, nonce: usize) -> usize {
     (account + 1 + nonce % (ACCOUNTS - 1)) % ACCOUNTS
 }
 
-/// A signed payment.
+/// Returns a signed payment.
 fn payment(chain: &GroupId, account: usize, nonce: usize, coins: u64) -> Result<Transaction> {
     let call = Call::Pay { token: None, to: vec![(address(payee(account, nonce)), coins)] };
     let signers = Signers::one(key(account).public());
@@ -72,13 +72,13 @@ fn payment(chain: &GroupId, account: usize, nonce: usize, coins: u64) -> Result<
     Ok(transaction)
 }
 
-/// Those who pay.
-struct Paying {
+/// The shared state of the paying accounts.
+struct Workload {
     chain: GroupId,
-    /// The nodes' interfaces; nothing for one that doesn't run.
+    /// The API client of each node; `None` while the node is down.
     nodes: RefCell<Vec<Option<Api>>>,
     each: usize,
-    /// Payments that are final.
+    /// The number of final payments.
     paid: Cell<usize>,
 }
 
@@ -100,25 +100,25 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let id = lab.cluster.nodes()[0].api()?.group_status(LEDGER).await?.group.id;
     let nodes = lab.cluster.nodes().iter().map(|node| Ok(Some(node.api()?.clone())));
     let nodes = RefCell::new(nodes.collect::<Result<_>>()?);
-    let paying = Paying { chain: GroupId::from_hash(id.parse()?), nodes, each, paid: Cell::new(0) };
-    let (started, patience) = (now(), lab.timeout());
-    let all = try_join_all((0..ACCOUNTS).map(|account| pay(&paying, account)));
-    let both = async { futures::try_join!(all, accident(lab, &paying)) };
-    let Some(done) = while_it_moves(patience, || paying.paid.get(), both).await else {
-        bail!("no payment has become final for {patience:?}, after {}", paying.paid.get());
+    let load = Workload { chain: GroupId::from_hash(id.parse()?), nodes, each, paid: Cell::new(0) };
+    let (started, timeout) = (now(), lab.timeout());
+    let all = try_join_all((0..ACCOUNTS).map(|account| pay(&load, account)));
+    let both = async { futures::try_join!(all, crash_validator(lab, &load)) };
+    let Some(done) = unless_stalled(timeout, || load.paid.get(), both).await else {
+        bail!("no payment has become final for {timeout:?}, after {}", load.paid.get());
     };
     done?;
     let rate = float(each * ACCOUNTS) / started.elapsed().as_secs_f64().max(0.001);
     lab.report.measure(STAGE, "payments", float(each * ACCOUNTS), "");
     lab.report.measure(STAGE, "rate, with a validator killed", rate, "payments/s");
 
-    let tried = try_join_all((0..ACCOUNTS).map(|account| cheat(&paying, account))).await?;
+    let tried = try_join_all((0..ACCOUNTS).map(|account| submit_invalid(&load, account))).await?;
     lab.report.none(STAGE, "bad transactions that were taken", tried.iter().sum());
-    balances(lab, &paying, total).await?;
+    check_balances(lab, &load, total).await?;
     prove(lab).await
 }
 
-/// Founds the ledger, and gives how many coins there are.
+/// Founds the ledger and returns the total coin supply.
 async fn found(lab: &Lab, each: usize) -> Result<u64> {
     let has = COINS * u64::try_from(each)?;
     let accounts: BTreeMap<String, u64> =
@@ -129,30 +129,30 @@ async fn found(lab: &Lab, each: usize) -> Result<u64> {
         node.api()?.join_group(&ticket, at >= VALIDATORS).await?;
     }
     for node in 0..nodes.len() {
-        super::agreed(lab, LEDGER, node, |agreed| agreed.is_voting || node >= VALIDATORS).await?;
+        super::wait_for(lab, LEDGER, node, |agreed| agreed.is_voting || node >= VALIDATORS).await?;
     }
     Ok(has * u64::try_from(ACCOUNTS)?)
 }
 
-/// Makes all payments of an account, one after the other.
-async fn pay(paying: &Paying, account: usize) -> Result<()> {
-    for nonce in 0..paying.each {
-        let transaction = payment(&paying.chain, account, nonce, 1)?;
+/// Makes all payments of an account, sequentially.
+async fn pay(load: &Workload, account: usize) -> Result<()> {
+    for nonce in 0..load.each {
+        let transaction = payment(&load.chain, account, nonce, 1)?;
         let twice = (account + nonce).is_multiple_of(10);
-        submit(paying, &transaction, account + nonce).await?;
-        paying.paid.set(paying.paid.get() + 1);
+        submit(load, &transaction, account + nonce).await?;
+        load.paid.set(load.paid.get() + 1);
         if twice {
-            submit(paying, &transaction, account + nonce + 1).await?;
+            submit(load, &transaction, account + nonce + 1).await?;
         }
     }
     Ok(())
 }
 
-/// Has a payment become final: by this node, or else by the next that runs.
-async fn submit(paying: &Paying, transaction: &Transaction, mut node: usize) -> Result<()> {
+/// Submits a payment until it is final, starting at `node` and moving on to other running nodes.
+async fn submit(load: &Workload, transaction: &Transaction, mut node: usize) -> Result<()> {
     loop {
         let api = {
-            let nodes = paying.nodes.borrow();
+            let nodes = load.nodes.borrow();
             nodes[node % nodes.len()].clone()
         };
         if let Some(api) = api {
@@ -167,30 +167,30 @@ async fn submit(paying: &Paying, transaction: &Transaction, mut node: usize) -> 
     }
 }
 
-/// Waits until so many percent of the payments are final.
-async fn paid(paying: &Paying, percent: usize) {
-    while paying.paid.get() * 100 < paying.each * ACCOUNTS * percent {
+/// Waits until `percent` percent of the payments are final.
+async fn wait_for_paid(load: &Workload, percent: usize) {
+    while load.paid.get() * 100 < load.each * ACCOUNTS * percent {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// A validator dies after a quarter of the payments, and comes back after half of them.
-async fn accident(lab: &mut Lab, paying: &Paying) -> Result<()> {
-    paid(paying, 25).await;
+/// Kills a validator after a quarter of the payments, and restarts it after half.
+async fn crash_validator(lab: &mut Lab, load: &Workload) -> Result<()> {
+    wait_for_paid(load, 25).await;
     println!("  kill -9 of node{KILLED}");
-    paying.nodes.borrow_mut()[KILLED] = None;
+    load.nodes.borrow_mut()[KILLED] = None;
     lab.kill(&[KILLED])?;
-    paid(paying, 50).await;
+    wait_for_paid(load, 50).await;
     let timeout = lab.timeout();
     lab.cluster.launch(&[KILLED], timeout).await?;
-    super::agreed(lab, LEDGER, KILLED, |agreed| agreed.is_voting).await?;
-    paying.nodes.borrow_mut()[KILLED] = Some(lab.cluster.nodes()[KILLED].api()?.clone());
+    super::wait_for(lab, LEDGER, KILLED, |agreed| agreed.is_voting).await?;
+    load.nodes.borrow_mut()[KILLED] = Some(lab.cluster.nodes()[KILLED].api()?.clone());
     Ok(())
 }
 
-/// Tries what mustn't be. Gives how much of it was taken.
-async fn cheat(paying: &Paying, account: usize) -> Result<usize> {
-    let (chain, next) = (&paying.chain, paying.each);
+/// Submits invalid transactions and returns how many were accepted.
+async fn submit_invalid(load: &Workload, account: usize) -> Result<usize> {
+    let (chain, next) = (&load.chain, load.each);
     let mut forged = payment(chain, account, next, 1)?;
     forged.fee += 1;
     let other = GroupId::from_hash(Hash::from_bytes([account.try_into()?; 32]));
@@ -200,25 +200,25 @@ async fn cheat(paying: &Paying, account: usize) -> Result<usize> {
         forged,
         payment(&other, account, next, 1)?,
     ];
-    let api = paying.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
-    let mut taken = 0;
+    let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+    let mut accepted = 0;
     for transaction in tries {
         let submitted = api.submit(LEDGER, transaction.encode()).await?;
-        taken += usize::from(!matches!(submitted, Submitted::Refused(_)));
+        accepted += usize::from(!matches!(submitted, Submitted::Refused(_)));
     }
-    Ok(taken)
+    Ok(accepted)
 }
 
-/// Whether each account has what the payments come to, and no coin was made or lost.
-async fn balances(lab: &mut Lab, paying: &Paying, total: u64) -> Result<()> {
-    let each = u64::try_from(paying.each)?;
+/// Checks that every balance matches the payments, and that the coin supply is unchanged.
+async fn check_balances(lab: &mut Lab, load: &Workload, total: u64) -> Result<()> {
+    let each = u64::try_from(load.each)?;
     let mut expected = vec![(COINS - 1 - FEE) * each; ACCOUNTS];
-    for (account, nonce) in (0..ACCOUNTS).flat_map(|it| (0..paying.each).map(move |at| (it, at))) {
+    for (account, nonce) in (0..ACCOUNTS).flat_map(|it| (0..load.each).map(move |at| (it, at))) {
         expected[payee(account, nonce)] += 1;
     }
     let (mut wrong, mut sum) = (0, 0);
     for (account, coins) in expected.into_iter().enumerate() {
-        let api = paying.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
+        let api = load.nodes.borrow()[account % NODES].clone().context("all nodes run")?;
         let has = api.ledger_account(LEDGER, &address(account).to_string()).await?;
         wrong += usize::from((has.coins, has.nonce) != (coins, each));
         sum += has.coins;
@@ -232,11 +232,11 @@ async fn balances(lab: &mut Lab, paying: &Paying, total: u64) -> Result<()> {
     lab.report.none(STAGE, "accounts that have something else", wrong);
     lab.report.none(STAGE, "coins made or lost", usize::try_from(total.abs_diff(sum + fees))?);
 
-    let height = super::agreed(lab, LEDGER, 0, |_| true).await?.height;
+    let height = super::wait_for(lab, LEDGER, 0, |_| true).await?.height;
     let mut roots = BTreeMap::new();
     let mut forks = 0;
     for node in 0..lab.nodes() {
-        let found = super::agreed(lab, LEDGER, node, |agreed| agreed.height >= height).await?;
+        let found = super::wait_for(lab, LEDGER, node, |agreed| agreed.height >= height).await?;
         let known = roots.entry(found.height).or_insert_with(|| found.root.clone());
         forks += usize::from(*known != found.root);
     }
@@ -244,7 +244,7 @@ async fn balances(lab: &mut Lab, paying: &Paying, total: u64) -> Result<()> {
     Ok(())
 }
 
-/// Has a balance proved, and checked by a program that asks no node.
+/// Fetches a balance proof and verifies it offline with the command line.
 async fn prove(lab: &mut Lab) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (file, api) = (folder.path().join("proof"), lab.cluster.nodes()[NODES - 1].api()?);

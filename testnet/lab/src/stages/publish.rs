@@ -1,5 +1,5 @@
-//! All nodes publish lines of the input, first all at once for the rate and then one message at a
-//! time for the latency. Every other node gets each exactly once.
+//! All nodes publish lines of the input: first concurrently to measure throughput, then one message
+//! at a time to measure latency. Every other node receives each message exactly once.
 
 use anyhow::Result;
 
@@ -10,10 +10,10 @@ use crate::{
 
 const STAGE: &str = "publish";
 
-/// Lines per node; with 50 nodes these are a quarter of a million deliveries.
+/// Lines per node. With 50 nodes this makes a quarter of a million deliveries.
 const LINES: usize = 100;
 
-/// Messages that are timed one by one.
+/// The number of individually timed messages.
 const TIMED: usize = 100;
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
@@ -22,7 +22,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     for round in 0..TIMED {
         match lab.time_one(round % lab.nodes()).await? {
             Some(time) => times.push(time),
-            // One that didn't come may hold up all: it has been waited for long enough.
+            // A lost message may block all later ones, so don't wait for more timeouts.
             None => break,
         }
     }

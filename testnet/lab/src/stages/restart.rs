@@ -1,5 +1,5 @@
-//! One node is killed with -9 and, when all others have noticed, started again with its data. It
-//! comes back as the same peer and gets what is published from then on.
+//! One node is killed with SIGKILL and, once all others have noticed, restarted with its data. It
+//! returns with the same peer id and receives all messages published from then on.
 
 use anyhow::Result;
 

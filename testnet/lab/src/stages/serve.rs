@@ -1,5 +1,6 @@
-//! Workers serve beside the nodes, one of them ten times slower, and all nodes call. In the middle
-//! of it one is killed with -9, and another comes. Every call is idempotent, so none may fail.
+//! Workers run a service alongside the nodes, one of them ten times slower, and all nodes call it.
+//! Midway, one worker is killed with SIGKILL and a new one starts. Every call is idempotent, so
+//! none may fail.
 
 use std::{
     collections::BTreeMap,
@@ -18,22 +19,22 @@ use crate::{
 
 const STAGE: &str = "serve";
 
-/// What the workers serve.
+/// The name of the workers' service.
 pub(super) const SERVICE: &str = "primes";
 
-/// How long a worker takes over an answer, and how long the slow one.
-const TAKES: (u64, u64) = (50, 500);
+/// The response delay of a normal worker and of the slow one, in milliseconds.
+const DELAYS: (u64, u64) = (50, 500);
 
-/// Calls that each node has under way.
+/// The number of calls in flight per node.
 const DEPTH: usize = 4;
 
-/// Calls in each of the three parts: all well, one killed, another there.
+/// The number of calls in each of the three phases: healthy, one worker killed, one added.
 const CALLS: usize = 1000;
 
-/// What a call has time for. The death of a worker is known to all long before.
+/// The deadline for each call. All nodes detect a worker's death long before it.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What became of calls.
+/// The results of a phase's calls.
 #[derive(Debug, Default)]
 struct Outcome {
     times: Vec<Duration>,
@@ -44,17 +45,17 @@ struct Outcome {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let mut workers = Workers::new(&lab.cluster)?;
-    for (name, slow) in [("w0", TAKES.0), ("w1", TAKES.0), ("w2", TAKES.0), ("slow", TAKES.1)] {
+    for (name, slow) in [("w0", DELAYS.0), ("w1", DELAYS.0), ("w2", DELAYS.0), ("slow", DELAYS.1)] {
         workers.start(&lab.cluster, name, slow)?;
     }
     let started = now();
     wait_for_instances(lab, 4).await?;
     lab.report.time(STAGE, "four workers known to all", started.elapsed());
 
-    let well = call_all(lab, 0, async { Ok(()) }).await?;
-    report(lab, "all well", &well);
-    // On a busy machine none is fast; but none is as slow as that one.
-    let by = |worker: &str| well.by.get(worker).copied().unwrap_or(0);
+    let healthy = call_all(lab, 0, async { Ok(()) }).await?;
+    report(lab, "all well", &healthy);
+    // On a busy machine no worker is fast, but the slow one is still the slowest.
+    let by = |worker: &str| healthy.by.get(worker).copied().unwrap_or(0);
     let slow = by("slow");
     let is_spared = ["w0", "w1", "w2"].into_iter().all(|worker| slow < by(worker));
     lab.report.check(STAGE, "calls to the slow worker", float(slow), "", is_spared);
@@ -62,7 +63,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let killed = call_all(lab, CALLS, async { Ok(workers.kill("w0")?) }).await?;
     report(lab, "a worker killed", &killed);
 
-    workers.start(&lab.cluster, "w3", TAKES.0)?;
+    workers.start(&lab.cluster, "w3", DELAYS.0)?;
     wait_for_instances(lab, 4).await?;
     let again = call_all(lab, 2 * CALLS, async { Ok(()) }).await?;
     report(lab, "another worker there", &again);
@@ -74,7 +75,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// Waits until every node knows so many instances that serve, and no others.
+/// Waits until every node knows exactly `count` serving instances.
 pub(super) async fn wait_for_instances(lab: &mut Lab, count: usize) -> Result<()> {
     let (started, timeout) = (now(), lab.timeout());
     loop {
@@ -92,7 +93,7 @@ pub(super) async fn wait_for_instances(lab: &mut Lab, count: usize) -> Result<()
     }
 }
 
-/// Makes calls through all nodes, and has something happen when a third of them is made.
+/// Makes calls through all nodes, and runs `event` after a third of them.
 async fn call_all(
     lab: &Lab,
     first: usize,
@@ -118,10 +119,10 @@ async fn call_all(
                 }
                 state.0
             };
-            let asked: Instant = now();
+            let started: Instant = now();
             let answer = api.call(SERVICE, "count", number, DEADLINE).await;
             let outcome = &mut state.borrow_mut().2;
-            outcome.times.push(asked.elapsed());
+            outcome.times.push(started.elapsed());
             match answer {
                 Ok(answer) => {
                     outcome.wrong += usize::from(answer.primes != primes_below(number));
@@ -159,7 +160,7 @@ fn report(lab: &mut Lab, part: &str, outcome: &Outcome) {
     }
 }
 
-/// What a worker must answer.
+/// Computes a worker's expected reply.
 fn primes_below(number: usize) -> u64 {
     let is_prime = |n: &usize| (2..).take_while(|d| d * d <= *n).all(|d| !n.is_multiple_of(d));
     (2..number).filter(is_prime).count() as u64

@@ -1,6 +1,6 @@
-//! A large file goes from one node to all others at once, and its first holder is killed with -9
-//! half way and comes back. Everyone ends with all of it, and what they had already isn't fetched
-//! again.
+//! All other nodes fetch a large file from one node concurrently. The original provider is killed
+//! with SIGKILL halfway, and restarted. Every node ends up with the whole file, without refetching
+//! the parts it already has.
 
 use std::{
     cell::Cell,
@@ -17,7 +17,7 @@ use super::form;
 use crate::{
     api::Api,
     lab::{Lab, now},
-    progress::while_it_moves,
+    progress::unless_stalled,
     report::float,
 };
 
@@ -25,43 +25,43 @@ const STAGE: &str = "spread";
 
 const MIB: u64 = 1024 * 1024;
 
-/// Bytes of the file, where few nodes take it.
+/// The size of the file in a small cluster, in bytes.
 const SIZE: u64 = 256 * MIB;
 
-/// Bytes that all nodes take together, at most.
+/// The maximum number of bytes across all nodes.
 const TOTAL: u64 = 5 * SIZE;
 
-/// How long the first holder is away.
-const AWAY: Duration = Duration::from_secs(2);
+/// The time for which the original provider stays down.
+const DOWNTIME: Duration = Duration::from_secs(2);
 
-/// Of what was fetched, the share that may have been fetched in vain: what was on its way when the
-/// holder died, and what two sent because one was slow. On a busy machine all are, now and then.
-const EXCESS: f64 = 0.5;
+/// The tolerated fraction of wasted bytes: data in flight when the provider died, and data sent by
+/// two peers because one was slow. On a busy machine every peer is slow at times.
+const MAX_EXCESS: f64 = 0.5;
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let size = SIZE.min(TOTAL / u64::try_from(lab.nodes())?);
     let file = lab.cluster.folder().join("spread.bin");
-    make(lab.cluster.aether(), &file, size)?;
+    write_file(lab.cluster.aether(), &file, size)?;
     let started = now();
     let id = lab.cluster.nodes()[0].api()?.add_blob(&file).await?;
     lab.report.time(STAGE, "added and synced", started.elapsed());
     std::fs::remove_file(&file)?;
-    let takers: Vec<usize> = (1..lab.nodes()).collect();
-    let before = counters(lab, &takers).await?;
+    let fetchers: Vec<usize> = (1..lab.nodes()).collect();
+    let before = counters(lab, &fetchers).await?;
 
     let started = now();
-    spread(lab, &id, &takers, size).await?;
+    spread(lab, &id, &fetchers, size).await?;
     let took = started.elapsed();
     lab.report.measure(STAGE, "file", float(usize::try_from(size / MIB)?), "MiB");
     lab.report.time(STAGE, "all nodes have it, a kill in between", took);
     let each = float(usize::try_from(size / MIB)?) / took.as_secs_f64();
-    lab.report.measure(STAGE, "rate, all nodes together", each * float(takers.len()), "MiB/s");
+    lab.report.measure(STAGE, "rate, all nodes together", each * float(fetchers.len()), "MiB/s");
 
-    let after = counters(lab, &takers).await?;
+    let after = counters(lab, &fetchers).await?;
     let fetched = after.0.saturating_sub(before.0);
     let excess = after.1.saturating_sub(before.1);
     let share = float(usize::try_from(excess)?) / float(usize::try_from(fetched)?.max(1));
-    lab.report.check(STAGE, "fetched in vain", share * 100.0, "%", share < EXCESS);
+    lab.report.check(STAGE, "fetched in vain", share * 100.0, "%", share < MAX_EXCESS);
     let mut whole = 0;
     for node in lab.cluster.nodes() {
         whole += usize::from(node.api()?.has_blob(&id, size).await?);
@@ -70,8 +70,8 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     form::wait(lab).await.map(drop)
 }
 
-/// A file of this size, of programs that were built: real content.
-fn make(aether: &Path, file: &Path, size: u64) -> Result<()> {
+/// Writes a file of `size` bytes from the built executables, for realistic content.
+fn write_file(aether: &Path, file: &Path, size: u64) -> Result<()> {
     let folder = aether.parent().context("a program is in a folder")?;
     let programs: Vec<PathBuf> =
         ["aether", "aether-lab", "pool"].iter().map(|name| folder.join(name)).collect();
@@ -80,7 +80,7 @@ fn make(aether: &Path, file: &Path, size: u64) -> Result<()> {
     while left > 0 {
         let before = left;
         for program in programs.iter().filter(|program| program.is_file()) {
-            // What comes again differs from what came before.
+            // Prefix a counter, so that repetitions differ.
             out.write_all(&left.to_be_bytes()[..usize::try_from(left.min(8))?])?;
             left -= left.min(8);
             left -= io::copy(&mut File::open(program)?.take(left), &mut out)?;
@@ -92,7 +92,7 @@ fn make(aether: &Path, file: &Path, size: u64) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// Bytes that these nodes have fetched, and those in vain.
+/// Returns the total bytes that these nodes have fetched, and how many were wasted.
 async fn counters(lab: &Lab, nodes: &[usize]) -> Result<(u64, u64)> {
     let (mut fetched, mut excess) = (0, 0);
     for &node in nodes {
@@ -107,11 +107,11 @@ fn sum(progress: &[Cell<u64>]) -> u64 {
     progress.iter().map(Cell::get).sum()
 }
 
-/// Lets nodes get the blob, all at once; the first holder is away for a while half way.
-async fn spread(lab: &mut Lab, id: &str, takers: &[usize], size: u64) -> Result<()> {
-    let (patience, half) = (lab.timeout(), size * u64::try_from(takers.len())? / 2);
-    let progress: Vec<Cell<u64>> = takers.iter().map(|_| Cell::new(0)).collect();
-    let apis: Vec<Api> = takers
+/// Fetches the blob on the nodes concurrently, restarting the original provider halfway.
+async fn spread(lab: &mut Lab, id: &str, fetchers: &[usize], size: u64) -> Result<()> {
+    let (timeout, half) = (lab.timeout(), size * u64::try_from(fetchers.len())? / 2);
+    let progress: Vec<Cell<u64>> = fetchers.iter().map(|_| Cell::new(0)).collect();
+    let apis: Vec<Api> = fetchers
         .iter()
         .map(|&node| Ok(lab.cluster.nodes()[node].api()?.clone()))
         .collect::<Result<_>>()?;
@@ -119,23 +119,23 @@ async fn spread(lab: &mut Lab, id: &str, takers: &[usize], size: u64) -> Result<
         .iter()
         .zip(&progress)
         .map(|(api, seen)| async move { api.get_blob(id, |done| seen.set(done)).await });
-    let accident = async {
+    let crash = async {
         while sum(&progress) < half {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         println!("  kill -9 of {}", lab.cluster.nodes()[0].name);
         lab.kill(&[0])?;
-        tokio::time::sleep(AWAY).await;
+        tokio::time::sleep(DOWNTIME).await;
         let wait = lab.timeout();
         lab.cluster.launch(&[0], wait).await
     };
-    let all = async { tokio::try_join!(try_join_all(gets), accident) };
+    let all = async { tokio::try_join!(try_join_all(gets), crash) };
     let mib = || usize::try_from(sum(&progress) / MIB).unwrap_or(usize::MAX);
-    match while_it_moves(patience, mib, all).await {
+    match unless_stalled(timeout, mib, all).await {
         Some(result) => result.map(drop),
         None => {
             let have: Vec<u64> = progress.iter().map(|seen| seen.get() / MIB).collect();
-            bail!("nothing has come for {patience:?}: of {} MiB nodes have {have:?}", size / MIB)
+            bail!("nothing has come for {timeout:?}: of {} MiB nodes have {have:?}", size / MIB)
         }
     }
 }

@@ -1,9 +1,9 @@
-//! All nodes type into one text at once, each at the end of its own paragraph, and now and then
-//! strike out a sentence of theirs. In the middle of it one is killed with -9, and started again.
-//! In the end all nodes show the same, and each paragraph is as its writer knows it.
+//! All nodes type into one text concurrently, each appending to its own paragraph and occasionally
+//! deleting one of its sentences. Midway, one node is killed with SIGKILL and restarted. In the end
+//! all nodes have the same text, and each paragraph matches its writer's last edit.
 //!
-//! A writer reads the text with its version, makes of it what it wants, and has the difference
-//! merged: what others type meanwhile moves its paragraph, and nothing that it typed goes there.
+//! A writer reads the text and its version, edits the text, and submits it for a diff-based merge.
+//! Concurrent edits move its paragraph, but none of its text may land in another paragraph.
 
 use std::{
     cell::{Cell, RefCell},
@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
 
-use super::accident::{self, Writer};
+use super::crash::{self, Writer};
 use crate::{
     api::{Api, Document},
     lab::{Lab, now},
@@ -22,12 +22,12 @@ use crate::{
 
 const STAGE: &str = "type";
 
-/// How many sentences are typed, unless [`SENTENCES_VARIABLE`] says another number.
+/// The number of sentences to type, unless [`SENTENCES_VARIABLE`] overrides it.
 const SENTENCES: usize = 400;
 const SENTENCES_VARIABLE: &str = "AETHER_TYPE_SENTENCES";
 
-/// After so many sentences a writer strikes one out.
-const STRIKE: usize = 4;
+/// The number of sentences that a writer types between deletions.
+const DELETE_EVERY: usize = 4;
 
 const DOCUMENT: &str = "letter";
 
@@ -46,44 +46,44 @@ const WORDS: [&str; 12] = [
     "quiet",
 ];
 
-/// What nodes type, and how far they are.
-struct Typing {
+/// The writers' planned edits and progress.
+struct Workload {
     space: String,
-    papers: Vec<Paper>,
+    scripts: Vec<EditScript>,
     acknowledged: Cell<usize>,
     retried: Cell<usize>,
     times: RefCell<Vec<Duration>>,
 }
 
-/// One writer's paragraph: all that it is, one edit after the other, and the sentences that are in
-/// it in the end.
+/// One writer's planned edits: each successive revision of its paragraph, and the sentences that
+/// remain at the end.
 #[derive(Debug, PartialEq, Eq)]
-struct Paper {
+struct EditScript {
     mark: String,
-    drafts: Vec<String>,
+    revisions: Vec<String>,
     sentences: Vec<String>,
 }
 
-impl Paper {
-    /// What a node types; `draw` gives a number below another.
+impl EditScript {
+    /// Generates a node's edits. `draw` returns a random number below its argument.
     fn new(node: usize, count: usize, mut draw: impl FnMut(usize) -> usize) -> Self {
         let (mark, mut sentences) = (format!("[{node:03}]"), Vec::<String>::new());
-        let draft = |sentences: &[String]| format!("{mark} {}\n", sentences.concat());
-        let mut drafts = vec![draft(&sentences)];
+        let render = |sentences: &[String]| format!("{mark} {}\n", sentences.concat());
+        let mut revisions = vec![render(&sentences)];
         for number in 0..count {
             let words: Vec<&str> = (0..4 + draw(8)).map(|_| WORDS[draw(WORDS.len())]).collect();
-            // Each is there once.
+            // The prefix makes each sentence unique.
             sentences.push(format!("{node:03}-{number:04} {}. ", words.join(" ")));
-            drafts.push(draft(&sentences));
-            if (number + 1).is_multiple_of(STRIKE) {
+            revisions.push(render(&sentences));
+            if (number + 1).is_multiple_of(DELETE_EVERY) {
                 sentences.remove(draw(sentences.len()));
-                drafts.push(draft(&sentences));
+                revisions.push(render(&sentences));
             }
         }
-        Self { mark, drafts, sentences }
+        Self { mark, revisions, sentences }
     }
 
-    /// Where the paragraph begins and ends in a text, if it is there.
+    /// Returns the start and end of the paragraph in a text, if present.
     fn find(&self, text: &str) -> Option<(usize, usize)> {
         let start = text.find(&self.mark)?;
         let length = text[start..].find('\n').map_or(text.len() - start, |end| end + 1);
@@ -101,84 +101,84 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
         node.api()?.join_space(&ticket).await?;
     }
     let (nodes, each) = (lab.nodes(), sentences.div_ceil(lab.nodes()));
-    let papers = (0..nodes).map(|node| Paper::new(node, each, |bound| lab.draw(bound))).collect();
+    let scripts =
+        (0..nodes).map(|node| EditScript::new(node, each, |bound| lab.draw(bound))).collect();
     let (acknowledged, retried) = (Cell::new(0), Cell::new(0));
-    let typing = Typing { space, papers, acknowledged, retried, times: RefCell::default() };
+    let load = Workload { space, scripts, acknowledged, retried, times: RefCell::default() };
 
     let started = now();
-    let edits: usize = typing.papers.iter().map(|paper| paper.drafts.len()).sum();
-    let done = || typing.acknowledged.get();
-    accident::amid(lab, |writer| write(&typing, writer), done, edits).await?;
+    let edits: usize = load.scripts.iter().map(|script| script.revisions.len()).sum();
+    let done = || load.acknowledged.get();
+    crash::run_writers(lab, |writer| write(&load, writer), done, edits).await?;
     let took = started.elapsed();
     lab.report.measure(STAGE, "edits acknowledged", float(edits), "");
     let rate = float(edits) / took.as_secs_f64().max(0.001);
     lab.report.measure(STAGE, "rate, a kill in between", rate, "edits/s");
     for percent in [50, 99] {
-        let millis = percentile(&typing.times.borrow(), percent).as_secs_f64() * 1000.0;
+        let millis = percentile(&load.times.borrow(), percent).as_secs_f64() * 1000.0;
         lab.report.measure(STAGE, &format!("edit until durable, p{percent}"), millis, "ms");
     }
-    lab.report.measure(STAGE, "edits tried again", float(typing.retried.get()), "");
+    lab.report.measure(STAGE, "edits tried again", float(load.retried.get()), "");
 
     let ended = now();
-    let document = wait_until_equal(lab, &typing.space).await?;
+    let document = wait_until_equal(lab, &load.space).await?;
     lab.report.time(STAGE, "one version and one text after", ended.elapsed());
-    compare(lab, &typing, &document.content.text);
+    compare(lab, &load, &document.content.text);
     let mut forked = 0;
     for node in lab.cluster.nodes() {
-        forked += node.api()?.space_state(&typing.space).await?.status.forked;
+        forked += node.api()?.space_state(&load.space).await?.status.forked;
     }
     lab.report.none(STAGE, "forked feeds", forked);
     Ok(())
 }
 
-/// Types what is a node's to type. What fails is tried again once the node is back, if it is the
-/// one that dies.
-async fn write(typing: &Typing, mut writer: Writer) -> Result<()> {
+/// Applies a node's edits. On the victim, a failed edit is retried after the restart.
+async fn write(load: &Workload, mut writer: Writer) -> Result<()> {
     let node = writer.node;
-    for number in 0..typing.papers[node].drafts.len() {
-        while let Err(error) = step(typing, node, &writer.api, number).await {
-            writer.failed(error, "an edit").await?;
-            typing.retried.set(typing.retried.get() + 1);
+    for number in 0..load.scripts[node].revisions.len() {
+        while let Err(error) = step(load, node, &writer.api, number).await {
+            writer.on_error(error, "an edit").await?;
+            load.retried.set(load.retried.get() + 1);
         }
-        typing.acknowledged.set(typing.acknowledged.get() + 1);
+        load.acknowledged.set(load.acknowledged.get() + 1);
     }
     Ok(())
 }
 
-/// Makes of a writer's paragraph what it is to be next.
-async fn step(typing: &Typing, node: usize, api: &Api, number: usize) -> Result<()> {
-    let (paper, space) = (&typing.papers[node], &typing.space);
+/// Edits a writer's paragraph into its next revision.
+async fn step(load: &Workload, node: usize, api: &Api, number: usize) -> Result<()> {
+    let (script, space) = (&load.scripts[node], &load.space);
     let Document { version, content } = api.document(space, DOCUMENT).await?;
-    let (text, next) = (content.text, paper.drafts[number].as_str());
-    let place = paper.find(&text);
+    let (text, next) = (content.text, script.revisions[number].as_str());
+    let place = script.find(&text);
     let there = place.map(|(start, end)| &text[start..end]);
-    let before = number.checked_sub(1).map(|before| paper.drafts[before].as_str());
+    let before = number.checked_sub(1).map(|before| script.revisions[before].as_str());
     let started = now();
     match place {
-        // What had no answer since the node died was done all the same.
+        // The edit was applied, although the node died before responding.
         _ if there == Some(next) => return Ok(()),
         _ if there != before => bail!("node{node} typed {before:?} and finds {there:?}"),
-        // The beginning is a place that nobody can move.
+        // Insert at the start, the one position that concurrent edits can't shift.
         None => api.insert_text(space, DOCUMENT, 0, next).await?,
         Some((start, end)) => {
             let text = [&text[..start], next, &text[end..]].concat();
             api.merge_text(space, DOCUMENT, &version, text).await?;
         }
     }
-    typing.times.borrow_mut().push(started.elapsed());
+    load.times.borrow_mut().push(started.elapsed());
     Ok(())
 }
 
-/// Waits until all nodes have one version, which has to be one text, and gives it.
+/// Waits until all nodes have the same version, checks that their texts match, and returns it.
 async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<Document> {
     let (started, timeout) = (now(), lab.timeout());
     loop {
         lab.cluster.check()?;
-        let asked = lab.cluster.nodes().iter().map(|node| async {
+        let requests = lab.cluster.nodes().iter().map(|node| async {
             let document = node.api()?.document(space, DOCUMENT).await;
             document.with_context(|| format!("{} doesn't give its document", node.name))
         });
-        let mut found = try_join_all(asked).await?;
+        let mut found = try_join_all(requests).await?;
         let is_one_version = found.windows(2).all(|pair| pair[0].version == pair[1].version);
         let document = found.swap_remove(0);
         if is_one_version {
@@ -193,17 +193,17 @@ async fn wait_until_equal(lab: &mut Lab, space: &str) -> Result<Document> {
     }
 }
 
-/// Reports what of the text isn't as it was typed.
-fn compare(lab: &mut Lab, typing: &Typing, text: &str) {
+/// Reports the differences between the text and the planned edits.
+fn compare(lab: &mut Lab, load: &Workload, text: &str) {
     let (mut missing, mut twice, mut torn, mut typed) = (0, 0, 0, 0);
-    for paper in &typing.papers {
-        for sentence in &paper.sentences {
+    for script in &load.scripts {
+        for sentence in &script.sentences {
             let count = text.matches(sentence.as_str()).count();
             missing += usize::from(count == 0);
             twice += usize::from(count > 1);
         }
-        let paragraph = paper.find(text).map(|(start, end)| &text[start..end]);
-        let last = paper.drafts.last().map(String::as_str);
+        let paragraph = script.find(text).map(|(start, end)| &text[start..end]);
+        let last = script.revisions.last().map(String::as_str);
         torn += usize::from(paragraph != last);
         typed += last.map_or(0, |last| last.chars().count());
     }
@@ -219,9 +219,9 @@ fn compare(lab: &mut Lab, typing: &Typing, text: &str) {
 mod tests {
     use super::*;
 
-    fn paper(node: usize) -> Paper {
+    fn paper(node: usize) -> EditScript {
         let mut drawn = node;
-        Paper::new(node, 20, |bound| {
+        EditScript::new(node, 20, |bound| {
             drawn = (drawn * 31 + 7) % 1009;
             drawn % bound
         })
@@ -229,22 +229,22 @@ mod tests {
 
     #[test]
     fn a_writer_types_and_strikes_out_and_knows_what_is_left() {
-        let paper = paper(1);
-        assert_eq!(paper.drafts.len(), 1 + 20 + 20 / STRIKE);
-        assert_eq!(paper.drafts[0], "[001] \n");
-        assert_eq!(paper.sentences.len(), 20 - 20 / STRIKE);
-        let shorter = paper.drafts.windows(2).filter(|pair| pair[1].len() < pair[0].len());
-        assert_eq!(shorter.count(), 20 / STRIKE);
-        let last = paper.drafts.last().unwrap();
-        assert_eq!(*last, format!("[001] {}\n", paper.sentences.concat()));
-        assert!(paper.sentences.iter().all(|sentence| last.matches(sentence).count() == 1));
+        let script = paper(1);
+        assert_eq!(script.revisions.len(), 1 + 20 + 20 / DELETE_EVERY);
+        assert_eq!(script.revisions[0], "[001] \n");
+        assert_eq!(script.sentences.len(), 20 - 20 / DELETE_EVERY);
+        let shorter = script.revisions.windows(2).filter(|pair| pair[1].len() < pair[0].len());
+        assert_eq!(shorter.count(), 20 / DELETE_EVERY);
+        let last = script.revisions.last().unwrap();
+        assert_eq!(*last, format!("[001] {}\n", script.sentences.concat()));
+        assert!(script.sentences.iter().all(|sentence| last.matches(sentence).count() == 1));
     }
 
     #[test]
     fn a_paragraph_is_found_among_others() {
         let (one, other) = (paper(1), paper(12));
         assert_eq!(one.find(""), None);
-        let (first, second) = (&other.drafts[3], &one.drafts[5]);
+        let (first, second) = (&other.revisions[3], &one.revisions[5]);
         let text = format!("{first}{second}{first}");
         let (start, end) = one.find(&text).unwrap();
         assert_eq!((start, &text[start..end]), (first.len(), second.as_str()));

@@ -1,4 +1,4 @@
-//! Rules of the workspace that its manifests must keep.
+//! Workspace rules for the manifests.
 
 use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 
@@ -15,21 +15,21 @@ fn folder(metadata: &Metadata, package: &Package) -> String {
     folder.strip_prefix(&metadata.workspace_root).expect("a member is in the workspace").to_string()
 }
 
-/// Where a package stands: what is lower may be used, what is as high or higher may not.
+/// Returns a package's layer. A package may depend only on strictly lower layers.
 fn rank(folder: &str) -> Option<usize> {
-    const LADDER: [&str; 6] =
+    const LAYERS: [&str; 6] =
         ["mesh/core", "consensus/light", "mesh/store", "mesh", "crdt", "consensus"];
     match folder.split_once('/') {
-        // The program offers what the other applications are.
-        Some(("apps", "node")) => Some(LADDER.len() + 1),
-        Some(("apps", _)) => Some(LADDER.len()),
-        Some(("testnet", _)) => Some(LADDER.len() + 2),
-        None if folder == "examples" => Some(LADDER.len() + 2),
-        _ => LADDER.iter().position(|place| *place == folder),
+        // The node program bundles the other applications.
+        Some(("apps", "node")) => Some(LAYERS.len() + 1),
+        Some(("apps", _)) => Some(LAYERS.len()),
+        Some(("testnet", _)) => Some(LAYERS.len() + 2),
+        None if folder == "examples" => Some(LAYERS.len() + 2),
+        _ => LAYERS.iter().position(|place| *place == folder),
     }
 }
 
-/// Dependencies of a package on other members, by name.
+/// Returns a package's dependencies on other workspace members, by name.
 fn inner<'a>(
     metadata: &'a Metadata,
     package: &'a Package,
@@ -41,7 +41,7 @@ fn inner<'a>(
     })
 }
 
-/// What is wrong with the direction of dependencies, one line each.
+/// Returns the layering violations, one line each.
 fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
     let mut wrong = Vec::new();
     for package in &metadata.packages {
@@ -59,7 +59,7 @@ fn wrong_dependencies(metadata: &Metadata) -> Vec<String> {
                 from.starts_with("apps/") || from.starts_with("testnet/") || from == "examples";
             let allowed = match to.as_str() {
                 _ if tool => outer && rank(&to) <= Some(height),
-                // The simulator is everyone's, for tests.
+                // Any package may use the simulator in its tests.
                 "testnet/sim" => develops || from.starts_with("testnet/"),
                 _ if from == "testnet/sim" => to == "mesh/core",
                 _ => rank(&to) < Some(height),
@@ -124,7 +124,7 @@ fn protocols_build_without_the_network() {
     }
 }
 
-/// What is wrong with the dependencies in a manifest, each named.
+/// Returns the dependencies in a manifest that aren't inherited from the workspace.
 fn own_versions(manifest: &str) -> Vec<String> {
     let manifest: toml::Table = manifest.parse().expect("cargo has read it");
     let targets = manifest.get("target").and_then(toml::Value::as_table).into_iter().flatten();
@@ -169,7 +169,7 @@ fn a_version_of_its_own_is_found() {
     assert_eq!(wrong, ["c", "d", "e"].map(str::to_owned).into());
 }
 
-/// The folder that all members are in.
+/// Returns the workspace root.
 pub(crate) fn root() -> PathBuf {
     workspace().workspace_root.into()
 }

@@ -1,8 +1,9 @@
-//! Integration tests of the lab, and the tests of the house: rules that hold for the whole
-//! workspace.
+//! Integration tests of the lab, and checks of workspace-wide rules.
 
 mod house;
+mod layers;
 mod mutants;
 mod networks;
+mod released;
 mod source;
 mod tour;

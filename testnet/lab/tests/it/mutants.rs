@@ -1,10 +1,10 @@
-//! The lists of mutants: each has to break a line that is there.
+//! Checks the mutant lists: each mutant must apply to an existing line.
 
 use std::{fs, path::Path};
 
 use crate::house::workspace;
 
-/// A paragraph of a list; what the lines mean says `testnet/mutants.sh`.
+/// One paragraph of a mutant list. `testnet/mutants.sh` documents the format.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Mutant {
     name: String,
@@ -37,8 +37,8 @@ fn read(list: &str) -> Vec<Mutant> {
     all
 }
 
-/// What is wrong with a mutant of a file with this text.
-fn wrong(mutant: &Mutant, text: &str) -> Option<&'static str> {
+/// Returns the reason why a mutant is invalid for a file with this text, if any.
+fn problem(mutant: &Mutant, text: &str) -> Option<&'static str> {
     let old = mutant.old.join("\n");
     match text.matches(&old).count() {
         _ if old.is_empty() => Some("it says no line that it breaks"),
@@ -56,7 +56,7 @@ fn check(folder: &Path) -> Option<Vec<String>> {
     for (at, mutant) in mutants.iter().enumerate() {
         let file = folder.join(&mutant.file);
         let wrong = match fs::read_to_string(&file) {
-            Ok(text) => wrong(mutant, &text),
+            Ok(text) => problem(mutant, &text),
             Err(_) => Some("its file isn't there"),
         };
         let is_twin = mutants[..at].iter().any(|other| other.name == mutant.name);
@@ -90,9 +90,9 @@ fn a_mutant_that_does_not_fit_is_found() {
     };
     assert_eq!(mutants, [one]);
     let mutant = &mutants[0];
-    assert_eq!(wrong(mutant, "{\n    a;\n\n    b;\n}\n"), None);
-    assert!(wrong(mutant, "{\n    a;\n}\n").is_some());
-    assert!(wrong(mutant, "    a;\n\n    b;\n    a;\n\n    b;\n").is_some());
+    assert_eq!(problem(mutant, "{\n    a;\n\n    b;\n}\n"), None);
+    assert!(problem(mutant, "{\n    a;\n}\n").is_some());
+    assert!(problem(mutant, "    a;\n\n    b;\n    a;\n\n    b;\n").is_some());
     let idle = Mutant { new: mutant.old.clone(), ..read(list).remove(0) };
-    assert!(wrong(&idle, "    a;\n\n    b;\n").is_some());
+    assert!(problem(&idle, "    a;\n\n    b;\n").is_some());
 }

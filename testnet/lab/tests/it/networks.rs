@@ -1,7 +1,7 @@
-//! Nodes on hosts of their own, with defaults and one address to begin with.
+//! Nodes on separate virtual hosts, with default settings and one seed address.
 //!
-//! With `AETHER_NETWORKS` set, all is done as often and with as many nodes as the numbers in `full`
-//! say; without it, so that it takes a minute.
+//! With `AETHER_NETWORKS` set, the tests use the full repetition and node counts passed to `full`.
+//! Otherwise they are scaled down to take a minute.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "real nodes take real time")]
@@ -10,7 +10,7 @@ mod changes;
 mod doctor;
 mod homes;
 mod offices;
-mod ways;
+mod restricted;
 
 use std::{
     collections::BTreeSet,
@@ -28,17 +28,17 @@ use serde_json::Value;
 
 use crate::tour::aether;
 
-/// A deadline that only a defect reaches.
+/// A deadline that only a bug exceeds.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 const FULL: &str = "AETHER_NETWORKS";
 
-/// How often, or with how many.
+/// Chooses a count: `full` if `AETHER_NETWORKS` is set, otherwise `short`.
 fn full(full: usize, short: usize) -> usize {
     if env::var_os(FULL).is_some() { full } else { short }
 }
 
-/// None where namespaces can't be made: then there is nothing to try.
+/// Returns `None` if namespaces can't be created, in which case the test is skipped.
 fn world() -> Option<World> {
     match World::new() {
         Ok(world) => Some(world),
@@ -71,7 +71,8 @@ struct Node {
     process: Child,
 }
 
-/// The program, without the caller's `AETHER_` variables: it refuses those that aren't settings.
+/// Returns a command for the program without the caller's `AETHER_` variables, since it rejects
+/// unknown ones.
 fn aether_on(host: &Host, data: &Path) -> Command {
     let mut command = host.command(aether());
     for (name, _) in env::vars_os() {
@@ -84,7 +85,7 @@ fn aether_on(host: &Host, data: &Path) -> Command {
 }
 
 impl Node {
-    /// Starts a node as a newcomer does.
+    /// Starts a node as a new user would.
     fn start(host: &Host, folder: &Path, name: &str, seed: Option<&str>) -> Self {
         let seed = seed.into_iter().flat_map(|seed| ["--seed", seed]);
         Self::start_with(host, folder, name, ["--preset", "internet"].into_iter().chain(seed))
@@ -96,20 +97,20 @@ impl Node {
         name: &str,
         args: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        let mut node = Self::begin(host, folder, name, args);
+        let mut node = Self::spawn(host, folder, name, args);
         node.wait();
         node
     }
 
-    /// The same, and doesn't wait until it is up.
-    fn begin<'a>(
+    /// Starts a node without waiting until it is up.
+    fn spawn<'a>(
         host: &Host,
         folder: &Path,
         name: &str,
         args: impl IntoIterator<Item = &'a str>,
     ) -> Self {
         let data = folder.join(name);
-        // One that was killed has left it.
+        // A killed node leaves this file behind.
         let _ = fs::remove_file(data.join("api.json"));
         let mut command = aether_on(host, &data);
         command.args(["run", "--api", "127.0.0.1:0"]).args(args);
@@ -127,7 +128,7 @@ impl Node {
         });
     }
 
-    /// Kills it with -9. It is no child of this process: `nsenter` is.
+    /// Kills the node with SIGKILL by its pid: this process's child is `nsenter`, not the node.
     fn kill(&mut self) {
         let file = fs::read(self.data.join("api.json")).unwrap_or_default();
         if let Ok(file) = serde_json::from_slice::<Value>(&file) {
@@ -143,16 +144,16 @@ impl Node {
         command
     }
 
-    /// What a command prints that must succeed.
-    fn tell(&self, args: &[&str]) -> String {
+    /// Runs a command that must succeed, and returns its output.
+    fn run(&self, args: &[&str]) -> String {
         let output = self.command(args).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {args:?}: {said}", self.data.display());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}: {args:?}: {stderr}", self.data.display());
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    /// Nothing if a command fails.
-    fn does(&self, args: &[&str]) -> Option<()> {
+    /// Runs a command, and returns `None` if it fails.
+    fn try_run(&self, args: &[&str]) -> Option<()> {
         self.command(args).output().unwrap().status.success().then_some(())
     }
 
@@ -177,14 +178,14 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // Another may run in the folder of one that was killed.
+        // If this node was already killed, another may now be running in its folder.
         if matches!(self.process.try_wait(), Ok(None)) {
             self.kill();
         }
     }
 }
 
-/// A public node and what others begin with.
+/// Starts a public node, and returns it with its seed address.
 fn public(world: &mut World, folder: &Path) -> (Node, String) {
     let (host, ip) = world.public().unwrap();
     let node = Node::start(&host, folder, "public", None);
@@ -192,21 +193,21 @@ fn public(world: &mut World, folder: &Path) -> (Node, String) {
     (node, seed)
 }
 
-/// Reads a topic, from now on.
+/// A subscriber that collects a topic's messages.
 struct Reader {
     process: Child,
     reading: JoinHandle<Vec<(Instant, String)>>,
 }
 
 impl Reader {
-    /// Of at most so many lines.
+    /// Subscribes for at most `count` lines.
     fn start(node: &Node, topic: &str, count: usize) -> Self {
-        // Some come each second.
+        // Scale the timeout, assuming a few messages per second.
         let timeout = format!("{}s", DEADLINE.as_secs() + count as u64 / 4);
         let mut command = node.command(&["topic", "subscribe", topic, "--timeout", &timeout]);
         command.args(["--count", &count.to_string()]);
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // It says so once it reads.
+        // The command prints a line once it has subscribed.
         BufReader::new(process.stderr.take().unwrap()).read_line(&mut String::new()).unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let reading =
@@ -214,13 +215,13 @@ impl Reader {
         Self { process, reading }
     }
 
-    /// Reads no more. What runs on the host goes with the world.
+    /// Stops reading. The process on the host is killed when the world is dropped.
     fn stop(mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 
-    /// All that came, and when.
+    /// Returns all received lines with their arrival times.
     fn finish(mut self) -> Vec<(Instant, String)> {
         let read = self.reading.join().unwrap();
         let _ = self.process.wait();
@@ -228,7 +229,7 @@ impl Reader {
     }
 }
 
-/// Publishes lines that begin with the name, with a pause after each.
+/// Publishes lines prefixed with `name`, pausing after each.
 fn publish(node: &Node, topic: &str, name: &str, count: usize, pause: Duration) {
     let mut writer = node.command(&["topic", "publish", topic, "--wait", "1"]);
     let mut writer = writer.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -241,7 +242,7 @@ fn publish(node: &Node, topic: &str, name: &str, count: usize, pause: Duration) 
     assert!(writer.wait().unwrap().success());
 }
 
-/// Those of so many lines by each of these names that weren't read.
+/// Returns the lines that weren't received, out of `count` for each name.
 fn missing(read: &[(Instant, String)], names: &[&str], count: usize) -> Vec<String> {
     let read: BTreeSet<&str> = read.iter().map(|(_, line)| line.as_str()).collect();
     let all = names.iter().flat_map(|name| (0..count).map(move |n| format!("{name} {n}")));

@@ -1,4 +1,4 @@
-//! Rules that the source of all members must keep. They go by lines, and rely on rustfmt.
+//! Source rules for all workspace members. The checks are line-based and rely on rustfmt.
 
 use std::{
     fs,
@@ -10,10 +10,10 @@ use crate::house::workspace;
 const MAX_FUNCTION: usize = 70;
 const MAX_COLUMNS: usize = 100;
 
-/// What a pure protocol has no business with.
+/// Identifiers that a pure protocol must not use.
 const IMPURE: [&str; 6] = ["HashMap", "HashSet", "Instant", "SystemTime", "tokio", "libp2p"];
 
-/// All source files of the members, each once.
+/// Returns all source files of the workspace members, without duplicates.
 fn sources() -> Vec<PathBuf> {
     let mut files = Vec::new();
     for package in &workspace().packages {
@@ -26,7 +26,7 @@ fn sources() -> Vec<PathBuf> {
     files
 }
 
-fn collect(path: &Path, files: &mut Vec<PathBuf>) {
+pub(crate) fn collect(path: &Path, files: &mut Vec<PathBuf>) {
     if path.is_dir() {
         for entry in fs::read_dir(path).expect("a folder can be read") {
             collect(&entry.expect("a folder can be read").path(), files);
@@ -36,8 +36,8 @@ fn collect(path: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// Applies a rule to all files, and fails with all that it finds.
-fn all_keep(rule: fn(&Path, &str) -> Vec<String>) {
+/// Applies a rule to all files, and fails with every violation.
+fn check_all(rule: fn(&Path, &str) -> Vec<String>) {
     let mut wrong = Vec::new();
     for file in sources() {
         let text = fs::read_to_string(&file).expect("source can be read");
@@ -47,7 +47,7 @@ fn all_keep(rule: fn(&Path, &str) -> Vec<String>) {
 }
 
 fn wide_lines(_: &Path, text: &str) -> Vec<String> {
-    // A row of a table in the docs can't be broken.
+    // A table row in a doc comment can't be wrapped.
     let is_row =
         |line: &str| ["//! |", "/// |"].iter().any(|row| line.trim_start().starts_with(row));
     let is_wide = |line: &str| line.chars().count() > MAX_COLUMNS && !is_row(line);
@@ -55,7 +55,7 @@ fn wide_lines(_: &Path, text: &str) -> Vec<String> {
     wide.map(|(at, _)| format!("{} has more than {MAX_COLUMNS} columns", at + 1)).collect()
 }
 
-/// The name of the function that a line begins.
+/// Returns the name of the function that starts on this line, if any.
 fn function(line: &str) -> Option<&str> {
     const BEFORE: [&str; 8] =
         ["pub", "pub(crate)", "pub(super)", "const", "async", "unsafe", "extern", "\"C\""];
@@ -68,7 +68,7 @@ fn long_functions(_: &Path, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         let Some(name) = function(line) else { continue };
-        // The signature ends where the body begins, or without one.
+        // The signature ends at the body's opening brace, or at `;` if there is no body.
         let signature = lines[at..].iter().position(|line| line.ends_with(['{', '}', ';']));
         let Some(open) = signature.filter(|open| lines[at + open].ends_with('{')) else { continue };
         let indent = &line[..line.len() - line.trim_start().len()];
@@ -84,14 +84,15 @@ fn long_functions(_: &Path, text: &str) -> Vec<String> {
 
 /// Whether a file belongs to a pure protocol.
 fn is_proto(path: &Path) -> bool {
-    let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
-    parts.windows(2).any(|two| two[0] == "src" && matches!(two[1].as_ref(), "proto" | "proto.rs"))
+    let mut modules = path.iter().rev().take_while(|part| *part != "src");
+    path.iter().any(|part| part == "src")
+        && modules.any(|part| part == "proto" || part == "proto.rs")
 }
 
 fn impurities(path: &Path, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     for (at, line) in text.lines().enumerate().filter(|_| is_proto(path)) {
-        // What a comment explains is no use of it.
+        // Mentions in comments don't count.
         let code = line.split("//").next().unwrap_or_default();
         let words = code.split(|c: char| !(c.is_alphanumeric() || c == '_'));
         let impure = words.filter(|word| IMPURE.contains(word));
@@ -102,23 +103,23 @@ fn impurities(path: &Path, text: &str) -> Vec<String> {
 
 #[test]
 fn lines_fit() {
-    all_keep(wide_lines);
+    check_all(wide_lines);
 }
 
 #[test]
 fn functions_are_short() {
-    all_keep(long_functions);
+    check_all(long_functions);
 }
 
 #[test]
 fn protocols_are_pure() {
     assert!(sources().iter().any(|file| is_proto(file)), "no protocol is found");
-    all_keep(impurities);
+    check_all(impurities);
 }
 
 #[test]
 fn what_breaks_the_rules_is_found() {
-    let file = Path::new("mesh/src/proto/x.rs");
+    let file = Path::new("mesh/src/blobs/proto/x.rs");
     let line = |columns| "ä".repeat(columns);
     assert_eq!(wide_lines(file, &line(MAX_COLUMNS)).len(), 0);
     assert_eq!(wide_lines(file, &line(MAX_COLUMNS + 1)).len(), 1);

@@ -1,4 +1,4 @@
-//! A small tour with real processes, and that none outlives its lab.
+//! Runs a small tour with real processes, and checks that none outlives its lab.
 
 use std::{
     env, fs,
@@ -15,7 +15,7 @@ use crate::house::root;
 
 const LEASH: &str = env!("CARGO_BIN_EXE_aether-lab");
 
-/// The node's program: beside the lab's own, and built if no other test has done so.
+/// Returns the node executable next to the lab's, building it if no other test has.
 pub(crate) fn aether() -> &'static Path {
     static AETHER: OnceLock<PathBuf> = OnceLock::new();
     AETHER.get_or_init(|| {
@@ -69,7 +69,7 @@ async fn three_nodes_take_the_tour() {
     }
 }
 
-/// Whether a process is there, and no zombie.
+/// Whether a process exists and is not a zombie.
 fn is_running(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
@@ -85,10 +85,10 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
     panic!("waited in vain for {what}");
 }
 
-/// A lab in a process of its own, and its folder.
-struct Own(Child, tempfile::TempDir);
+/// A lab running in a child process, and its folder.
+struct LabProcess(Child, tempfile::TempDir);
 
-impl Own {
+impl LabProcess {
     fn start() -> Self {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let input = folder.path().join("input");
@@ -101,7 +101,7 @@ impl Own {
         Self(child, folder)
     }
 
-    /// The process ids of both nodes, once they run.
+    /// Returns the process ids of both nodes, once they are running.
     fn nodes(&self) -> [u32; 2] {
         let pid = |node: &str| {
             let file = self.1.path().join("data").join(node).join("api.json");
@@ -118,7 +118,7 @@ impl Own {
     }
 }
 
-impl Drop for Own {
+impl Drop for LabProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -128,7 +128,7 @@ impl Drop for Own {
 #[test]
 #[cfg(target_os = "linux")]
 fn no_node_outlives_a_lab_that_is_killed() {
-    let mut lab = Own::start();
+    let mut lab = LabProcess::start();
     let nodes = lab.nodes();
     assert!(nodes.into_iter().all(is_running));
     lab.0.kill().unwrap();
@@ -140,7 +140,7 @@ fn no_node_outlives_a_lab_that_is_killed() {
 #[cfg(target_os = "linux")]
 fn a_lab_that_is_told_to_stop_stops_its_nodes_first() {
     use rustix::process::{Pid, Signal, kill_process};
-    let mut lab = Own::start();
+    let mut lab = LabProcess::start();
     let nodes = lab.nodes();
     kill_process(Pid::from_child(&lab.0), Signal::TERM).unwrap();
     assert_eq!(lab.0.wait().unwrap().code(), Some(128 + 15));
@@ -148,7 +148,7 @@ fn a_lab_that_is_told_to_stop_stops_its_nodes_first() {
 }
 
 #[test]
-fn what_can_not_be_is_told() {
+fn invalid_options_are_reported() {
     let error = |args: &[&str]| {
         let output = Command::new(LEASH).args(args).output().unwrap();
         assert!(!output.status.success(), "{args:?}");

@@ -1,5 +1,5 @@
-//! `peer-etcd`: three nodes of etcd on free ports of loopback, and their client, which the bench
-//! leads. Each command is a put of 512 bytes, at any of the nodes; they sync as they do by default.
+//! `peer-etcd`: three etcd nodes on free loopback ports, and a client controlled by the bench. Each
+//! command is a 512-byte put to any node. The nodes use their default sync settings.
 
 use std::{
     net::TcpListener,
@@ -28,22 +28,22 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 const NODES: usize = 3;
-/// Connections to each node, which takes more by several than by one.
+/// Connections per node. Several give higher throughput than one.
 const CONNECTIONS: usize = 8;
-/// How long the nodes may take to work together.
+/// The time limit for the nodes to form a cluster.
 const STARTING: Duration = Duration::from_secs(60);
 const INSTALL: &str = "there is no etcd: `apt-get install etcd-server` installs one, or \
     AETHER_ETCD names it";
 
-/// Runs etcd, which the bench loads on the standard streams.
+/// Runs etcd under a load that the bench controls over stdin and stdout.
 #[derive(Debug, clap::Parser)]
 struct Options {
-    /// Only says which version would be used, as JSON; status 3 if there is none
+    /// Only print the etcd version, as JSON; exits with 3 if etcd is missing
     #[arg(long)]
     find: bool,
 }
 
-/// `etcdserverpb.PutRequest`, without what stays as it is by default; the others likewise.
+/// `etcdserverpb.PutRequest`. Here and below, fields left at their defaults are omitted.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Put {
     #[prost(bytes = "vec", tag = "1")]
@@ -57,7 +57,7 @@ struct Put {
 struct Range {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
-    /// Asks this node alone.
+    /// Whether to read from this node only.
     #[prost(bool, tag = "7")]
     serializable: bool,
 }
@@ -76,7 +76,7 @@ struct Header {
     revision: i64,
 }
 
-/// A node, as the client reaches it.
+/// The client's connections to one node.
 #[derive(Clone, Debug)]
 struct Node {
     connections: Arc<[Channel]>,
@@ -105,7 +105,7 @@ impl Node {
 
 impl Member for Node {
     async fn submit(&self, command: Vec<u8>) -> bool {
-        // Few keys, as nobody looks for them.
+        // A small key space suffices, since the keys are never read.
         let put = Put { key: command[..2].to_vec(), value: command };
         self.ask("/etcdserverpb.KV/Put", put).await.is_ok()
     }
@@ -117,12 +117,12 @@ impl Member for Node {
     }
 }
 
-/// The programs, ended when this is dropped.
+/// The etcd processes, killed on drop.
 struct Servers(Vec<Child>);
 
 impl Servers {
     fn start(program: &Path, folder: &Path) -> anyhow::Result<(Self, Vec<Node>)> {
-        // Two ports each, all free when they are looked for.
+        // Two ports per node, all free at the time of this probe.
         let ports = (0..2 * NODES).map(|_| TcpListener::bind("127.0.0.1:0"));
         let ports: Vec<TcpListener> = ports.collect::<Result<_, _>>()?;
         let ports = ports.iter().map(|port| Ok(port.local_addr()?.port()));
@@ -150,7 +150,7 @@ impl Servers {
         Ok((servers, nodes))
     }
 
-    /// Processor time of all of them, and of this process.
+    /// Returns the total CPU time of the servers and this process.
     fn cpu_time(&self) -> anyhow::Result<Duration> {
         self.0.iter().try_fold(cpu_time(), |sum, child| Ok(sum + cpu_time_of(child.id())?))
     }
@@ -159,14 +159,14 @@ impl Servers {
 impl Drop for Servers {
     fn drop(&mut self) {
         for child in &mut self.0 {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// The program's version.
+/// Returns the executable's version.
 fn version(program: &Path) -> anyhow::Result<String> {
     let output = Command::new(program).arg("--version").output()?;
     anyhow::ensure!(output.status.success(), "{}", output.status);

@@ -1,9 +1,9 @@
-//! `peer-iroh-blobs --bytes N`: a file of random bytes by iroh-blobs over QUIC on loopback, from
-//! one or more providers to a getter, each with an endpoint and a store on disk of its own, all in
-//! this process. Every provider serves a share of the file.
+//! `peer-iroh-blobs --bytes N`: transfers a file of random bytes with iroh-blobs over loopback
+//! QUIC, from one or more providers to a downloader. Each has its own endpoint and on-disk store,
+//! all in this process. Every provider serves a share of the file.
 //!
-//! What is measured begins with the getter's first connection and ends when its store has the whole
-//! blob, verified and synced. Adding the file to the providers' stores, and exporting it, isn't in
+//! The measurement runs from the downloader's first connection until its store has the whole blob,
+//! verified and synced. It excludes importing the file into the providers' stores, and exporting
 //! it.
 
 use std::{
@@ -24,25 +24,25 @@ use iroh_blobs::{
 use peer_sample::{Transfer, cpu_time, is_same, now, peak_memory_of, random_file, shares, warm};
 use tokio::task::JoinSet;
 
-/// Bytes that iroh-blobs verifies at once.
+/// The size of the chunk groups that iroh-blobs verifies, in bytes.
 const GROUP: u64 = 16 * 1024;
 
-/// How long to wait for what was received to be in the getter's store.
+/// The time limit for received data to reach the downloader's store.
 const SETTLING: Duration = Duration::from_secs(30);
 
-/// Copies a file by iroh-blobs, and prints how that went.
+/// Transfers a file with iroh-blobs, and prints the measurements.
 #[derive(Debug, clap::Parser)]
 struct Options {
-    /// Bytes of the file
+    /// File size in bytes
     #[arg(long)]
     bytes: u64,
-    /// How many provide a share of the file each
+    /// Number of providers, each serving a share of the file
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     providers: u64,
-    /// What the file is drawn from
+    /// Seed for the file's content
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Where the files are made for a while, in a folder of their own
+    /// Parent of the temporary folder for the files
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }
@@ -98,7 +98,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Syncs all files of a store, which leaves that to the system.
+/// Syncs all files of a store, which itself leaves syncing to the OS.
 fn sync(folder: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -111,7 +111,7 @@ fn sync(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// On loopback, without relays or lookups.
+/// Binds an endpoint on loopback, without relays or address lookup.
 async fn endpoint() -> anyhow::Result<Endpoint> {
     let builder = Endpoint::builder(presets::Minimal).relay_mode(RelayMode::Disabled);
     Ok(builder.clear_ip_transports().bind_addr("127.0.0.1:0")?.bind().await?)
@@ -122,7 +122,7 @@ fn address(endpoint: &Endpoint) -> EndpointAddr {
     sockets.fold(EndpointAddr::new(endpoint.id()), EndpointAddr::with_ip_addr)
 }
 
-/// Gets a share of the blob. How many bytes that took.
+/// Fetches a share of the blob and returns the number of bytes transferred.
 async fn get(
     getter: Endpoint,
     store: FsStore,

@@ -1,7 +1,8 @@
-//! The application: commands that wait, values made of them, and what was decided.
+//! The application: pending commands, the values built from them, and decided values.
 //!
-//! A validator proposes what was submitted to it, so that commands cross the network once. What is
-//! decided is in a file before the next height begins, and before whoever submitted it hears of it.
+//! A validator proposes the commands submitted to it, so that they cross the network once. A
+//! decided value is written to a file before the next height starts and before submitters are
+//! notified.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -35,32 +36,32 @@ use crate::{
     context::{Group, Height, Id, Part, Validators, Value},
 };
 
-/// Most bytes of commands that wait at a validator, as in Aether. More are refused.
+/// The maximum bytes of pending commands per validator, as in Aether. More are refused.
 const MAX_WAITING: usize = 32 << 20;
-/// Decided values that are kept for validators which have missed them.
+/// The number of decided values retained for lagging validators.
 const KEPT: usize = 32;
 
-/// A command, and who waits for it.
+/// A pending command and the channel that notifies its submitter.
 type Waiting = (Vec<u8>, oneshot::Sender<()>);
 
 #[derive(Debug, Default)]
 struct Shared {
     waiting: VecDeque<Waiting>,
-    /// How many commands were decided, and the hash of all of them in order.
-    standing: (usize, [u8; 32]),
+    /// The number of decided commands, and the hash of their sequence.
+    applied: (usize, [u8; 32]),
 }
 
-/// A validator, for those who submit to it.
+/// A handle for submitting commands to a validator.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Desk(Arc<Mutex<Shared>>);
+pub(crate) struct AppHandle(Arc<Mutex<Shared>>);
 
-impl Desk {
+impl AppHandle {
     fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Member for Desk {
+impl Member for AppHandle {
     async fn submit(&self, command: Vec<u8>) -> bool {
         let (done, answer) = oneshot::channel();
         {
@@ -74,31 +75,31 @@ impl Member for Desk {
     }
 
     async fn standing(&self) -> anyhow::Result<String> {
-        let (count, hash) = self.lock().standing;
+        let (count, hash) = self.lock().applied;
         Ok(format!("{count} {}", Id(hash)))
     }
 }
 
 pub(crate) struct App {
     pub(crate) validators: Validators,
-    pub(crate) desk: Desk,
-    /// Most commands of a value.
+    pub(crate) handle: AppHandle,
+    /// The maximum number of commands per value.
     pub(crate) batch: usize,
-    /// Where decided values go.
+    /// The file to which decided values are written.
     pub(crate) file: Arc<File>,
     pub(crate) is_synced: bool,
-    /// Values that were proposed and aren't decided.
+    /// Values that are proposed but not yet decided.
     pub(crate) proposed: BTreeMap<(Height, Id), Value>,
-    /// The commands in one's own of them.
+    /// The commands in this validator's own undecided proposals.
     pub(crate) own: BTreeMap<(Height, Id), Vec<Waiting>>,
     pub(crate) kept: BTreeMap<Height, RawDecidedValue<Group>>,
 }
 
 impl App {
-    /// Does what Malachite asks for, until it ends.
+    /// Handles Malachite's requests until it stops.
     pub(crate) async fn run(mut self, mut channels: Channels<Group>) -> anyhow::Result<()> {
         while let Some(message) = channels.consensus.recv().await {
-            // Whoever asked may have gone on, or ended.
+            // The requester may have moved on or stopped.
             let _ = match message {
                 AppMsg::ConsensusReady { reply } => {
                     reply.send((Height::INITIAL, self.params())).map_err(drop)
@@ -156,14 +157,14 @@ impl App {
     }
 
     fn params(&self) -> HeightParams<Group> {
-        // Without a target time a height begins as soon as the one before has ended.
+        // Without a target time, a height starts as soon as the previous one is decided.
         HeightParams::new(self.validators.clone(), LinearTimeouts::default(), None)
     }
 
-    /// A value of the commands that have waited for longest.
+    /// Builds a value from the oldest pending commands.
     fn make_value(&mut self, height: Height) -> Value {
         let commands: Vec<Waiting> = {
-            let mut shared = self.desk.lock();
+            let mut shared = self.handle.lock();
             let count = shared.waiting.len().min(self.batch);
             shared.waiting.drain(..count).collect()
         };
@@ -175,7 +176,7 @@ impl App {
         value
     }
 
-    /// Another's value. That it is what was proposed is seen by its hash, which is signed.
+    /// Accepts another validator's value. The signed hash ties it to the proposal.
     fn take(&mut self, part: Part) -> ProposedValue<Group> {
         let Part { height, round, commands } = part;
         let value = Value::new(height, commands);
@@ -199,18 +200,18 @@ impl App {
         self.proposed = self.proposed.split_off(&later);
         let later = self.own.split_off(&later);
         let own = std::mem::replace(&mut self.own, later);
-        let mut shared = self.desk.lock();
+        let mut shared = self.handle.lock();
         for ((_, proposed), commands) in own.into_iter().rev() {
             if proposed == id {
                 for (_, done) in commands {
-                    // Who submitted it may have gone.
+                    // The submitter may be gone.
                     let _ = done.send(());
                 }
             } else {
                 commands.into_iter().rev().for_each(|command| shared.waiting.push_front(command));
             }
         }
-        let (count, hash) = &mut shared.standing;
+        let (count, hash) = &mut shared.applied;
         if !value.commands.is_empty() {
             *count += value.commands.len() / COMMAND;
             *hash = *blake3::hash(&[*hash, id.0].concat()).as_bytes();
@@ -224,7 +225,7 @@ impl App {
     }
 }
 
-/// Tells all others the commands of a value.
+/// Broadcasts the commands of a value.
 async fn publish(network: &mpsc::Sender<NetworkMsg<Group>>, part: Part) -> Result<(), ()> {
     let round = part.round.as_u32().unwrap_or(0);
     let stream = [&part.height.0.to_be_bytes()[..], &round.to_be_bytes()].concat();

@@ -1,4 +1,4 @@
-//! What Malachite's messages are as bytes.
+//! The wire encoding of Malachite's messages.
 
 use std::io;
 
@@ -22,7 +22,7 @@ use crate::{
     keys::Signature,
 };
 
-/// Borsh.
+/// A Borsh codec.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plain;
 
@@ -67,7 +67,7 @@ impl Codec<ValidatorProof<Group>> for Plain {
     }
 }
 
-/// A decided value as it is told to a validator that has missed it: nobody extends votes.
+/// A decided value, as sent to a lagging validator. Vote extensions are unused.
 type Decided = (Bytes, CommitCertificate<Group>);
 
 impl Codec<Response<Group>> for Plain {
@@ -95,7 +95,7 @@ impl HasEncodedLen<Response<Group>> for Plain {
     }
 }
 
-/// A decided value as Malachite wants it.
+/// Builds a decided value in Malachite's representation.
 pub(crate) fn decided(
     bytes: Bytes,
     certificate: CommitCertificate<Group>,

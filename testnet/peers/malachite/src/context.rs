@@ -1,4 +1,4 @@
-//! What Malachite is told of the group: its validators, its values, and its votes.
+//! The group's Malachite context: its validator, value and vote types.
 
 use std::fmt;
 
@@ -11,11 +11,11 @@ use libp2p_identity::ed25519;
 
 use crate::keys::{Ed25519, key};
 
-/// The group.
+/// The context type of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Group;
 
-/// A validator's place among all.
+/// A validator's index in the validator set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Place(pub(crate) u8);
 
@@ -75,8 +75,8 @@ impl fmt::Display for Id {
     }
 }
 
-/// Commands, one after the other. Two are the same if their hashes are: what a proposal names has
-/// no commands, as these come by themselves.
+/// A sequence of commands. Values are compared by hash: a proposal's value carries no commands,
+/// which are sent separately.
 #[derive(Clone, Debug, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Value {
     pub(crate) id: Id,
@@ -119,7 +119,7 @@ impl core::Value for Value {
     }
 }
 
-/// The commands of a value, on their way to the other validators.
+/// The commands of a value, as sent to the other validators.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Part {
     pub(crate) height: Height,

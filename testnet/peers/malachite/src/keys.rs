@@ -1,4 +1,4 @@
-//! Signatures: Ed25519, by the key that a validator has in the network as well.
+//! Ed25519 signatures, made with the validator's network key.
 
 use arc_malachitebft_core_types::{
     PublicKey, SignedExtension, SignedMessage, SignedProposal, SignedVote, SigningScheme,
@@ -11,7 +11,7 @@ use libp2p_identity::{DecodingError, ed25519};
 
 use crate::context::{Group, Place, Proposal, Vote};
 
-/// The key of the validator at a place: all know all, as nobody is to be kept out.
+/// Derives a validator's key from its index. A benchmark needs no secrecy.
 pub(crate) fn key(place: Place) -> ed25519::Keypair {
     let secret = ed25519::SecretKey::try_from_bytes([place.0 + 1; 32]);
     secret.expect("any 32 bytes are a key").into()
@@ -30,7 +30,7 @@ impl SigningScheme for Ed25519 {
     type PrivateKey = ed25519::Keypair;
 
     fn decode_signature(bytes: &[u8]) -> Result<Signature, DecodingError> {
-        // What is too short is no signature, and no key has made this one.
+        // Map input of the wrong length to a signature that never verifies.
         Ok(Signature(bytes.try_into().unwrap_or([0; 64])))
     }
 
@@ -47,12 +47,12 @@ impl SigningScheme for Ed25519 {
     }
 }
 
-/// What is signed of a vote or a proposal: its bytes, behind one that says which it is.
+/// Returns the bytes to sign for a vote or proposal: a kind byte, then its encoding.
 fn signed(kind: u8, message: &impl BorshSerialize) -> Vec<u8> {
     borsh::to_vec(&(kind, message)).expect("memory takes all bytes")
 }
 
-/// Checks signatures.
+/// A signature verifier.
 pub(crate) struct Checker;
 
 fn check(key: &ed25519::PublicKey, bytes: &[u8], signature: &Signature) -> VerificationResult {
@@ -98,11 +98,11 @@ impl Verifier<Group> for Checker {
     }
 }
 
-/// Signs as one validator.
+/// A signer for one validator.
 #[derive(Clone)]
-pub(crate) struct Pen(pub(crate) ed25519::Keypair);
+pub(crate) struct KeySigner(pub(crate) ed25519::Keypair);
 
-impl Pen {
+impl KeySigner {
     fn sign(&self, bytes: &[u8]) -> Signature {
         let signature = self.0.sign(bytes);
         Signature(signature.try_into().expect("a signature has 64 bytes"))
@@ -110,7 +110,7 @@ impl Pen {
 }
 
 #[async_trait]
-impl Signer<Group> for Pen {
+impl Signer<Group> for KeySigner {
     async fn sign_vote(&self, vote: Vote) -> Result<SignedVote<Group>, Error> {
         let signature = self.sign(&signed(0, &vote));
         Ok(SignedMessage::new(vote, signature))

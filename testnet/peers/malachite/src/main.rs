@@ -1,9 +1,8 @@
-//! `peer-malachite`: validators of a group that agrees by Malachite's consensus (Tendermint), over
-//! TCP with Noise. The others are in processes of their own, and the bench leads all.
+//! `peer-malachite`: validators that run Malachite's consensus (Tendermint) over TCP with Noise.
+//! The group's other validators run in separate processes, all controlled by the bench.
 //!
-//! Malachite is left as it is configured by default, but for what the options say and for the size
-//! of its messages. Its log of votes is synced where it says so; of a group that isn't durable it
-//! is in memory.
+//! Malachite uses its default configuration, except for the options and its message size. Its vote
+//! log is synced whenever Malachite requests it; for a non-durable group the log is in memory.
 
 mod app;
 mod codec;
@@ -32,31 +31,31 @@ use peer_sample::{
 };
 
 use crate::{
-    app::{App, Desk},
+    app::{App, AppHandle},
     codec::Plain,
     context::{Group, Place, Validators},
-    keys::{Checker, Pen, key},
+    keys::{Checker, KeySigner, key},
 };
 
-/// Runs validators of a group, which the bench leads on the standard streams.
+/// Runs validators of a group, controlled by the bench over stdin and stdout.
 #[derive(Debug, clap::Parser)]
 struct Options {
-    /// The first validator's place
+    /// Index of the first validator
     #[arg(long, default_value_t = 0)]
     place: u8,
-    /// Validators in this process
+    /// Number of validators in this process
     #[arg(long, default_value_t = 1)]
     nodes: u8,
-    /// Most bytes of commands in a value
+    /// Maximum bytes of commands per value
     #[arg(long, default_value_t = 1 << 20)]
     value: usize,
-    /// Values and votes go by gossipsub, instead of to each validator at once
+    /// Send values and votes by gossipsub instead of directly to each validator
     #[arg(long)]
     gossip: bool,
-    /// Syncs nothing
+    /// Don't sync to disk
     #[arg(long)]
     volatile: bool,
-    /// Where logs and values are written, in a folder of their own
+    /// Parent of the folder for logs and values
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }
@@ -95,7 +94,7 @@ async fn main() -> anyhow::Result<()> {
     let folder = tempfile::tempdir_in(&options.folder)?;
     let logs = if options.volatile { tempfile::tempdir_in("/dev/shm")? } else { folder };
     let mut leader = Leader::default();
-    // The ports are kept until Malachite takes them.
+    // Reserve the ports until Malachite binds them.
     let ports = (0..options.nodes).map(|_| TcpListener::bind("127.0.0.1:0"));
     let ports: Vec<TcpListener> = ports.collect::<Result<_, _>>()?;
     let own = ports.iter().map(|port| Ok(port.local_addr()?.port()));
@@ -103,16 +102,16 @@ async fn main() -> anyhow::Result<()> {
     let all = leader.introduce(&own).await?;
     drop(ports);
 
-    let (mut desks, mut engines) = (Vec::new(), Vec::new());
+    let (mut handles, mut engines) = (Vec::new(), Vec::new());
     let mut applications = tokio::task::JoinSet::new();
     for place in (options.place..).take(own.len()).map(Place) {
         let data = logs.path().join(place.to_string());
         std::fs::create_dir(&data)?;
         let (channels, engine) = start(&options, place, &all, data.join("wal")).await?;
-        let desk = Desk::default();
+        let handle = AppHandle::default();
         let app = App {
             validators: Validators::new(u8::try_from(all.len())?),
-            desk: desk.clone(),
+            handle: handle.clone(),
             batch: options.value / COMMAND,
             file: Arc::new(File::create_new(data.join("values"))?),
             is_synced: !options.volatile,
@@ -121,14 +120,14 @@ async fn main() -> anyhow::Result<()> {
             kept: Default::default(),
         };
         applications.spawn(app.run(channels));
-        desks.push(desk);
+        handles.push(handle);
         engines.push(engine);
     }
-    for desk in &desks {
-        anyhow::ensure!(desk.submit(vec![0; COMMAND]).await, "the first command isn't taken");
+    for handle in &handles {
+        anyhow::ensure!(handle.submit(vec![0; COMMAND]).await, "the first command isn't taken");
     }
     tokio::select! {
-        result = leader.serve(&desks, || Ok(cpu_time())) => result?,
+        result = leader.serve(&handles, || Ok(cpu_time())) => result?,
         Some(result) = applications.join_next() => result??,
     }
     for engine in engines {
@@ -165,10 +164,10 @@ async fn start(
         consensus: ConsensusConfig { p2p, ..ConsensusConfig::default() },
         value_sync: ValueSyncConfig::default(),
     };
-    let pen = Pen(key(place));
-    let keypair = Keypair::from(pen.0.clone());
+    let signer = KeySigner(key(place));
+    let keypair = Keypair::from(signer.0.clone());
     let peer = keypair.public().to_peer_id().to_bytes();
-    let proof = pen.sign_validator_proof(pen.0.public().to_bytes().to_vec(), peer).await?;
+    let proof = signer.sign_validator_proof(signer.0.public().to_bytes().to_vec(), peer).await?;
     let identity = NetworkIdentity::new_validator(
         config.moniker.clone(),
         keypair,
@@ -180,7 +179,7 @@ async fn start(
         config,
         WalContext::new(log, Plain),
         NetworkContext::new(identity, Plain),
-        ConsensusContext::new_validator(place, Box::new(Checker), Box::new(pen)),
+        ConsensusContext::new_validator(place, Box::new(Checker), Box::new(signer)),
         SyncContext::new(Plain),
         RequestContext::new(100),
     );

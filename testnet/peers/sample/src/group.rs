@@ -1,10 +1,8 @@
-//! Groups that agree on an order of commands, under load: what the bench asks the processes of a
-//! group's members, a line of JSON each, and how commands come to them. All subjects are measured
-//! by this code.
+//! Load generation for consensus groups, and the JSON-lines protocol through which the bench
+//! controls the members' processes. All subjects are measured by this code.
 //!
-//! A process prints what others need to know of its members, is told the same of all, and prints
-//! when its members work together. Then it answers one [`Ask`] after the other, until its standard
-//! input ends.
+//! A process prints its members' details, receives those of all members, and reports when its
+//! members are ready. It then answers one [`Ask`] at a time, until stdin closes.
 
 use std::time::{Duration, Instant};
 
@@ -20,61 +18,61 @@ use tokio::{
 
 use crate::{Latencies, now};
 
-/// Bytes of a command, all of them random.
+/// The size of a command, in bytes. Its content is random.
 pub const COMMAND: usize = 512;
-/// Commands come in lots, as timers are not finer.
-const LOT: Duration = Duration::from_millis(2);
-/// How long after a load its commands are waited for.
+/// The interval between batches of commands, limited by timer resolution.
+const BATCH_INTERVAL: Duration = Duration::from_millis(2);
+/// The time to wait for outstanding commands after a load.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a process is asked.
+/// A request from the bench to a process.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ask {
-    /// To submit commands. The answer is [`Taken`].
+    /// Submit commands. The response is [`Taken`].
     Load(Load),
-    /// What is final so far at each member. The answer is a word for each: the same where the same
-    /// commands are final in the same order.
+    /// Report each member's finalized state. The response has one string per member; the strings
+    /// are equal if the same commands are final in the same order.
     Standing,
 }
 
-/// Commands that come at a rate, whether or not earlier ones are final: an open loop.
+/// An open-loop load: commands arrive at a fixed rate, whether or not earlier ones are final.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Load {
-    /// Commands a second, at all members of the process together.
+    /// Commands per second, summed over the process's members.
     pub rate: f64,
-    /// Seconds that aren't counted, before those that are.
+    /// The unmeasured warm-up time, in seconds.
     pub warm_up: f64,
-    /// Seconds that are counted.
+    /// The measured time, in seconds.
     pub seconds: f64,
-    /// What the commands are drawn from.
+    /// The seed for the commands.
     pub seed: u64,
 }
 
-/// What became of a load, in the time that counts.
+/// The results of a load, within the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Taken {
-    /// Commands that became final.
+    /// The number of finalized commands.
     pub in_time: u64,
-    /// Commands that were refused, or of which nobody knows.
+    /// The number of commands that were refused or whose outcome is unknown.
     pub failed: u64,
-    /// How many took how many nanoseconds, from when they were due until they were final at the
-    /// member that they were submitted to.
+    /// A histogram of `(nanoseconds, count)`, from a command's scheduled time to finality on the
+    /// submitting member.
     pub latencies: Vec<(u64, u64)>,
-    /// Processor time, in seconds.
+    /// CPU time, in seconds.
     pub cpu_seconds: f64,
 }
 
-/// A member of a group, as its process holds it.
+/// A process's handle to a group member.
 pub trait Member: Clone + Send + Sync + 'static {
-    /// Submits a command, and waits until it is final here. Whether it is.
+    /// Submits a command and waits for local finality. Returns whether it was finalized.
     fn submit(&self, command: Vec<u8>) -> impl Future<Output = bool> + Send;
 
     /// See [`Ask::Standing`].
     fn standing(&self) -> impl Future<Output = anyhow::Result<String>> + Send;
 }
 
-/// The bench, on the standard streams.
+/// The connection to the controlling bench, over stdin and stdout.
 #[derive(Debug)]
 pub struct Leader {
     lines: Lines<BufReader<Stdin>>,
@@ -87,8 +85,8 @@ impl Default for Leader {
 }
 
 impl Leader {
-    /// Tells all others what they need to know of this process's members, and hears the same of
-    /// theirs: of all in one order, with one's own.
+    /// Sends the details of this process's members, and returns those of all members, including its
+    /// own, in an order common to all processes.
     pub async fn introduce<T: Serialize + DeserializeOwned>(
         &mut self,
         own: &[T],
@@ -102,8 +100,8 @@ impl Leader {
         Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
     }
 
-    /// Says that the members work together, and answers until the bench has no more questions.
-    /// Processor time is what `cpu` says.
+    /// Reports that the members are ready, and serves requests until the bench has no more. `cpu`
+    /// supplies the CPU time.
     pub async fn serve<M: Member>(
         mut self,
         members: &[M],
@@ -114,8 +112,8 @@ impl Leader {
             match ask {
                 Ask::Load(load) => crate::print(&take(load, members, &cpu).await?)?,
                 Ask::Standing => {
-                    let standing = members.iter().map(Member::standing);
-                    crate::print(&futures::future::try_join_all(standing).await?)?;
+                    let states = members.iter().map(Member::standing);
+                    crate::print(&futures::future::try_join_all(states).await?)?;
                 }
             }
         }
@@ -123,7 +121,7 @@ impl Leader {
     }
 }
 
-/// When commands come, and when they count.
+/// The time span of the load, and its measurement window.
 #[derive(Clone, Copy)]
 struct Times {
     begin: Instant,
@@ -161,7 +159,7 @@ async fn take<M: Member>(
     Ok(taken)
 }
 
-/// Submits commands to a member at a rate, and waits for a while for those that aren't final then.
+/// Submits commands to a member at a fixed rate, then waits a while for outstanding ones.
 async fn offer<M: Member>(
     member: M,
     rate: f64,
@@ -181,12 +179,12 @@ async fn offer<M: Member>(
         }
     };
     let (mut waiting, mut sent) = (FuturesUnordered::new(), 0);
-    let mut lots = tokio::time::interval_at(times.begin.into(), LOT);
+    let mut batches = tokio::time::interval_at(times.begin.into(), BATCH_INTERVAL);
     loop {
         tokio::select! {
             biased;
-            // A lot that comes late was due in time.
-            due = lots.tick() => {
+            // A late batch is still timed from when it was due.
+            due = batches.tick() => {
                 let due = due.into_std();
                 if due >= times.end {
                     break;
@@ -216,7 +214,7 @@ async fn offer<M: Member>(
 mod tests {
     use super::*;
 
-    /// Takes 3 ms for each, and none that begins with a byte below 64.
+    /// A member that takes 3 ms per command, and refuses those whose first byte is below 64.
     #[derive(Clone)]
     struct Slow;
 
@@ -236,7 +234,7 @@ mod tests {
         let load = Load { rate: 2000.0, warm_up: 0.1, seconds: 0.5, seed: 7 };
         let taken = take(load, &[Slow, Slow], &|| Ok(crate::cpu_time())).await.unwrap();
         let done: u64 = taken.latencies.iter().map(|(_, count)| count).sum();
-        // In lots of two each, of which one may be on either side of a border.
+        // Commands come in batches of two, and a batch may fall on either side of a boundary.
         assert!((996..=1004).contains(&(done + taken.failed)), "{taken:?}");
         assert!(taken.failed > 150 && done > 600 && taken.in_time <= done + 10, "{taken:?}");
         assert!(taken.latencies.iter().all(|(nanos, _)| *nanos >= 2_990_000), "{taken:?}");

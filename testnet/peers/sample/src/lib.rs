@@ -1,5 +1,5 @@
-//! What the programs measure by, and print: one JSON object on standard output, as the bench reads
-//! it. Programs of [groups](group) are asked more than once.
+//! Measurement helpers and output types for the peer programs. Each prints one JSON object to
+//! stdout for the bench; programs for [groups](group) serve several requests.
 
 pub mod group;
 
@@ -20,99 +20,99 @@ use rustix::{
 };
 use serde::Serialize;
 
-/// Bytes moved at a time.
+/// The number of bytes per read or write.
 pub const BLOCK: usize = 256 * 1024;
 
-/// Calls of one program that another answers.
+/// The measurements of a request-reply run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Calls {
-    /// Calls that came back with what was sent.
+    /// The number of calls whose reply matched the request.
     pub calls: u64,
-    /// Calls that didn't.
+    /// The number of calls that failed or got a wrong reply.
     pub failed: u64,
-    /// From the end of the warm-up to the last reply, in seconds.
+    /// The time from the end of the warm-up to the last reply, in seconds.
     pub seconds: f64,
-    /// Half the calls took so long or less, in milliseconds.
+    /// The median latency, in milliseconds.
     pub p50: f64,
-    /// 99 of 100 took so long or less.
+    /// The 99th percentile latency, in milliseconds.
     pub p99: f64,
-    /// Processor time that the load took, in seconds, of all processes.
+    /// CPU time of all processes during the load, in seconds.
     pub cpu_seconds: f64,
-    /// The most resident memory of the whole run, of all processes, in bytes.
+    /// Peak resident memory of all processes over the whole run, in bytes.
     pub peak: u64,
 }
 
-/// A file on its way from one side to the other.
+/// The measurements of a file transfer.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Transfer {
-    /// Bytes of the file.
+    /// The size of the file, in bytes.
     pub bytes: u64,
-    /// Bytes that the getter received, with the carrier's own framing and without the transport's.
+    /// Bytes that the downloader received, including protocol but not transport framing.
     pub received: u64,
-    /// Whether what came is what was sent.
+    /// Whether the received file equals the original.
     pub is_intact: bool,
-    /// From the first request to the last byte in the getter's file.
+    /// The time from the first request until the last byte is in the downloader's file.
     pub seconds: f64,
-    /// Processor time of all processes meanwhile, in seconds.
+    /// CPU time of all processes during the transfer, in seconds.
     pub cpu_seconds: f64,
-    /// The most resident memory of the whole run, of all processes, in bytes.
+    /// Peak resident memory of all processes over the whole run, in bytes.
     pub peak: u64,
 }
 
-/// Prints a sample, which ends the program's work.
+/// Prints a sample as the program's final output.
 pub fn print(sample: &impl Serialize) -> anyhow::Result<()> {
     println!("{}", serde_json::to_string(sample)?);
     Ok(())
 }
 
-/// How long calls took.
+/// A histogram of call latencies.
 #[derive(Clone, Debug)]
 pub struct Latencies {
-    /// In nanoseconds.
+    /// The latencies, in nanoseconds.
     histogram: Histogram<u64>,
 }
 
 impl Latencies {
-    /// Of no calls so far.
+    /// Creates an empty histogram.
     pub fn new() -> anyhow::Result<Self> {
         Ok(Self { histogram: Histogram::new(3).context("three digits are possible")? })
     }
 
-    /// One more call.
+    /// Records one call.
     pub fn record(&mut self, took: Duration) -> anyhow::Result<()> {
         Ok(self.histogram.record(u64::try_from(took.as_nanos())?)?)
     }
 
-    /// How many calls.
+    /// Returns the number of recorded calls.
     pub fn count(&self) -> u64 {
         self.histogram.len()
     }
 
-    /// How many took how many nanoseconds.
+    /// Returns the histogram as `(nanoseconds, count)` pairs.
     pub fn counts(&self) -> Vec<(u64, u64)> {
         let recorded = self.histogram.iter_recorded();
         recorded.map(|step| (step.value_iterated_to(), step.count_at_value())).collect()
     }
 
-    /// Takes what was measured elsewhere.
+    /// Merges counts from another histogram.
     pub fn add(&mut self, counts: &[(u64, u64)]) -> anyhow::Result<()> {
         let mut counts = counts.iter();
         Ok(counts.try_for_each(|(nanos, count)| self.histogram.record_n(*nanos, *count))?)
     }
 
-    /// So many milliseconds or less took this share of the calls.
+    /// Returns the latency at the quantile `share`, in milliseconds.
     pub fn millis(&self, share: f64) -> f64 {
         self.histogram.value_at_quantile(share) as f64 / 1e6
     }
 }
 
-/// Now, for measuring.
+/// Returns the current time, for measurements.
 #[expect(clippy::disallowed_methods, reason = "the programs measure time")]
 pub fn now() -> Instant {
     Instant::now()
 }
 
-/// Processor time that this process has used, in all threads, user and system together.
+/// Returns the CPU time of this process: user plus system, over all threads.
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -120,14 +120,14 @@ pub fn cpu_time() -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// Processor time that another process has used, as Linux tells it: in ticks of 10 ms or so.
+/// Returns the CPU time of another process, which Linux reports in ticks of about 10 ms.
 pub fn cpu_time_of(pid: u32) -> anyhow::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let ticks = ticks(&stat).context("/proc/PID/stat has no utime or stime")?;
     Ok(Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64))
 }
 
-/// Fields 14 and 15 (proc(5)); the second one may hold spaces, but is the last in parentheses.
+/// Sums fields 14 and 15 (proc(5)). Field 2 may contain spaces, but is the last in parentheses.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(") ")?;
     let mut fields = rest.split(' ').skip(11);
@@ -135,7 +135,7 @@ fn ticks(stat: &str) -> Option<u64> {
     Some(next()? + next()?)
 }
 
-/// The most memory that was resident at a time in a process, in bytes; `self` is this one.
+/// Returns a process's peak resident memory, in bytes. Pass `self` for this process.
 pub fn peak_memory_of(pid: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -144,7 +144,7 @@ pub fn peak_memory_of(pid: &str) -> anyhow::Result<u64> {
     Ok(kibibytes.context("/proc/PID/status has no VmHWM")? * 1024)
 }
 
-/// Writes a file of so many random bytes, and reads it once, so that it is in memory.
+/// Writes a file of random bytes, and reads it once to load it into the page cache.
 pub fn random_file(path: &Path, bytes: u64, seed: u64) -> anyhow::Result<()> {
     let mut draw = ChaCha8Rng::seed_from_u64(seed);
     let mut file = File::create_new(path)?;
@@ -160,9 +160,8 @@ pub fn random_file(path: &Path, bytes: u64, seed: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes so many bytes into a file, and removes it: what is measured next finds memory for its
-/// own files that the system needn't take from a hypervisor first, which some machines pay for
-/// more dearly than for the whole transfer.
+/// Writes and removes a file of `bytes` bytes, so that the OS need not request memory for the
+/// measured files from a hypervisor. On some machines that costs more than the whole transfer.
 pub fn warm(folder: &Path, bytes: u64) -> anyhow::Result<()> {
     let path = folder.join("warm");
     let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);
@@ -171,7 +170,7 @@ pub fn warm(folder: &Path, bytes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether two files hold the same.
+/// Whether two files have the same content.
 pub fn is_same(a: &Path, b: &Path) -> anyhow::Result<bool> {
     if fs::metadata(a)?.len() != fs::metadata(b)?.len() {
         return Ok(false);
@@ -186,8 +185,8 @@ pub fn is_same(a: &Path, b: &Path) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// The bytes that each of so many providers serves: shares of one size, begun at a multiple of
-/// `align`, without those that are empty.
+/// Splits a file into equal byte ranges, one per provider, each starting at a multiple of `align`.
+/// Omits empty ranges.
 pub fn shares(bytes: u64, providers: u64, align: u64) -> Vec<std::ops::Range<u64>> {
     let share = bytes.div_ceil(providers.max(1)).next_multiple_of(align).max(align);
     (0..bytes.div_ceil(share)).map(|n| n * share..bytes.min((n + 1) * share)).collect()

@@ -1,5 +1,5 @@
-//! `peer-tcp --bytes N`: a file of random bytes over plain TCP on loopback, neither encrypted nor
-//! verified, from one thread per provider to the getter's. Providers send by `sendfile(2)`; nothing
+//! `peer-tcp --bytes N`: transfers a file of random bytes over loopback TCP, unencrypted and
+//! unverified, from one thread per provider to the downloader. Providers use `sendfile(2)`; nothing
 //! is synced to disk.
 
 use std::{
@@ -18,19 +18,19 @@ use peer_sample::{
     BLOCK, Transfer, cpu_time, is_same, now, peak_memory_of, random_file, shares, warm,
 };
 
-/// Copies a file over plain TCP, and prints how that went.
+/// Transfers a file over plain TCP, and prints the measurements.
 #[derive(Debug, clap::Parser)]
 struct Options {
-    /// Bytes of the file
+    /// File size in bytes
     #[arg(long)]
     bytes: u64,
-    /// How many provide a share of the file each
+    /// Number of providers, each serving a share of the file
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     providers: u64,
-    /// What the file is drawn from
+    /// Seed for the file's content
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Where the files are made for a while, in a folder of their own
+    /// Parent of the temporary folder for the files
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }

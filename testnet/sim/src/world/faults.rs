@@ -1,13 +1,13 @@
-//! What faults and connections do to a world.
+//! The world's handling of faults and connections.
 
 use aether_core::Time;
 
 use super::{Event, World};
-use crate::{Boot, Disk, Effects, Fault, NodeId, Subject, trace::Happened};
+use crate::{Boot, Disk, Effects, Fault, NodeId, Subject, trace::TraceEvent};
 
 impl<S: Subject> World<S> {
     pub(super) fn on_fault(&mut self, fault: Fault) -> bool {
-        self.trace.record(self.now, None, Happened::Fault(format!("{fault:?}")));
+        self.trace.record(self.now, None, TraceEvent::Fault(format!("{fault:?}")));
         match fault {
             Fault::Cut { from, to } => self.cut(from, to, true),
             Fault::Mend { from, to } => self.cut(from, to, false),
@@ -19,7 +19,7 @@ impl<S: Subject> World<S> {
             Fault::Start { node, wiped } => self.start(node, wiped),
             Fault::Copy(node) => {
                 let slot = &mut self.nodes[node.0];
-                slot.copy = Some(slot.disk.copy());
+                slot.backup = Some(slot.disk.copy());
             }
             Fault::Restore { node, but } => self.restore(node, &but),
             Fault::Heal => self.heal(),
@@ -81,7 +81,7 @@ impl<S: Subject> World<S> {
         if wiped {
             slot.disk = Disk::default();
         }
-        if slot.life > 0 {
+        if slot.incarnation > 0 {
             let name = if wiped { "sim: restart with a wiped disk" } else { "sim: restart" };
             self.sometimes.get_mut().hit(name);
         }
@@ -90,20 +90,20 @@ impl<S: Subject> World<S> {
 
     fn restore(&mut self, node: NodeId, but: &[u8]) {
         let slot = &mut self.nodes[node.0];
-        if let (None, Some(copy)) = (&slot.node, &slot.copy) {
+        if let (None, Some(copy)) = (&slot.node, &slot.backup) {
             slot.disk.restore(copy, but);
             self.sometimes.get_mut().hit("sim: disk restored from a copy");
         }
     }
 
-    /// Gives a node that is down a life.
+    /// Starts a new incarnation of a node that is down.
     pub(super) fn boot(&mut self, node: NodeId) {
         let nodes = self.nodes.len();
         let slot = &mut self.nodes[node.0];
-        slot.life += 1;
+        slot.incarnation += 1;
         slot.running = slot.clock.boot(self.now, &mut self.run.draw);
-        let life = slot.life;
-        self.trace.record(self.now, Some(node), Happened::Booted { life });
+        let incarnation = slot.incarnation;
+        self.trace.record(self.now, Some(node), TraceEvent::Booted { incarnation });
         let (at, seed) = (self.at(node), self.run.draw.seed());
         let slot = &mut self.nodes[node.0];
         slot.node = Some(self.subject.boot(Boot { at, nodes, seed, disk: &slot.disk }));
@@ -114,7 +114,7 @@ impl<S: Subject> World<S> {
     }
 
     fn heal(&mut self) {
-        self.network.calm();
+        self.network.make_reliable();
         for from in self.ids() {
             for to in self.ids() {
                 self.cut(from, to, false);
@@ -127,27 +127,27 @@ impl<S: Subject> World<S> {
     }
 
     /// Accounts for a lost message; in a world with connections, the connection breaks.
-    pub(super) fn lose(&mut self, from: NodeId, to: NodeId, why: &'static str) {
+    pub(super) fn on_loss(&mut self, from: NodeId, to: NodeId, why: &'static str) {
         self.sometimes(why);
         self.break_connection(from, to);
     }
 
     fn break_connection(&mut self, from: NodeId, to: NodeId) {
         let Some(connections) = &mut self.connections else { return };
-        if from != to && connections.lose(from, to) {
+        if from != to && connections.on_loss(from, to) {
             let at = self.now + connections.detection();
             self.schedule(at, Event::Close(from, to));
         }
     }
 
-    /// Begins to connect two nodes, if they can reach each other and aren't connected.
+    /// Starts connecting two nodes, if they can reach each other and aren't connected.
     fn connect(&mut self, a: NodeId, b: NodeId) {
         if a == b || !self.can_connect(a, b) {
             return;
         }
         let Some(connections) = &mut self.connections else { return };
         if connections.connect(a, b) {
-            // The first time there is nothing to notice.
+            // The initial connections have no detection delay.
             let at =
                 if self.now == Time::ZERO { self.now } else { self.now + connections.detection() };
             self.schedule(at, Event::Open(a, b));
@@ -161,29 +161,29 @@ impl<S: Subject> World<S> {
 
     pub(super) fn on_close(&mut self, a: NodeId, b: NodeId) -> bool {
         let Some(connections) = &mut self.connections else { return false };
-        let lives = connections.close(a, b);
+        let incarnations = connections.close(a, b);
         self.sometimes("sim: connection broken");
-        self.tell(a, b, lives, false);
+        self.notify(a, b, incarnations, false);
         self.connect(a, b);
         true
     }
 
     pub(super) fn on_open(&mut self, a: NodeId, b: NodeId) -> bool {
         let can = self.can_connect(a, b);
-        let lives = can.then(|| [self.life(a.min(b)), self.life(a.max(b))]);
+        let incarnations = can.then(|| [self.life(a.min(b)), self.life(a.max(b))]);
         let Some(connections) = &mut self.connections else { return false };
-        connections.open(a, b, lives);
-        if let Some(lives) = lives {
-            self.tell(a, b, lives, true);
+        connections.open(a, b, incarnations);
+        if let Some(incarnations) = incarnations {
+            self.notify(a, b, incarnations, true);
         }
         can
     }
 
-    /// Tells both ends, if they still live the lives in which they are concerned.
-    fn tell(&mut self, a: NodeId, b: NodeId, [low, high]: [u32; 2], up: bool) {
+    /// Notifies both endpoints, provided that they are still in the given incarnations.
+    fn notify(&mut self, a: NodeId, b: NodeId, [low, high]: [u32; 2], up: bool) {
         let (a, b) = (a.min(b), a.max(b));
-        for (node, life, peer) in [(a, low, b), (b, high, a)] {
-            self.schedule(self.now, Event::Tell { node, life, peer, up });
+        for (node, incarnation, peer) in [(a, low, b), (b, high, a)] {
+            self.schedule(self.now, Event::Notify { node, incarnation, peer, up });
         }
     }
 }

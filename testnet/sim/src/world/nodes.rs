@@ -1,4 +1,4 @@
-//! What events do to nodes, and nodes to the world.
+//! Delivery of events to nodes, and execution of the nodes' effects.
 
 use aether_core::{Protocol as _, Time};
 
@@ -6,22 +6,22 @@ use super::{Event, MAX_PENDING, World};
 use crate::{
     At, Clock, Disk, Draw, Effects, InputOf, NodeId, Subject,
     clock::RunningClock,
-    network::{Arrival, Packet, Passage},
+    network::{Arrival, Packet, SendOutcome},
     subject::Effect,
-    trace::Happened,
+    trace::TraceEvent,
 };
 
 pub(super) struct Slot<S: Subject> {
     pub(super) node: Option<S::Node>,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     pub(super) clock: Clock,
     pub(super) running: RunningClock,
     pub(super) disk: Disk,
-    /// What was copied of it aside.
-    pub(super) copy: Option<Disk>,
+    /// The backup of the disk, if any.
+    pub(super) backup: Option<Disk>,
     pub(super) effects: Effects<S>,
     pub(super) syncing: bool,
-    /// When the event that will look at the node's deadline comes, if there is one.
+    /// The time of the pending timer event for this node, if any.
     pub(super) armed: Option<Time>,
 }
 
@@ -29,11 +29,11 @@ impl<S: Subject> Slot<S> {
     pub(super) fn new(clock: Clock, draw: &mut Draw) -> Self {
         Self {
             node: None,
-            life: 0,
+            incarnation: 0,
             clock,
             running: clock.boot(Time::ZERO, draw),
             disk: Disk::default(),
-            copy: None,
+            backup: None,
             effects: Effects::default(),
             syncing: false,
             armed: None,
@@ -57,15 +57,15 @@ impl<S: Subject> World<S> {
                 return false;
             }
             Arrival::Lost(why) => {
-                self.lose(from, to, why);
+                self.on_loss(from, to, why);
                 return false;
             }
         };
         if self.node(to).is_none() {
-            self.lose(from, to, "sim: message lost at a dead node");
+            self.on_loss(from, to, "sim: message lost at a dead node");
             return false;
         }
-        let what = Happened::Message { from, bytes: packet.bytes };
+        let what = TraceEvent::Message { from, bytes: packet.bytes };
         self.trace.record(self.now, Some(to), what);
         let input = self.subject.message(self.at(to), from, self.trace.message());
         self.feed(to, input);
@@ -74,7 +74,7 @@ impl<S: Subject> World<S> {
 
     pub(super) fn on_timer(&mut self, node: NodeId) -> bool {
         let slot = &mut self.nodes[node.0];
-        // Another event was to come earlier, and has looked already.
+        // This timer was superseded by an earlier one, which has already fired.
         if slot.armed != Some(self.now) {
             return false;
         }
@@ -84,21 +84,21 @@ impl<S: Subject> World<S> {
             self.arm(node);
             return false;
         }
-        self.trace.record(self.now, Some(node), Happened::Timeout);
+        self.trace.record(self.now, Some(node), TraceEvent::Timeout);
         let input = self.subject.timeout(self.at(node));
         self.feed(node, Some(input));
         true
     }
 
-    pub(super) fn on_synced(&mut self, node: NodeId, life: u32) -> bool {
+    pub(super) fn on_synced(&mut self, node: NodeId, incarnation: u32) -> bool {
         let slot = &mut self.nodes[node.0];
-        if slot.node.is_none() || slot.life != life {
+        if slot.node.is_none() || slot.incarnation != incarnation {
             return false;
         }
         let batches = slot.disk.unsynced();
         slot.disk.sync();
         slot.syncing = false;
-        self.trace.record(self.now, Some(node), Happened::Synced { batches });
+        self.trace.record(self.now, Some(node), TraceEvent::Synced { batches });
         self.feed(node, None);
         true
     }
@@ -107,23 +107,29 @@ impl<S: Subject> World<S> {
         if self.node(node).is_none() {
             return false;
         }
-        self.trace.record(self.now, Some(node), Happened::Command(format!("{command:?}")));
+        self.trace.record(self.now, Some(node), TraceEvent::Command(format!("{command:?}")));
         let input = self.subject.command(self.at(node), command);
         self.feed(node, Some(input));
         true
     }
 
-    pub(super) fn on_tell(&mut self, node: NodeId, life: u32, peer: NodeId, up: bool) -> bool {
-        if self.node(node).is_none() || self.life(node) != life {
+    pub(super) fn on_notify(
+        &mut self,
+        node: NodeId,
+        incarnation: u32,
+        peer: NodeId,
+        up: bool,
+    ) -> bool {
+        if self.node(node).is_none() || self.life(node) != incarnation {
             return false;
         }
-        self.trace.record(self.now, Some(node), Happened::Connection { peer, up });
+        self.trace.record(self.now, Some(node), TraceEvent::Connection { peer, up });
         let input = self.subject.connection(self.at(node), peer, up);
         self.feed(node, input);
         true
     }
 
-    /// Gives a live node an input if there is one, then works off all that follows from it at once.
+    /// Feeds an optional input to a live node, then processes all immediate consequences.
     pub(super) fn feed(&mut self, node: NodeId, input: Option<InputOf<S>>) {
         let at = self.at(node);
         let mut next = input;
@@ -140,18 +146,18 @@ impl<S: Subject> World<S> {
             for name in effects.hits.drain(..) {
                 self.sometimes.get_mut().hit(name);
             }
-            next = self.act(node);
+            next = self.apply_effects(node);
             if next.is_none() {
                 break;
             }
-            self.trace.record(self.now, Some(node), Happened::Input);
+            self.trace.record(self.now, Some(node), TraceEvent::Input);
             self.count_instant();
         }
         self.arm(node);
     }
 
-    /// Works off a node's effects up to a sync that takes time, or an input, which it returns.
-    pub(super) fn act(&mut self, node: NodeId) -> Option<InputOf<S>> {
+    /// Applies a node's effects until a sync blocks or an input is reached, which is returned.
+    pub(super) fn apply_effects(&mut self, node: NodeId) -> Option<InputOf<S>> {
         while !self.nodes[node.0].syncing {
             let slot = &mut self.nodes[node.0];
             match slot.effects.queue.pop_front()? {
@@ -160,13 +166,13 @@ impl<S: Subject> World<S> {
                 Effect::Sync if slot.disk.unsynced() == 0 => {}
                 Effect::Sync => {
                     slot.syncing = true;
-                    let life = slot.life;
+                    let incarnation = slot.incarnation;
                     let takes = self.run.draw.duration(self.sync.clone());
-                    self.schedule(self.now + takes, Event::Synced { node, life });
+                    self.schedule(self.now + takes, Event::Synced { node, incarnation });
                 }
                 Effect::Input(input) => return Some(input),
                 Effect::Observe(event) => {
-                    let words = Happened::Observed(format!("{event:?}"));
+                    let words = TraceEvent::Observed(format!("{event:?}"));
                     self.trace.record(self.now, Some(node), words);
                     self.observed.push((node, event));
                 }
@@ -188,10 +194,10 @@ impl<S: Subject> World<S> {
             self.sometimes("sim: message sent without a connection");
             return;
         };
-        let passage = self.network.send(self.now, (from, to), bytes.len(), &mut self.run.draw);
-        let (at, copy, reordered) = match passage {
-            Passage::Lost(why) => return self.lose(from, to, why),
-            Passage::Arrives { at, copy, reordered } => (at, copy, reordered),
+        let outcome = self.network.send(self.now, (from, to), bytes.len(), &mut self.run.draw);
+        let (at, copy, reordered) = match outcome {
+            SendOutcome::Lost(why) => return self.on_loss(from, to, why),
+            SendOutcome::Arrives { at, copy, reordered } => (at, copy, reordered),
         };
         if reordered {
             self.sometimes("sim: message reordered");
@@ -203,8 +209,8 @@ impl<S: Subject> World<S> {
         self.schedule(at, Event::Arrive(Packet { from, to, bytes, session }));
     }
 
-    /// Makes sure that an event looks at the node's deadline in time. One that comes too early
-    /// stays and looks again, so that a deadline that moves away, or a new life, costs nothing.
+    /// Ensures that a timer fires by the node's deadline. An earlier timer is left in place and
+    /// re-arms itself, so a postponed deadline or a new incarnation costs nothing.
     pub(super) fn arm(&mut self, node: NodeId) {
         let slot = &mut self.nodes[node.0];
         let Some(deadline) = slot.node.as_ref().and_then(S::Node::poll_timeout) else { return };
@@ -217,7 +223,7 @@ impl<S: Subject> World<S> {
     }
 
     pub(super) fn at(&self, node: NodeId) -> At {
-        let Slot { life, running, .. } = &self.nodes[node.0];
-        At { node, life: *life, now: running.local(self.now), wall: running.wall(self.now) }
+        let Slot { incarnation, running, .. } = &self.nodes[node.0];
+        At { node, life: *incarnation, now: running.local(self.now), wall: running.wall(self.now) }
     }
 }

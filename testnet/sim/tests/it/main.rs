@@ -1,7 +1,8 @@
-//! The simulator as its users see it.
+//! Tests of the simulator's public API.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests panic as the tests do")]
 
 mod probe;
+mod released;
 mod tickets;
 mod world;

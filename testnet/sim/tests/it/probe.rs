@@ -1,42 +1,42 @@
-//! A protocol that does what it is told and remembers what it was told.
+//! A scripted protocol that executes commands and records its inputs.
 
 use std::{collections::VecDeque, time::Duration};
 
 use aether_core::{Protocol, Time};
 use aether_sim::{At, Boot, Effects, NodeId, Subject};
 
-/// What a probe does on command, in order.
+/// An action that a probe performs on command, in order.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Send(NodeId, &'static str),
     Put(&'static str),
     Batch(&'static str, &'static str),
     Sync,
-    /// Shows that the acts before this one have taken effect.
+    /// Emits an event, which shows that the preceding actions have taken effect.
     Show(&'static str),
-    /// Has itself told something.
+    /// Feeds an input back to the probe.
     Input(&'static str),
     WakeAt(Time),
     WakeAfter(Duration),
-    /// Wants a timeout at a time that is always past.
+    /// Keeps requesting a timeout in the past.
     Spin,
     Count(&'static str),
-    /// Never stops to give itself inputs.
+    /// Feeds inputs back to the probe forever.
     Babble,
 }
 
 #[derive(Debug)]
 pub(crate) enum Input {
-    Told(String),
+    Text(String),
     Timeout,
     Do(Vec<Act>),
 }
 
 #[derive(Debug)]
 pub(crate) struct Probe {
-    /// What it was told, and when by its clock.
+    /// The inputs received, with their local times.
     pub(crate) log: Vec<(Time, String)>,
-    /// What its disk held when it started.
+    /// The contents of the disk at startup.
     pub(crate) found: Vec<String>,
     pub(crate) boot: At,
     pub(crate) seed: [u8; 32],
@@ -58,7 +58,7 @@ impl Protocol for Probe {
         let last = self.log.last().map_or(Time::ZERO, |(at, _)| *at);
         assert!(now >= last, "time went back from {last:?} to {now:?}");
         match input {
-            Input::Told(text) => self.log.push((now, text)),
+            Input::Text(text) => self.log.push((now, text)),
             Input::Timeout => {
                 assert!(self.deadline.is_some_and(|at| at <= now), "a timeout that is too early");
                 self.log.push((now, "timeout".into()));
@@ -110,7 +110,7 @@ impl Subject for Probes {
 
     fn message(&self, _: At, from: NodeId, bytes: &[u8]) -> Option<Input> {
         let text = std::str::from_utf8(bytes).ok()?;
-        Some(Input::Told(format!("{from}: {text}")))
+        Some(Input::Text(format!("{from}: {text}")))
     }
 
     fn timeout(&self, _: At) -> Input {
@@ -122,7 +122,7 @@ impl Subject for Probes {
     }
 
     fn connection(&self, _: At, peer: NodeId, up: bool) -> Option<Input> {
-        Some(Input::Told(format!("{} {peer}", if up { "up" } else { "down" })))
+        Some(Input::Text(format!("{} {peer}", if up { "up" } else { "down" })))
     }
 
     fn output(&self, _: At, act: Act, effects: &mut Effects<Self>) {
@@ -135,7 +135,7 @@ impl Subject for Probes {
             }
             Act::Sync => effects.sync(),
             Act::Show(text) => effects.observe(text),
-            Act::Input(text) => effects.input(Input::Told(text.into())),
+            Act::Input(text) => effects.input(Input::Text(text.into())),
             Act::Babble => effects.input(Input::Do(vec![Act::Babble])),
             Act::Count(name) => effects.sometimes(name),
             Act::WakeAt(_) | Act::WakeAfter(_) | Act::Spin => {

@@ -1,4 +1,4 @@
-//! A planted bug is found, and the printed line finds it again.
+//! A planted bug is found, and the printed replay command reproduces it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -12,7 +12,7 @@ use aether_sim::{
     At, Boot, Effects, Limits, NodeId, Outcome, Run, Runner, Scenario, Subject, World,
 };
 
-/// Node 0 hands out numbers, each at most once; the others ask for one after the other.
+/// Node 0 issues numbers, each at most once; the other nodes request them one by one.
 struct Node {
     next: u64,
     asks: bool,
@@ -64,9 +64,9 @@ impl Protocol for Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// The number leaves before it is on disk.
+    /// The number is sent before it is on disk.
     NoSync,
-    /// Messages that come twice crash the protocol.
+    /// Duplicate messages crash the protocol.
     Panics,
 }
 
@@ -126,7 +126,7 @@ impl Subject for Tickets {
 fn simulate(mut run: Run, bug: Bug) -> Outcome {
     let scenario = Scenario::draw(&mut run.draw, &Limits::default());
     let mut world = World::new(run, scenario, Tickets(bug));
-    // A network that duplicates gives one node one number twice; two nodes never share one.
+    // Duplication may deliver a number twice to one node, but never to two nodes.
     let mut holders = BTreeMap::new();
     world.invariant("no number has two holders", move |world| {
         for (node, number) in world.observed() {
@@ -160,7 +160,7 @@ fn the_right_protocol_passes() {
         .run(|run| simulate(run, Bug::None));
 }
 
-/// Fails if told to, in a process of its own; see the tests below.
+/// Fails on request, when run as a subprocess by the tests below.
 #[test]
 fn planted() {
     let bug = match env::var("AETHER_SIM_PLANTED").as_deref() {
@@ -175,7 +175,7 @@ fn planted() {
         .run(|run| simulate(run, bug));
 }
 
-/// Whether the test above passes with this bug, and what it prints.
+/// Runs the test above with this bug. Returns whether it passed, and its output.
 fn run_planted(bug: &str, seed: Option<&str>) -> (bool, String) {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", "tickets::planted", "--nocapture", "--test-threads=1"]);
@@ -196,7 +196,7 @@ fn failure_of_planted(bug: &str, seed: Option<&str>) -> String {
     text
 }
 
-/// The seed of the last line that replays a run, which must be complete.
+/// Returns the seed from the last replay command, which must be complete.
 fn replay_seed(text: &str) -> &str {
     let line = text.lines().rev().find(|line| line.starts_with("replay: ")).unwrap_or("none");
     let (name, rest) = line["replay: ".len()..].split_once(' ').unwrap_or_default();

@@ -1,4 +1,4 @@
-//! One rule of the world a test.
+//! One test for each rule of the world.
 
 use std::{
     cell::RefCell,
@@ -28,7 +28,7 @@ fn texts(world: &World<Probes>, node: NodeId) -> Vec<String> {
     world.node(node).unwrap().texts().into_iter().map(String::from).collect()
 }
 
-/// What a panicking closure said.
+/// Returns the message with which a closure panics.
 fn panic_of(body: impl FnOnce()) -> String {
     let payload = catch_unwind(AssertUnwindSafe(body)).expect_err("it must panic");
     match payload.downcast::<String>() {
@@ -37,7 +37,7 @@ fn panic_of(body: impl FnOnce()) -> String {
     }
 }
 
-/// A run in which every kind of thing happens.
+/// Builds a run that includes every kind of event.
 fn busy(seed: u64) -> World<Probes> {
     let mut run = Run::new(seed);
     let scenario = Scenario::draw(&mut run.draw, &Limits::default());
@@ -129,7 +129,7 @@ fn clocks_run_at_their_own_rate_from_their_own_origin() {
     world.fault(Fault::Crash(C));
     world.fault(Fault::Start { node: C, wiped: false });
     let second = world.node(C).unwrap().boot;
-    assert!(second.now.since(first.now) != ms(60), "another life has another origin");
+    assert!(second.now.since(first.now) != ms(60), "another incarnation has another origin");
     assert_eq!(second.wall, Time::from_millis(67));
 }
 
@@ -164,7 +164,7 @@ fn effects_behind_a_sync_wait_for_it_and_die_with_the_node() {
 }
 
 #[test]
-fn a_sync_of_a_former_life_completes_nothing() {
+fn a_sync_of_a_former_incarnation_completes_nothing() {
     let mut world = world(Scenario { sync: ms(10)..=ms(10), ..Scenario::calm(1) });
     world.command(A, vec![Act::Put("old"), Act::Sync]);
     world.run_until(Time::from_millis(5));
@@ -178,7 +178,7 @@ fn a_sync_of_a_former_life_completes_nothing() {
 }
 
 #[test]
-fn a_timeout_of_a_former_life_is_not_told_and_hides_none() {
+fn a_timeout_of_a_former_incarnation_is_not_reported_and_hides_none() {
     let mut world = world(Scenario::calm(1));
     world.command(A, vec![Act::WakeAt(Time::from_millis(20))]);
     world.fault(Fault::Crash(A));
@@ -210,7 +210,7 @@ fn a_crash_loses_unsynced_writes_and_only_those() {
 }
 
 #[test]
-fn a_life_starts_anew_with_or_without_its_disk() {
+fn a_node_restarts_with_or_without_its_disk() {
     let mut world = world(Scenario::calm(2));
     world.command(A, vec![Act::Put("a"), Act::Sync, Act::WakeAfter(ms(50))]);
     world.command_at(Time::from_millis(100), A, vec![Act::Show("lost while down")]);
@@ -222,7 +222,7 @@ fn a_life_starts_anew_with_or_without_its_disk() {
     world.fault(Fault::Start { node: A, wiped: false });
     assert_eq!((world.node(A).unwrap().found.join(""), world.life(A)), ("a".into(), 2));
     assert_ne!(world.node(A).unwrap().seed, seed);
-    assert_eq!(texts(&world, A), Vec::<String>::new(), "no timeout of the former life");
+    assert_eq!(texts(&world, A), Vec::<String>::new(), "no timeout of the former incarnation");
     world.fault(Fault::Start { node: A, wiped: true });
     assert_eq!(world.life(A), 2, "it is up already");
     world.fault(Fault::Crash(A));
@@ -282,8 +282,8 @@ fn one_way_cuts_and_partitions_separate_whom_they_name() {
         world.run_for(ms(5));
         let heard = |node| {
             let all = texts(world, node);
-            let new = all.iter().filter(|told| told.ends_with(text));
-            new.map(|told| &told[..2]).collect::<Vec<_>>().join("")
+            let new = all.iter().filter(|entry| entry.ends_with(text));
+            new.map(|entry| &entry[..2]).collect::<Vec<_>>().join("")
         };
         [A, B, C].map(heard)
     };
@@ -384,12 +384,12 @@ fn a_cut_keeps_nodes_disconnected_until_it_is_mended() {
 }
 
 #[test]
-fn a_new_life_is_told_of_its_own_connections_only() {
+fn a_new_incarnation_sees_only_its_own_connections() {
     let mut world = connected(2);
     world.run_for(ms(1));
     world.fault(Fault::Crash(B));
     world.fault(Fault::Start { node: B, wiped: false });
-    world.command(A, vec![Act::Send(B, "to the former life")]);
+    world.command(A, vec![Act::Send(B, "to the former incarnation")]);
     world.run_for(ms(150));
     assert_eq!(texts(&world, A), ["up n1", "down n1"]);
     assert_eq!(texts(&world, B), Vec::<String>::new());
@@ -400,7 +400,7 @@ fn a_new_life_is_told_of_its_own_connections_only() {
 
 #[test]
 fn connected_nodes_see_an_unbroken_stream_or_a_break() {
-    // Each node counts to every other; a gap or a repetition within one connection is a bug.
+    // Each node sends a count to every other; a gap or repeat within one connection is a bug.
     const COUNTS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
     for seed in 0..20 {
         let mut run = Run::new(seed);
@@ -413,15 +413,15 @@ fn connected_nodes_see_an_unbroken_stream_or_a_break() {
         }
         let logs = Rc::new(RefCell::new(Vec::<String>::new()));
         let seen = Rc::clone(&logs);
-        let life = Rc::new(RefCell::new((0, 0)));
+        let cursor = Rc::new(RefCell::new((0, 0)));
         world.invariant("collects the log", move |world| {
             if let Some(node) = world.node(B) {
-                let mut life = life.borrow_mut();
-                if life.0 != world.life(B) {
-                    *life = (world.life(B), 0);
+                let mut cursor = cursor.borrow_mut();
+                if cursor.0 != world.life(B) {
+                    *cursor = (world.life(B), 0);
                 }
-                seen.borrow_mut().extend(node.texts()[life.1..].iter().map(|t| (*t).into()));
-                life.1 = node.log.len();
+                seen.borrow_mut().extend(node.texts()[cursor.1..].iter().map(|t| (*t).into()));
+                cursor.1 = node.log.len();
             }
             Ok(())
         });

@@ -5,7 +5,7 @@ use proptest::{collection::vec, prelude::*};
 use super::*;
 use crate::address::Signers;
 
-/// When all transactions come.
+/// The arrival time of all transactions.
 const NOW: Duration = Duration::from_millis(100);
 
 const BOUNDS: Bounds = Bounds { count: 6, bytes: 1 << 20, each: 4, patience: Duration::ZERO };
@@ -18,7 +18,7 @@ fn entry(account: u8, nonce: u64, fee: u64) -> Entry {
     Entry::new(transaction.id(&chain), transaction)
 }
 
-/// A queue in which these wait, of accounts that have used no nonce.
+/// Returns a queue with these transactions, from accounts that have used no nonce.
 fn waiting(entries: impl IntoIterator<Item = (u8, u64, u64)>) -> Queue {
     let mut queue = Queue::new(BOUNDS);
     for (account, nonce, fee) in entries {
@@ -49,30 +49,30 @@ fn what_is_too_long_for_now_waits() {
 #[test]
 fn a_place_is_taken_for_a_tenth_more() {
     let mut queue = waiting([(1, 0, 100), (1, 1, 100)]);
-    let taken = Err(Turned::Taken { nonce: 0, fee: 100 });
+    let taken = Err(MempoolError::Taken { nonce: 0, fee: 100 });
     assert_eq!(queue.add(entry(1, 0, 109), 0, NOW), taken);
     assert_eq!(
         queue.add(entry(1, 0, 111), 0, NOW),
         Ok(vec![Entry { since: NOW, ..entry(1, 0, 100) }])
     );
     assert_eq!(fees(&mut queue), [111, 100]);
-    assert_eq!(queue.add(entry(1, 1, 1000), 0, NOW), Err(Turned::Going { nonce: 1 }));
+    assert_eq!(queue.add(entry(1, 1, 1000), 0, NOW), Err(MempoolError::Going { nonce: 1 }));
 }
 
 #[test]
-fn without_room_those_leave_that_pay_least_and_for_which_no_other_waits() {
+fn a_full_queue_evicts_the_cheapest_without_dependents() {
     let mut queue =
         waiting([(1, 0, 5), (1, 1, 20), (2, 0, 10), (3, 0, 30), (3, 1, 30), (4, 0, 40)]);
     assert_eq!(
         queue.add(entry(5, 0, 10), 0, NOW),
-        Err(Turned::Full),
+        Err(MempoolError::Full),
         "it pays no more than others"
     );
     let left = queue.add(entry(5, 0, 50), 0, NOW).unwrap();
     assert_eq!(left.iter().map(|entry| entry.transaction.fee).collect::<Vec<_>>(), [10]);
     assert_eq!(
         queue.add(entry(1, 2, 60), 0, NOW),
-        Err(Turned::Full),
+        Err(MempoolError::Full),
         "its own account's come before it"
     );
     let left = queue.add(entry(6, 0, 60), 0, NOW).unwrap();
@@ -83,7 +83,7 @@ fn without_room_those_leave_that_pay_least_and_for_which_no_other_waits() {
 #[test]
 fn an_account_has_no_more_than_its_part() {
     let mut queue = waiting([0, 1, 2, 3].map(|nonce| (1, nonce, 1)));
-    assert_eq!(queue.add(entry(1, 4, 100), 0, NOW), Err(Turned::Many { most: 4 }));
+    assert_eq!(queue.add(entry(1, 4, 100), 0, NOW), Err(MempoolError::Many { most: 4 }));
     assert!(queue.add(entry(1, 3, 100), 0, NOW).is_ok(), "it takes another's place");
 }
 
@@ -92,9 +92,9 @@ fn what_comes_back_goes_again_before_those_after_it() {
     let mut queue = waiting([(1, 0, 1), (1, 1, 2), (1, 2, 3)]);
     let first = queue.take(usize::MAX).unwrap();
     let second = queue.take(usize::MAX).unwrap();
-    assert_eq!(queue.back(second, true), None);
+    assert_eq!(queue.on_failed(second, true), None);
     assert_eq!(queue.take(usize::MAX), None, "the first is still on its way");
-    assert_eq!(queue.back(first, true), None);
+    assert_eq!(queue.on_failed(first, true), None);
     assert_eq!(fees(&mut queue), [1, 2, 3]);
 }
 
@@ -103,16 +103,16 @@ fn one_whose_place_was_taken_is_given_back() {
     let mut queue = waiting([(1, 0, 1), (1, 1, 2)]);
     let first = queue.take(usize::MAX).unwrap();
     let second = queue.take(usize::MAX).unwrap();
-    assert_eq!(queue.back(first, false), None);
+    assert_eq!(queue.on_failed(first, false), None);
     assert!(queue.add(entry(1, 1, 9), 0, NOW).is_ok(), "the first was refused, so all may change");
-    assert_eq!(queue.back(second.clone(), true), Some(second));
+    assert_eq!(queue.on_failed(second.clone(), true), Some(second));
 }
 
 #[test]
 fn a_refused_one_leaves_its_nonce_to_another() {
     let mut queue = waiting([(1, 0, 1), (1, 1, 2)]);
     let refused = queue.take(usize::MAX).unwrap();
-    assert_eq!(queue.back(refused, false), None);
+    assert_eq!(queue.on_failed(refused, false), None);
     assert_eq!(queue.take(usize::MAX), None);
     assert_eq!(queue.stuck().len(), 1);
     assert!(queue.add(entry(1, 0, 7), 0, NOW).is_ok());
@@ -124,7 +124,7 @@ fn what_went_elsewhere_is_found_out() {
     let mut queue = waiting([(1, 1, 1), (1, 3, 3)]);
     let stuck = queue.stuck();
     assert_eq!(stuck, [entry(1, 0, 0).sender]);
-    let late = queue.settle(&stuck[0], 3);
+    let late = queue.update_nonce(&stuck[0], 3);
     assert_eq!(late.iter().map(|entry| entry.transaction.nonce).collect::<Vec<_>>(), [1]);
     assert_eq!((fees(&mut queue), queue.stuck()), (vec![3], vec![]));
 }
@@ -138,11 +138,11 @@ fn nothing_waits_for_ever() {
     assert!(queue.expire(150, NOW).is_empty());
     assert_eq!(queue.expire(151, NOW).len(), 1);
     assert_eq!(queue.expire(151, NOW + Duration::from_millis(1)).len(), 2);
-    assert_eq!((queue.len, queue.bytes, queue.lines.len()), (0, 0, 0));
+    assert_eq!((queue.len, queue.bytes, queue.accounts.len()), (0, 0, 0));
 }
 
 proptest! {
-    /// Whatever happens, indices and sums are those of what waits, and bounds hold.
+    /// After any sequence of steps, the indexes and totals match the queue and the bounds hold.
     #[test]
     fn all_agrees_with_what_waits(steps in vec((0..6_u8, 1..5_u8, 0..6_u64, 0..50_u64), 0..60)) {
         let mut queue = Queue::new(BOUNDS);
@@ -154,20 +154,20 @@ proptest! {
                 4 if !going.is_empty() => {
                     let entry = going.swap_remove(usize::from(account) % going.len());
                     match fee % 3 {
-                        0 => queue.done(&entry.sender),
-                        rest => drop(queue.back(entry, rest == 1)),
+                        0 => queue.on_finalized(&entry.sender),
+                        rest => drop(queue.on_failed(entry, rest == 1)),
                     }
                 }
-                _ => drop(queue.settle(&entry(account, 0, 0).sender, nonce)),
+                _ => drop(queue.update_nonce(&entry(account, 0, 0).sender, nonce)),
             }
-            let lines = || queue.lines.values();
+            let lines = || queue.accounts.values();
             let entries: Vec<&Entry> = lines().flat_map(|line| line.waiting.values()).collect();
             prop_assert_eq!(queue.len, entries.len());
             prop_assert_eq!(queue.bytes, entries.iter().map(|entry| entry.len).sum::<usize>());
-            prop_assert_eq!(&queue.heads, &lines().filter_map(Line::head).collect());
-            prop_assert_eq!(&queue.tails, &lines().filter_map(Line::tail).collect());
-            prop_assert_eq!(lines().map(|line| line.going).sum::<usize>(), going.len());
-            // What comes back doesn't ask for room.
+            prop_assert_eq!(&queue.heads, &lines().filter_map(AccountQueue::head).collect());
+            prop_assert_eq!(&queue.tails, &lines().filter_map(AccountQueue::tail).collect());
+            prop_assert_eq!(lines().map(|line| line.in_flight).sum::<usize>(), going.len());
+            // Requeued transactions bypass the capacity check.
             prop_assert!(queue.len <= BOUNDS.count + 6);
         }
     }

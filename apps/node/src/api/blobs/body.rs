@@ -1,4 +1,4 @@
-//! A request's body for those that read and block.
+//! A blocking reader over a request body.
 
 use std::{
     future::Future,
@@ -11,23 +11,23 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
 
-use crate::{api::Problem, output::told};
+use crate::{api::Problem, output::error_chain};
 
-/// Bytes that are passed on at a time, at least.
-const PIECE: usize = 16 * 1024;
-/// How long a client may take for a piece: others wait for its place.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Minimum number of bytes forwarded at a time.
+const CHUNK_SIZE: usize = 16 * 1024;
+/// Time a client has to send one chunk, since other requests wait for its permit.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads a body as it comes, from a thread that may block.
+/// A streaming reader of a request body, for use on a blocking thread.
 pub(in crate::api) struct BodyReader {
-    /// The last one is empty: what breaks off has no last one.
-    pieces: mpsc::Receiver<io::Result<Bytes>>,
-    piece: Bytes,
+    /// The body's chunks. An empty chunk marks the end; a truncated body has none.
+    chunks: mpsc::Receiver<io::Result<Bytes>>,
+    chunk: Bytes,
     has_ended: bool,
 }
 
 impl BodyReader {
-    /// The reader, and what feeds it and says what is wrong with the body.
+    /// Returns the reader, and a future that feeds it and reports errors in the body.
     pub(in crate::api) fn new<S, E>(
         body: &mut S,
     ) -> (Self, impl Future<Output = Result<(), Problem>> + use<'_, S, E>)
@@ -35,35 +35,36 @@ impl BodyReader {
         S: Stream<Item = Result<Bytes, E>> + Unpin,
         E: Into<BoxError>,
     {
-        let (feed, pieces) = mpsc::channel(4);
-        (Self { pieces, piece: Bytes::new(), has_ended: false }, fed(body, feed, PATIENCE))
+        let (feed, chunks) = mpsc::channel(4);
+        (Self { chunks, chunk: Bytes::new(), has_ended: false }, forward(body, feed, CHUNK_TIMEOUT))
     }
 }
 
-async fn fed<S, E>(
+async fn forward<S, E>(
     body: &mut S,
     feed: mpsc::Sender<io::Result<Bytes>>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Problem>
 where
     S: Stream<Item = Result<Bytes, E>> + Unpin,
     E: Into<BoxError>,
 {
     loop {
-        let problem = match tokio::time::timeout(patience, next(body)).await {
-            Ok(Ok(piece)) => {
-                let is_last = piece.is_empty();
-                if feed.send(Ok(piece)).await.is_err() || is_last {
+        let problem = match tokio::time::timeout(timeout, next_chunk(body)).await {
+            Ok(Ok(chunk)) => {
+                let is_last = chunk.is_empty();
+                if feed.send(Ok(chunk)).await.is_err() || is_last {
                     return Ok(());
                 }
                 continue;
             }
             Ok(Err(error)) => {
-                let detail = format!("the body broke off: {}", told(&*error));
+                let detail = format!("the body broke off: {}", error_chain(&*error));
                 Problem::new(StatusCode::BAD_REQUEST, detail)
             }
             Err(_) => {
-                let detail = format!("the body came too slowly: {PIECE} bytes took {patience:?}");
+                let detail =
+                    format!("the body came too slowly: {CHUNK_SIZE} bytes took {timeout:?}");
                 Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
             }
         };
@@ -72,31 +73,31 @@ where
     }
 }
 
-/// As much as is passed on at a time; nothing at the end.
-async fn next<S, E>(body: &mut S) -> Result<Bytes, BoxError>
+/// Reads the next chunk, which is empty at the end of the body.
+async fn next_chunk<S, E>(body: &mut S) -> Result<Bytes, BoxError>
 where
     S: Stream<Item = Result<Bytes, E>> + Unpin,
     E: Into<BoxError>,
 {
-    let mut piece = BytesMut::new();
-    while piece.len() < PIECE
+    let mut chunk = BytesMut::new();
+    while chunk.len() < CHUNK_SIZE
         && let Some(more) = body.next().await
     {
-        piece.extend_from_slice(&more.map_err(Into::into)?);
+        chunk.extend_from_slice(&more.map_err(Into::into)?);
     }
-    Ok(piece.freeze())
+    Ok(chunk.freeze())
 }
 
 impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() && !self.has_ended {
+        while self.chunk.is_empty() && !self.has_ended {
             let gone = || Err(io::Error::from(io::ErrorKind::UnexpectedEof));
-            self.piece = self.pieces.blocking_recv().unwrap_or_else(gone)?;
-            self.has_ended = self.piece.is_empty();
+            self.chunk = self.chunks.blocking_recv().unwrap_or_else(gone)?;
+            self.has_ended = self.chunk.is_empty();
         }
-        let len = self.piece.len().min(buffer.len());
-        buffer[..len].copy_from_slice(&self.piece[..len]);
-        self.piece.advance(len);
+        let len = self.chunk.len().min(buffer.len());
+        buffer[..len].copy_from_slice(&self.chunk[..len]);
+        self.chunk.advance(len);
         Ok(len)
     }
 }
@@ -112,27 +113,28 @@ mod tests {
     async fn read(
         mut body: impl Stream<Item = Piece> + Unpin,
     ) -> (Result<(), Problem>, io::Result<Vec<u8>>) {
-        let (feed, pieces) = mpsc::channel(4);
-        let mut reader = BodyReader { pieces, piece: Bytes::new(), has_ended: false };
+        let (feed, chunks) = mpsc::channel(4);
+        let mut reader = BodyReader { chunks, chunk: Bytes::new(), has_ended: false };
         let reading = tokio::task::spawn_blocking(move || {
             let mut all = Vec::new();
             reader.read_to_end(&mut all).map(|_| all)
         });
-        let (fed, read) = tokio::join!(fed(&mut body, feed, Duration::from_millis(50)), reading);
+        let (fed, read) =
+            tokio::join!(forward(&mut body, feed, Duration::from_millis(50)), reading);
         (fed, read.unwrap())
     }
 
     #[tokio::test]
     async fn a_body_is_read_whole_or_not_at_all() {
-        let pieces = || ["one", "", "two"].map(|it| Piece::Ok(it.into()));
-        let (fed, all) = read(stream::iter(pieces())).await;
+        let chunks = || ["one", "", "two"].map(|it| Piece::Ok(it.into()));
+        let (fed, all) = read(stream::iter(chunks())).await;
         assert!(fed.is_ok());
         assert_eq!(all.unwrap(), b"onetwo");
-        let torn = stream::iter(pieces()).chain(stream::iter([Err(io::Error::other("gone"))]));
+        let torn = stream::iter(chunks()).chain(stream::iter([Err(io::Error::other("gone"))]));
         let (fed, all) = read(torn).await;
         assert_eq!(fed.unwrap_err().status, 400);
         assert!(all.is_err());
-        let slow = stream::iter(pieces()).chain(stream::pending());
+        let slow = stream::iter(chunks()).chain(stream::pending());
         let (fed, all) = read(slow).await;
         assert_eq!(fed.unwrap_err().status, 408);
         assert!(all.is_err());
@@ -140,8 +142,8 @@ mod tests {
 
     #[test]
     fn what_nobody_feeds_any_more_is_not_whole() {
-        let (feed, pieces) = mpsc::channel(4);
-        let mut reader = BodyReader { pieces, piece: Bytes::new(), has_ended: false };
+        let (feed, chunks) = mpsc::channel(4);
+        let mut reader = BodyReader { chunks, chunk: Bytes::new(), has_ended: false };
         feed.try_send(Ok("one".into())).unwrap();
         drop(feed);
         assert!(reader.read_to_end(&mut Vec::new()).is_err());

@@ -1,4 +1,4 @@
-//! What is in a blob, or a part of it.
+//! Blob downloads, including range requests.
 
 use aether_mesh::{BlobId, Blobs, GetError, blobs::BlobStatus};
 use axum::{
@@ -10,17 +10,17 @@ use axum::{
 use futures::{Stream, stream};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Patience, not_got, parse, sought};
-use crate::api::{Api, Problem, room::Room};
+use super::{TimeoutQuery, blobs_with_timeout, get_problem, parse};
+use crate::api::{Api, Problem, limiter::Limiter};
 
-/// Bytes of a blob that are read at a time. Each client that reads slowly holds so many.
-const PIECE: u64 = 256 * 1024;
-/// The same of a blob that isn't here in whole, so that others aren't asked for each little piece.
-const FAR_PIECE: u64 = 1024 * 1024;
+/// Bytes read from a blob at a time. Each slow client holds this much memory.
+const CHUNK_SIZE: u64 = 256 * 1024;
+/// Chunk size for an incomplete blob; larger, to avoid many small requests to peers.
+const REMOTE_CHUNK_SIZE: u64 = 1024 * 1024;
 
-/// The content, verified, from other nodes as far as it isn't here. One range of bytes may be asked
-/// for (RFC 9110, section 14), and then only that is fetched. An id stands for one content for
-/// ever, so it is the entity tag, too.
+/// Returns a blob's verified content, fetching missing parts from peers. If a single byte range is
+/// requested (RFC 9110, section 14), only that range is fetched. The content of an id never
+/// changes, so the id is also the entity tag.
 #[utoipa::path(get, path = "/v1/blobs/{id}",
     params(
         ("id" = String, Path, description = "The blob's id."),
@@ -43,31 +43,31 @@ const FAR_PIECE: u64 = 1024 * 1024;
 pub(in crate::api) async fn read(
     State(api): State<Api>,
     Path(id): Path<String>,
-    Query(patience): Query<Patience>,
+    Query(query): Query<TimeoutQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let id = parse(&id)?;
     let blobs = api.node().blobs();
-    let mut source = Source::Here(api.turns().clone());
+    let mut source = Source::Local(api.work_limiter().clone());
     if !matches!(blobs.status(&id), BlobStatus::Complete { .. }) {
-        source = Source::Others { _place: api.fetching().await? };
+        source = Source::Remote { _permit: api.fetch_permit().await? };
         // The first group proves the size.
-        let sought = sought(&api, patience.timeout_seconds).await?;
-        sought.read(id, 0..1).await.map_err(not_got)?;
+        let lookup = blobs_with_timeout(&api, query.timeout_seconds).await?;
+        lookup.read(id, 0..1).await.map_err(get_problem)?;
     }
     let (BlobStatus::Complete { size } | BlobStatus::Partial { size, .. }) = blobs.status(&id)
     else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "the blob has just been removed"));
     };
     let tag = format!("\"{id}\"");
-    let range = asked(&headers, &tag).and_then(|range| parse_range(range, size));
+    let range = requested_range(&headers, &tag).and_then(|range| parse_range(range, size));
     let (start, end) = range.unwrap_or((0, size));
     if range.is_some() && start >= end {
         let problem =
             Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, format!("the blob has {size} bytes"));
         return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], problem).into_response());
     }
-    let body = Body::from_stream(pieces(blobs, id, (start, end), source));
+    let body = Body::from_stream(chunks(blobs, id, (start, end), source));
     let mut response = body.into_response();
     let headers = response.headers_mut();
     let mut set = |name, value: String| {
@@ -85,14 +85,14 @@ pub(in crate::api) async fn read(
     Ok(response)
 }
 
-/// The range that is asked for, unless it is one of something else (RFC 9110, section 13.1.5).
-fn asked<'a>(headers: &'a HeaderMap, tag: &str) -> Option<&'a str> {
+/// Returns the `Range` header, unless `If-Range` doesn't match (RFC 9110, section 13.1.5).
+fn requested_range<'a>(headers: &'a HeaderMap, tag: &str) -> Option<&'a str> {
     let of = headers.get(header::IF_RANGE);
     let range = headers.get(header::RANGE)?.to_str().ok()?;
     of.is_none_or(|of| of.as_bytes() == tag.as_bytes()).then_some(range)
 }
 
-/// One range of bytes, as offsets; `None` if it is another kind of range, which may be ignored.
+/// Parses a single byte range into offsets; `None` for other ranges, which may be ignored.
 fn parse_range(text: &str, size: u64) -> Option<(u64, u64)> {
     let (unit, range) = text.split_once('=')?;
     let (first, last) = range.trim().split_once('-')?;
@@ -108,15 +108,15 @@ fn parse_range(text: &str, size: u64) -> Option<(u64, u64)> {
     (first <= last).then_some((first, last.saturating_add(1).min(size)))
 }
 
-/// Where the pieces of a blob come from.
+/// The source of a blob's chunks.
 enum Source {
-    /// This node. Only to read one takes a turn: how long the client takes is its own affair.
-    Here(Room),
-    /// Other nodes, which takes as long as it takes: the place is kept to the end.
-    Others { _place: OwnedSemaphorePermit },
+    /// This node. A permit is held only while reading a chunk, not while the client receives it.
+    Local(Limiter),
+    /// Peers. Fetching can take arbitrarily long, and the permit is held throughout.
+    Remote { _permit: OwnedSemaphorePermit },
 }
 
-fn pieces(
+fn chunks(
     blobs: Blobs,
     id: BlobId,
     (start, end): (u64, u64),
@@ -126,14 +126,14 @@ fn pieces(
         if at >= end {
             return Ok(None);
         }
-        let (turn, size) = match &source {
-            Source::Here(turns) => (Some(turns.place().await), PIECE),
-            Source::Others { .. } => (None, FAR_PIECE),
+        let (permit, size) = match &source {
+            Source::Local(limiter) => (Some(limiter.acquire().await), CHUNK_SIZE),
+            Source::Remote { .. } => (None, REMOTE_CHUNK_SIZE),
         };
-        let piece = blobs.read(id, at..end.min(at + size)).await?;
-        drop(turn);
-        let next = at + piece.len() as u64;
-        Ok((!piece.is_empty()).then_some((piece, (blobs, next, source))))
+        let chunk = blobs.read(id, at..end.min(at + size)).await?;
+        drop(permit);
+        let next = at + chunk.len() as u64;
+        Ok((!chunk.is_empty()).then_some((chunk, (blobs, next, source))))
     })
 }
 
@@ -165,7 +165,7 @@ mod tests {
             if let Some(of) = of {
                 headers.insert(header::IF_RANGE, of.parse().unwrap());
             }
-            asked(&headers, "\"a\"").is_some()
+            requested_range(&headers, "\"a\"").is_some()
         };
         assert!(range(None) && range(Some("\"a\"")));
         assert!(!range(Some("\"b\"")) && !range(Some("Sat, 29 Oct 1994 19:43:31 GMT")));

@@ -1,6 +1,6 @@
-//! Files that clients send.
+//! Blob uploads.
 
-use aether_mesh::blobs::{Added, Collection, Entry, Reach};
+use aether_mesh::blobs::{Added, Collection, Entry, PinScope};
 use axum::{
     BoxError, Json,
     body::Body,
@@ -18,17 +18,17 @@ use crate::api::{
     types::BlobForm,
 };
 
-/// What becomes of it.
+/// Query parameters of an upload.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(in crate::api) struct Pinning {
+pub(in crate::api) struct UploadQuery {
     pin: Option<String>,
 }
 
-/// Adds the body as a blob, or the files of a form. It is synced to disk when this answers.
+/// Adds the request body, or the files of a form, as blobs. Responds once they are synced to disk.
 ///
-/// A form with one file gives that file's blob. One with several gives a collection, as a folder
-/// does, in which they are by their names, and tells which blob each is.
+/// A form with one file yields that file's blob. A form with several yields a collection keyed by
+/// file name, as a folder does, and the response lists each file's blob.
 #[utoipa::path(post, path = "/v1/blobs", operation_id = "uploadBlob",
     params(("pin" = Option<String>, Query, description = "Keep it under this name.")),
     request_body(content(
@@ -42,19 +42,19 @@ pub(in crate::api) struct Pinning {
     ))]
 pub(in crate::api) async fn add(
     State(api): State<Api>,
-    Query(Pinning { pin }): Query<Pinning>,
+    Query(UploadQuery { pin }): Query<UploadQuery>,
     headers: HeaderMap,
     mut body: Body,
 ) -> Result<Json<BlobUploaded>, Problem> {
-    let _place = api.transfer().await?;
+    let _permit = api.transfer_permit().await?;
     let blobs = api.node().blobs();
-    // What was added is in use while it is in hand: none of it is evicted before it is pinned.
-    let (added, files) = match Form::of(&headers, &mut body)? {
-        Some(form) => folder(&api, form).await?,
-        None => (keep(&api, &mut body.into_data_stream()).await?, Vec::new()),
+    // Holding the `Added` values prevents eviction until the blobs are pinned.
+    let (added, files) = match Form::from_body(&headers, &mut body)? {
+        Some(form) => store_form(&api, form).await?,
+        None => (store_body(&api, &mut body.into_data_stream()).await?, Vec::new()),
     };
     if let Some(pin) = pin {
-        let reach = if files.is_empty() { Reach::Blob } else { Reach::Collection };
+        let reach = if files.is_empty() { PinScope::Blob } else { PinScope::Collection };
         blobs.pin(added.id(), &pin, reach).await.map_err(refused)?;
     }
     let content = files.iter().map(|(name, added)| {
@@ -70,12 +70,12 @@ pub(in crate::api) async fn add(
     }))
 }
 
-/// The file of a form; of several their collection, and each by its name.
-async fn folder(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Added)>), Problem> {
+/// Stores a form. Returns its only file, or a collection along with its files by name.
+async fn store_form(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Added)>), Problem> {
     let mut files = Vec::new();
-    while let Some(mut file) = form.file().await? {
+    while let Some(mut file) = form.next_file().await? {
         let name = file.file_name().unwrap_or("file").to_owned();
-        files.push((name, keep(api, &mut file).await?));
+        files.push((name, store_body(api, &mut file).await?));
     }
     if files.len() < 2 {
         let (_, only) = files.pop().ok_or_else(no_file)?;
@@ -91,7 +91,7 @@ async fn folder(api: &Api, mut form: Form) -> Result<(Added, Vec<(String, Added)
     Ok((added, files))
 }
 
-async fn keep<S, E>(api: &Api, body: &mut S) -> Result<Added, Problem>
+async fn store_body<S, E>(api: &Api, body: &mut S) -> Result<Added, Problem>
 where
     S: Stream<Item = Result<Bytes, E>> + Unpin,
     E: Into<BoxError>,

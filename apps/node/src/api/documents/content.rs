@@ -1,4 +1,4 @@
-//! What is in documents, as JSON has it.
+//! Conversion of document content to JSON.
 
 use aether_crdt::proto::document::{
     Kind,
@@ -9,14 +9,14 @@ use serde_json::{Number, Value};
 
 use crate::api::{DocumentAction, DocumentPatch};
 
-/// An object with all that is in it.
-pub(super) fn whole(content: &Content) -> Value {
+/// Converts content recursively.
+pub(super) fn to_json(content: &Content) -> Value {
     match content {
         Content::Scalar(value) => scalar(value),
         Content::Map(map) => {
-            Value::Object(map.iter().map(|(key, value)| (key.clone(), whole(value))).collect())
+            Value::Object(map.iter().map(|(key, value)| (key.clone(), to_json(value))).collect())
         }
-        Content::List(list) => list.iter().map(whole).collect(),
+        Content::List(list) => list.iter().map(to_json).collect(),
         Content::Text(text) => Value::from(text.as_str()),
     }
 }
@@ -29,14 +29,14 @@ fn scalar(value: &Scalar) -> Value {
         Scalar::Int(value) | Scalar::Counter(value) | Scalar::Timestamp(value) => {
             Value::from(*value)
         }
-        // JSON has no infinity, and nothing that is no number.
+        // JSON has no infinity or NaN.
         Scalar::F64(value) => Number::from_f64(*value).map_or(Value::Null, Value::Number),
         Scalar::Str(value) => Value::from(value.as_str()),
         Scalar::Bytes(bytes) => Value::from(data_encoding::BASE64URL_NOPAD.encode(bytes)),
     }
 }
 
-/// What stands at one place: of an object, the empty one.
+/// Converts a single node. Objects are converted as empty.
 fn node(node: &Node) -> Value {
     match node {
         Node::Scalar(value) => scalar(value),
@@ -46,18 +46,18 @@ fn node(node: &Node) -> Value {
     }
 }
 
-fn place(prop: &Prop) -> Value {
+fn prop_json(prop: &Prop) -> Value {
     match prop {
         Prop::Key(key) => Value::from(key.as_str()),
         Prop::Index(index) => Value::from(*index),
     }
 }
 
-/// A patch; `None` if nothing of what is shown here became different, but marks or conflicts did.
+/// Converts a patch; `None` if it only affects marks or conflicts, which the API doesn't show.
 pub(super) fn patch(patch: &Patch) -> Option<DocumentPatch> {
     let action = match &patch.action {
         PatchAction::Put { prop, node: put, .. } => {
-            DocumentAction::Put { at: place(prop), value: node(put) }
+            DocumentAction::Put { at: prop_json(prop), value: node(put) }
         }
         PatchAction::Insert { index, nodes } => {
             let values = nodes.iter().map(|(inserted, _)| node(inserted)).collect();
@@ -71,11 +71,11 @@ pub(super) fn patch(patch: &Patch) -> Option<DocumentPatch> {
             DocumentAction::Delete { at: *index, length: *length }
         }
         PatchAction::Increment { prop, by } => {
-            DocumentAction::Increment { at: place(prop), by: *by }
+            DocumentAction::Increment { at: prop_json(prop), by: *by }
         }
         PatchAction::Conflict { .. } | PatchAction::Marks(_) => return None,
     };
-    let path = patch.path.iter().map(|(_, prop)| place(prop)).collect();
+    let path = patch.path.iter().map(|(_, prop)| prop_json(prop)).collect();
     Some(DocumentPatch { path, action })
 }
 
@@ -108,7 +108,7 @@ mod tests {
             "a": [null, true, u64::MAX, -1, 0.5, null, "__4", 7, 1_000],
             "b": "ü\n",
         });
-        assert_eq!(whole(&all), expected);
+        assert_eq!(to_json(&all), expected);
     }
 
     #[test]

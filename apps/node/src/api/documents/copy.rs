@@ -7,15 +7,15 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{answer, document_of, unchanged, unreadable};
+use super::{change_problem, open_document, read_problem, write_response};
 use crate::{
     api::{Api, DocumentCopy, DocumentVersion, Problem},
-    output::told,
+    output::error_chain,
 };
 
-/// Copies what a document shows into a new one of the same space, without its history: the way to
-/// shrink a document, which keeps all that was ever written. Under the key `copied_from` of the
-/// copy stands of what it is one. It is durable here when this answers.
+/// Copies a document's content, without its history, into a new document in the same space. Use
+/// this to shrink a document, which retains everything ever written. The copy's `copied_from` key
+/// identifies the original. Responds once the copy is durable on this node.
 #[utoipa::path(post, path = "/v1/spaces/{space}/documents/{document}/copy",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -34,13 +34,13 @@ pub(in crate::api) async fn copy(
     Path((space, document)): Path<(String, String)>,
     Json(DocumentCopy { to }): Json<DocumentCopy>,
 ) -> Result<Json<DocumentVersion>, Problem> {
-    let _turn = api.turn().await?;
-    let document = document_of(&api, &space, &document).await?;
+    let _permit = api.work_permit().await?;
+    let document = open_document(&api, &space, &document).await?;
     let copy = document.copy_to(&to).await.map_err(|error| match error {
-        CopyError::Exists { .. } => Problem::new(StatusCode::CONFLICT, told(&error)),
-        CopyError::Document(error) => unreadable(error),
-        CopyError::Change(error) => unchanged(error),
-        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, told(&error)),
+        CopyError::Exists { .. } => Problem::new(StatusCode::CONFLICT, error_chain(&error)),
+        CopyError::Document(error) => read_problem(error),
+        CopyError::Change(error) => change_problem(error),
+        error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
     })?;
-    answer(&copy).await
+    write_response(&copy).await
 }

@@ -1,4 +1,4 @@
-//! Differences in documents, as they come.
+//! The event stream of a document's patches.
 
 use aether_crdt::{Document, PatchEvent, Patches, proto::document::state::Origin};
 use axum::{
@@ -7,11 +7,11 @@ use axum::{
 };
 use futures::{Stream, stream};
 
-use super::{content, document_of, unreadable};
+use super::{content, open_document, read_problem};
 use crate::api::{Api, DocumentEvent, DocumentOrigin, Problem};
 
-/// What becomes different in a document from now on, as server-sent events: whoever reads it once
-/// this has begun, and does what they say, shows what the node shows.
+/// Streams a document's future changes as server-sent events. To mirror the node's state, open the
+/// stream, read the document, and apply the events.
 #[utoipa::path(get, path = "/v1/spaces/{space}/documents/{document}/events",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -26,23 +26,23 @@ pub(in crate::api) async fn events(
     State(api): State<Api>,
     Path((space, document)): Path<(String, String)>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
-    let document = document_of(&api, &space, &document).await?;
-    // What opening it makes different, if it isn't open yet, is told to nobody: it is there already
-    // for whoever reads it now.
-    document.version().await.map_err(unreadable)?;
-    let patches = document.patches().await.map_err(unreadable)?;
-    let reader = Reader { patches, _document: document };
-    Ok(api.events(permit, stream::unfold(reader, Reader::next)))
+    let permit = api.stream_permit()?;
+    let document = open_document(&api, &space, &document).await?;
+    // Open the document before subscribing, to skip the patches caused by loading it: a client that
+    // reads it now already sees their effect.
+    document.version().await.map_err(read_problem)?;
+    let patches = document.patches().await.map_err(read_problem)?;
+    let reader = Subscriber { patches, _document: document };
+    Ok(api.events(permit, stream::unfold(reader, Subscriber::next)))
 }
 
-/// Somebody who is told of differences, and has the document in hand meanwhile.
-struct Reader {
+/// A patch subscriber, which holds a handle to the document.
+struct Subscriber {
     patches: Patches,
     _document: Document,
 }
 
-impl Reader {
+impl Subscriber {
     async fn next(mut self) -> Option<((&'static str, DocumentEvent), Self)> {
         loop {
             let event = match self.patches.next().await? {
@@ -51,7 +51,7 @@ impl Reader {
                     if patches.is_empty() {
                         continue;
                     }
-                    DocumentEvent::Patches { origin: by(origin), patches }
+                    DocumentEvent::Patches { origin: api_origin(origin), patches }
                 }
                 Err(_) => DocumentEvent::Missed,
             };
@@ -60,7 +60,7 @@ impl Reader {
     }
 }
 
-const fn by(origin: Origin) -> DocumentOrigin {
+const fn api_origin(origin: Origin) -> DocumentOrigin {
     match origin {
         Origin::Local => DocumentOrigin::Local,
         Origin::Undo => DocumentOrigin::Undo,

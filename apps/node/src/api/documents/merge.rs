@@ -1,21 +1,20 @@
-//! What was made of a text as it was, done to the text as it is.
+//! Three-way merge: applies an edit of an earlier version of a text to the current text.
 //!
-//! The two ends of an edit that was made elsewhere are a text at some version, the base, and what
-//! it became. Their difference is a list of hunks: ranges of the base, and what takes their place.
-//! Each is done where the characters of the base are now, which keep their names:
+//! An external edit consists of the text at some version (the base) and the resulting text. Their
+//! diff is a list of hunks: ranges of the base and their replacements. Characters have stable ids,
+//! so each hunk is applied at the current position of its base characters.
 //!
-//! > what others deleted stays deleted, what they inserted stays, even within a range that is
-//! > deleted here, and each character of the base that no hunk deletes and nobody else did is
-//! > there.
+//! **Invariant:** concurrent deletions and insertions are preserved, even insertions inside a range
+//! that a hunk deletes, and every base character that neither side deleted remains.
 //!
-//! What takes a range's place comes behind the character before its end; if that is gone, before
-//! the one that was next; and if that is gone too, behind the nearest one before that is left.
+//! A replacement is inserted after the character preceding the range's end; if that was deleted,
+//! before the following one; and if both were, after the nearest surviving earlier character.
 //!
-//! An edit whose answer was lost is sent again. So a hunk of which this node has put all there
-//! already, in place of the same range, is done.
+//! Clients resend an edit whose response was lost. A hunk is therefore skipped if this node has
+//! already inserted its whole replacement in place of the same range.
 //!
-//! A document keeps all that was ever written in it and holds so much, so what is alike isn't
-//! written again: a report that a script writes each hour costs as much as its numbers.
+//! A document retains everything ever written and has a size limit, so unchanged text isn't
+//! rewritten: an hourly report written by a script costs only the numbers that changed.
 
 use std::{
     collections::BTreeMap,
@@ -31,24 +30,24 @@ use aether_crdt::proto::document::{
 };
 use similar::{DiffTag, TextDiff};
 
-/// Operations of one edit: with what may wait for its change, less than a change holds.
-const ROOM: usize = 50_000;
-/// How long differences may be looked for; then what is left is taken for one.
+/// Maximum operations per edit. Together with any pending operations, they fit in one change.
+const MAX_OPS: usize = 50_000;
+/// Time limit for diffing, after which the remainder becomes a single hunk.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Most hunks times what an edit passes for each: some seconds.
-const MAX_PASSED: usize = 1 << 28;
+/// Bound on the number of hunks times the elements scanned per hunk: a few seconds of work.
+const MAX_SCANNED: usize = 1 << 28;
 
-/// A range of the base, and what takes its place.
+/// A range of the base and its replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Hunk {
     old: Range<usize>,
     new: Vec<char>,
-    /// Where the next to last piece goes, once the last is there.
+    /// Insertion point of the preceding piece, once the last piece has been inserted.
     before: Option<Anchor>,
 }
 
 impl Hunk {
-    /// Without what both begin and end with; `None` if nothing is left.
+    /// Creates a hunk without the common prefix and suffix; `None` if nothing remains.
     fn new(from: usize, old: &str, new: &str) -> Option<Self> {
         let (old, new): (Vec<char>, Vec<char>) = (old.chars().collect(), new.chars().collect());
         let head = old.iter().zip(&new).take_while(|(one, other)| one == other).count();
@@ -65,69 +64,68 @@ impl Hunk {
 #[derive(Clone, Debug)]
 pub(super) struct Text {
     text: String,
-    /// The names of its characters.
+    /// The ids of the characters.
     elements: Vec<OpRef>,
-    /// Whether an edit walks the text for each hunk.
-    is_walked: bool,
+    /// Whether the text has marks, which make an edit scan it for each hunk.
+    has_marks: bool,
 }
 
 impl Text {
     pub(super) fn new(view: &View<'_>, text: ObjId) -> Result<Self, ViewError> {
-        let (elements, is_walked) = (view.elements(text)?, view.has_marks());
-        Ok(Self { text: view.text(text)?, elements, is_walked })
+        let (elements, has_marks) = (view.elements(text)?, view.has_marks());
+        Ok(Self { text: view.text(text)?, elements, has_marks })
     }
 }
 
-/// An edit to be done in one or more steps.
+/// An edit that is applied in one or more steps.
 #[derive(Debug)]
 pub(super) struct Merge {
     /// The characters of the base.
     base: Vec<OpRef>,
-    /// What isn't done yet, in order.
+    /// The remaining hunks, in order.
     hunks: Vec<Hunk>,
-    is_begun: bool,
+    has_started: bool,
 }
 
 impl Merge {
-    /// Makes `to` of a text in a document of this weight.
+    /// Prepares the edit from `base` to `to`, in a document of the given weight.
     pub(super) fn new(base: Text, to: &str, weight: u64) -> Self {
         let weight = usize::try_from(weight).unwrap_or(usize::MAX);
-        // All that was ever written, or the text alone, which is slower with marks.
-        let passed = if base.is_walked { base.elements.len() } else { weight };
-        let hunks = hunks(&base.text, to, (MAX_PASSED / passed.max(1)).max(1));
-        Self { base: base.elements, hunks, is_begun: false }
+        // Each hunk scans the whole history or, with marks, only the text but more slowly.
+        let scanned = if base.has_marks { base.elements.len() } else { weight };
+        let hunks = hunks(&base.text, to, (MAX_SCANNED / scanned.max(1)).max(1));
+        Self { base: base.elements, hunks, has_started: false }
     }
 
     pub(super) const fn is_done(&self) -> bool {
         self.hunks.is_empty()
     }
 
-    /// How many characters are deleted and inserted.
+    /// Returns the number of characters to delete and insert.
     pub(super) fn size(&self) -> usize {
         self.hunks.iter().map(|hunk| hunk.old.len() + hunk.new.len()).sum()
     }
 
-    /// Whether one step does it.
+    /// Whether the merge fits in one step.
     pub(super) fn is_small(&self) -> bool {
-        self.size() <= ROOM
+        self.size() <= MAX_OPS
     }
 
-    /// Does as much of it as one edit holds, from the end to the beginning: so what is before
-    /// stays where it is.
+    /// Applies as much as fits in one edit, back to front so that earlier positions stay valid.
     pub(super) fn step(&mut self, edit: &mut Edit<'_>, text: ObjId) -> Result<(), EditError> {
         let now = edit.view()?.elements(text)?;
-        let places = Places::new(&self.base, &now);
-        if !std::mem::replace(&mut self.is_begun, true) && now != self.base {
+        let positions = Positions::new(&self.base, &now);
+        if !std::mem::replace(&mut self.has_started, true) && now != self.base {
             let chars: Vec<char> = edit.view()?.text(text)?.chars().collect();
             let own: Vec<_> = now.iter().map(|element| element.actor == edit.actor()).collect();
-            self.hunks.retain(|hunk| !places.have(hunk, &chars, &own));
+            self.hunks.retain(|hunk| !positions.is_applied(hunk, &chars, &own));
         }
-        let mut room = ROOM;
-        while room > 0
+        let mut budget = MAX_OPS;
+        while budget > 0
             && let Some(mut hunk) = self.hunks.pop()
         {
-            if !insert(edit, text, &mut hunk, &places, &mut room)?
-                || !delete(edit, text, &hunk, &places, &mut room)?
+            if !insert(edit, text, &mut hunk, &positions, &mut budget)?
+                || !delete(edit, text, &hunk, &positions, &mut budget)?
             {
                 self.hunks.push(hunk);
                 break;
@@ -137,13 +135,13 @@ impl Merge {
     }
 }
 
-/// Inserts a hunk's characters, the last ones first. Says whether all are there.
+/// Inserts a hunk's characters, last piece first. Returns whether all were inserted.
 fn insert(
     edit: &mut Edit<'_>,
     text: ObjId,
     hunk: &mut Hunk,
-    places: &Places,
-    room: &mut usize,
+    positions: &Positions,
+    budget: &mut usize,
 ) -> Result<bool, EditError> {
     if hunk.new.is_empty() {
         return Ok(true);
@@ -152,9 +150,9 @@ fn insert(
         Some(anchor) => edit.view()?.position(anchor)?,
         None => None,
     };
-    let at = behind.unwrap_or_else(|| places.behind(hunk.old.end));
-    let piece = hunk.new.split_off(hunk.new.len().saturating_sub(*room));
-    *room -= piece.len();
+    let at = behind.unwrap_or_else(|| positions.after(hunk.old.end));
+    let piece = hunk.new.split_off(hunk.new.len().saturating_sub(*budget));
+    *budget -= piece.len();
     edit.splice_text(text, at, 0, &piece.into_iter().collect::<String>())?;
     if hunk.new.is_empty() {
         return Ok(true);
@@ -163,32 +161,32 @@ fn insert(
     Ok(false)
 }
 
-/// Deletes what is left of a hunk's range, from its end. Says whether all is gone.
+/// Deletes the remainder of a hunk's range, from its end. Returns whether all was deleted.
 fn delete(
     edit: &mut Edit<'_>,
     text: ObjId,
     hunk: &Hunk,
-    places: &Places,
-    room: &mut usize,
+    positions: &Positions,
+    budget: &mut usize,
 ) -> Result<bool, EditError> {
-    let there: Vec<usize> = places.at[hunk.old.clone()].iter().flatten().copied().collect();
-    let left = there.len().saturating_sub(*room);
-    *room -= there.len() - left;
+    let there: Vec<usize> = positions.at[hunk.old.clone()].iter().flatten().copied().collect();
+    let left = there.len().saturating_sub(*budget);
+    *budget -= there.len() - left;
     for run in there[left..].chunk_by(|one, next| one + 1 == *next).rev() {
         edit.splice_text(text, run[0], run.len(), "")?;
     }
     Ok(left == 0)
 }
 
-/// Where the characters of the base are.
+/// The current positions of the base's characters.
 #[derive(Debug)]
-struct Places {
+struct Positions {
     at: Vec<Option<usize>>,
-    /// Behind the last that is left of so many, and before the first that is left of the others.
-    around: Vec<Range<usize>>,
+    /// For each offset in the base, the gap between the nearest surviving characters on each side.
+    gaps: Vec<Range<usize>>,
 }
 
-impl Places {
+impl Positions {
     fn new(base: &[OpRef], now: &[OpRef]) -> Self {
         let head = base.iter().zip(now).take_while(|(one, other)| one == other).count();
         let pairs = base[head..].iter().rev().zip(now[head..].iter().rev());
@@ -205,49 +203,49 @@ impl Places {
             }
         });
         let at: Vec<Option<usize>> = at.collect();
-        let mut around = vec![0..now.len(); base.len() + 1];
+        let mut gaps = vec![0..now.len(); base.len() + 1];
         for (index, place) in at.iter().enumerate() {
-            around[index + 1].start = place.map_or(around[index].start, |place| place + 1);
+            gaps[index + 1].start = place.map_or(gaps[index].start, |place| place + 1);
         }
         for (index, place) in at.iter().enumerate().rev() {
-            around[index].end = place.unwrap_or(around[index + 1].end);
+            gaps[index].end = place.unwrap_or(gaps[index + 1].end);
         }
-        Self { at, around }
+        Self { at, gaps }
     }
 
-    /// Where what comes behind so many characters of the base is inserted.
-    fn behind(&self, count: usize) -> usize {
+    /// Returns the insertion point for text that follows the first `count` base characters.
+    fn after(&self, count: usize) -> usize {
         let (before, after) = self.at.split_at(count);
         match (before.last(), after.first()) {
             (Some(Some(last)), _) => last + 1,
             (_, Some(Some(next))) => *next,
-            (Some(None), None) => self.around[count].end,
-            _ => self.around[count].start,
+            (Some(None), None) => self.gaps[count].end,
+            _ => self.gaps[count].start,
         }
     }
 
-    /// Whether a hunk was done before: its range is gone, and all that we have put there since is
-    /// what it puts there.
-    fn have(&self, hunk: &Hunk, chars: &[char], own: &[bool]) -> bool {
-        let there = self.around[hunk.old.start].start..self.around[hunk.old.end].end;
+    /// Whether a hunk was already applied: its range is deleted, and this node's insertions there
+    /// equal its replacement.
+    fn is_applied(&self, hunk: &Hunk, chars: &[char], own: &[bool]) -> bool {
+        let there = self.gaps[hunk.old.start].start..self.gaps[hunk.old.end].end;
         let is_gone = self.at[hunk.old.clone()].iter().all(Option::is_none);
         let put = there.filter(|index| own.get(*index) == Some(&true));
         is_gone && !hunk.new.is_empty() && put.filter_map(|index| chars.get(index)).eq(&hunk.new)
     }
 }
 
-/// The hunks that make one text of another, so many at most: of more, neighbours are one.
-fn hunks(from: &str, to: &str, most: usize) -> Vec<Hunk> {
-    let fine = by_lines(from, to, deadline());
-    if fine.len() <= most {
+/// Diffs two texts into at most `max` hunks, coalescing neighbours if necessary.
+fn hunks(from: &str, to: &str, max: usize) -> Vec<Hunk> {
+    let fine = diff_lines(from, to, deadline());
+    if fine.len() <= max {
         return fine;
     }
     let from: Vec<char> = from.chars().collect();
-    fine.chunks(fine.len().div_ceil(most)).filter_map(|some| joined(some, &from)).collect()
+    fine.chunks(fine.len().div_ceil(max)).filter_map(|some| coalesce(some, &from)).collect()
 }
 
-/// One hunk of several, with what lies between them.
-fn joined(hunks: &[Hunk], from: &[char]) -> Option<Hunk> {
+/// Coalesces hunks, and the text between them, into one hunk.
+fn coalesce(hunks: &[Hunk], from: &[char]) -> Option<Hunk> {
     let (first, rest) = hunks.split_first()?;
     let mut all = first.clone();
     for hunk in rest {
@@ -263,8 +261,8 @@ fn deadline() -> Instant {
     Instant::now() + TIMEOUT
 }
 
-/// The words that differ in lines, or whole lines.
-fn by_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
+/// Diffs by line, refining to words where the lines are similar.
+fn diff_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
     let lines = TextDiff::configure().deadline(deadline).diff_lines(from, to);
     let (mut hunks, mut at) = (Vec::new(), 0);
     for op in lines.ops() {
@@ -275,13 +273,13 @@ fn by_lines(from: &str, to: &str, deadline: Instant) -> Vec<Hunk> {
             continue;
         }
         let pairs: Vec<(String, String)> = match old.len() == new.len() {
-            // The same lines with other numbers, as a rule.
+            // Usually the same lines with different numbers.
             true => old.iter().zip(new).map(|(old, new)| ((*old).into(), new.into())).collect(),
             false => vec![(old.concat(), new.concat())],
         };
         let (mut old_rest, mut new_rest) = (String::new(), String::new());
         for (old, new) in pairs {
-            let fine = by_words(at, &old, &new, deadline);
+            let fine = diff_words(at, &old, &new, deadline);
             at += length(&old);
             if let Some(fine) = fine {
                 let before = at - length(&old) - length(&old_rest);
@@ -302,9 +300,9 @@ fn length(text: &str) -> usize {
     text.chars().count()
 }
 
-/// The words that differ between some lines; `None` if less than half of the lines is alike: words
-/// that are alike by chance are no part of what was meant.
-fn by_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<Hunk>> {
+/// Diffs lines by word. Returns `None` if less than half of the text matches, since such matches
+/// are coincidental.
+fn diff_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<Hunk>> {
     let (old_words, new_words) = (words(old), words(new));
     let diff = TextDiff::configure().deadline(deadline).diff_slices(&old_words, &new_words);
     let (mut hunks, mut begin, mut alike) = (Vec::new(), at, 0);
@@ -319,7 +317,7 @@ fn by_words(at: usize, old: &str, new: &str, deadline: Instant) -> Option<Vec<Hu
     (4 * alike >= length(old) + length(new)).then_some(hunks)
 }
 
-/// A text in words, and what is between them character by character, as are scripts without spaces.
+/// Splits a text into words. Separators and scripts without spaces are split by character.
 fn words(text: &str) -> Vec<&str> {
     let is_word = |char: char| char.is_alphanumeric() && char < '\u{2e80}';
     let (mut words, mut rest) = (Vec::new(), text);
@@ -352,7 +350,7 @@ mod tests {
         Body::new(settings)
     }
 
-    /// A text that was one thing, and is another now by edits that say where they are.
+    /// Creates the text `base`, then applies the splices `others` to it.
     fn text(base: &str, others: &[(usize, usize, &str)]) -> (Body, ObjId, Text) {
         let mut body = body(1);
         let made = body.edit(|edit| -> Result<_, EditError> {
@@ -369,7 +367,7 @@ mod tests {
         (body, text, was)
     }
 
-    /// What becomes of it by an edit of the base; and how many steps that takes.
+    /// Merges an edit of the base. Returns the resulting text and the number of steps.
     fn merged(base: &str, others: &[(usize, usize, &str)], to: &str) -> (String, usize) {
         let (mut body, text, was) = text(base, others);
         let mut merge = Merge::new(was, to, 1);
@@ -394,17 +392,17 @@ mod tests {
 
     #[test]
     fn what_others_wrote_and_deleted_meanwhile_stays_so() {
-        // In another line, before, behind and within what is edited.
+        // Concurrent edits in another line, and before, after and inside the edited range.
         assert_eq!(merged("a\nb\nc\n", &[(0, 1, "A")], "a\nb\nc!\n").0, "A\nb\nc!\n");
         assert_eq!(merged("hello", &[(5, 0, " you")], "hello!").0, "hello! you");
         assert_eq!(merged("hello", &[(0, 0, "> ")], "hello!").0, "> hello!");
         assert_eq!(merged("one two three", &[(4, 0, "X")], "one three").0, "one Xthree");
-        // Where what it was beside is gone.
+        // The neighbouring characters were deleted.
         assert_eq!(merged("hello", &[(4, 1, "p")], "hello!").0, "hellp!");
         assert_eq!(merged("a b c", &[(2, 1, "")], "a b! c").0, "a ! c");
         assert_eq!(merged("a b c", &[(1, 4, "")], "a b! c").0, "a!");
         assert_eq!(merged("abc", &[(0, 3, "")], "abXc").0, "X");
-        // Both deleted the same, and more.
+        // Overlapping deletions.
         assert_eq!(merged("abcdef", &[(1, 2, "")], "aef").0, "aef");
     }
 
@@ -420,7 +418,7 @@ mod tests {
             assert!(send(&mut body, text, &was, to).0.is_some());
             assert_eq!(send(&mut body, text, &was, to), (None, to.into()), "{base:?}");
         }
-        // What another node put there is another edit.
+        // The same insertion by another node is a separate edit.
         let (mut first, text, was) = text("hello", &[]);
         send(&mut first, text, &was, "hello!");
         let mut second = body(2);
@@ -448,7 +446,7 @@ mod tests {
         assert_eq!(of("a line\nb\n", "a fine line\nb\n"), [(2..2, "fine ".into())]);
         let new = "another text now\n";
         assert_eq!(of("x\nfirst words\n", &format!("x\n{new}")).len(), 1);
-        // Numbers of a report, also where there are more lines than before.
+        // Only a report's numbers change, even if lines are added.
         let report = |count: usize, load: usize| -> String {
             (0..count).map(|host| format!("host {host} load 0.{}\n", load * 100 + host)).collect()
         };
@@ -456,7 +454,7 @@ mod tests {
             of(&report(90, 1), &report(90, 2)).iter().map(|(old, _)| old.len()).sum();
         assert_eq!(changed, 90, "a digit each");
         assert!(of(&report(90, 1), &report(91, 2)).len() >= 90, "all digits and a line");
-        // As few as an edit of the document has time for.
+        // Hunks are coalesced to fit the edit's time budget.
         let (from, to) = (report(90, 1), report(90, 2));
         let few = hunks(&from, &to, 7);
         assert!((2..=7).contains(&few.len()));

@@ -1,4 +1,4 @@
-//! What leaves a group as a file: proofs, and its whole state.
+//! File exports of a group: proofs and snapshots of its state.
 
 use std::time::Duration;
 
@@ -13,38 +13,38 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{Asking, found, items::ask, unanswered, undone};
+use super::{ReadQuery, found, group_problem, items::read_state, submit_problem};
 use crate::{
-    api::{self, Api, NewGroup, Problem, spaces::peer_of},
-    groups::{Begins, ProofFile, Proved},
-    output::told,
+    api::{self, Api, NewGroup, Problem, spaces::parse_peer},
+    groups::{InitialState, ProofFile, Proved},
+    output::error_chain,
     registry::{self, Archive, Registry},
 };
 
-/// How long a block that is final may take to be on disk.
-const MOMENT: Duration = Duration::from_secs(1);
+/// Time allowed for a finalized block to reach the disk.
+const PERSIST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Which item of which block.
+/// Query parameters that select an item in a block.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct Place {
+pub(in crate::api) struct ProofQuery {
     height: u64,
     index: u32,
 }
 
-/// What to found with a file.
+/// Query parameters for founding a group from a snapshot.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct Restoring {
+pub(in crate::api) struct RestoreQuery {
     name: String,
     validators: u16,
     #[serde(default)]
     allow: String,
 }
 
-/// A proof that a command is final, which `aether group verify` checks without a node, by the
-/// group's ticket alone, though others vote by now. The answer to a command tells its height and
-/// index.
+/// Returns a proof that a command is final. `aether group verify` checks it without a node, using
+/// only the group's ticket, even if the validators have changed. The height and index are in the
+/// command's response.
 #[utoipa::path(get, path = "/v1/groups/{group}/proof",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -60,11 +60,12 @@ pub(in crate::api) struct Restoring {
 pub(in crate::api) async fn prove(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(Place { height, index }): Query<Place>,
+    Query(ProofQuery { height, index }): Query<ProofQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let taking = api.groups().get(&group).await.map_err(undone)?;
-    let group = taking.group().map_err(undone)?;
-    let proof = proved(group, Place { height, index }).await.map_err(unanswered)?;
+    let joined = api.groups().get(&group).await.map_err(group_problem)?;
+    let group = joined.group().map_err(group_problem)?;
+    let proof =
+        wait_for_proof(group, ProofQuery { height, index }).await.map_err(submit_problem)?;
     let proof = proof.ok_or_else(|| {
         let detail = format!(
             "this node has no item {index} of a block {height}; one that came late has no early \
@@ -72,14 +73,14 @@ pub(in crate::api) async fn prove(
         );
         Problem::new(StatusCode::NOT_FOUND, detail)
     })?;
-    let handovers = group.handovers().await.map_err(unanswered)?;
+    let handovers = group.handovers().await.map_err(submit_problem)?;
     Ok(octets(ProofFile::new(Proved::Item(proof), handovers).encode()))
 }
 
-/// What was just agreed on is on this node's disk a moment later.
-async fn proved(
+/// Builds a proof, waiting briefly for a newly finalized block to reach the disk.
+async fn wait_for_proof(
     group: &Group<Registry>,
-    Place { height, index }: Place,
+    ProofQuery { height, index }: ProofQuery,
 ) -> Result<Option<Proof>, SubmitError> {
     let proved = async {
         loop {
@@ -87,15 +88,14 @@ async fn proved(
             if proof.is_some() || group.status().await?.height < height {
                 return Ok(proof);
             }
-            tokio::time::sleep(MOMENT / 50).await;
+            tokio::time::sleep(PERSIST_TIMEOUT / 50).await;
         }
     };
-    tokio::time::timeout(MOMENT, proved).await.unwrap_or(Ok(None))
+    tokio::time::timeout(PERSIST_TIMEOUT, proved).await.unwrap_or(Ok(None))
 }
 
-/// The state that the members agree on, as one file with which another group can begin. With
-/// `local` it is what this node has: of a group without a quorum, the member with the highest block
-/// has most.
+/// Exports the agreed state as a file from which a new group can start. With `local`, exports this
+/// node's state; in a group without a quorum, the member with the highest block is most up to date.
 #[utoipa::path(get, path = "/v1/groups/{group}/snapshot",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -112,19 +112,19 @@ async fn proved(
 pub(in crate::api) async fn snapshot(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(Asking { local, deadline_seconds }): Query<Asking>,
+    Query(ReadQuery { local, deadline_seconds }): Query<ReadQuery>,
 ) -> Result<impl IntoResponse, Problem> {
-    let taking = api.groups().get(&group).await.map_err(undone)?;
-    let id = GroupId::from_hash(taking.id());
-    let archive = ask(&api, &group, local, deadline_seconds, move |registry, view| {
+    let joined = api.groups().get(&group).await.map_err(group_problem)?;
+    let id = GroupId::from_hash(joined.id());
+    let archive = read_state(&api, &group, local, deadline_seconds, move |registry, view| {
         let (height, version) = (view.height(), registry.version(view));
         Archive::new(id, height, version, registry::entries(view, ""))
     });
     Ok(octets(archive.await?.encode()))
 }
 
-/// Founds a group that begins with the state in such a file, under a name and with validators of
-/// its own, as `POST /v1/groups` founds one. It is the way on when a quorum is lost for good.
+/// Founds a group from a snapshot file, with its own name and validators as in `POST /v1/groups`.
+/// Use this to recover when a quorum is permanently lost.
 #[utoipa::path(post, path = "/v1/groups/restore",
     params(
         ("name" = String, Query, description = "The new group's name, 1 to 64 bytes."),
@@ -142,15 +142,15 @@ pub(in crate::api) async fn snapshot(
     ))]
 pub(in crate::api) async fn restore(
     State(api): State<Api>,
-    Query(Restoring { name, validators, allow }): Query<Restoring>,
+    Query(RestoreQuery { name, validators, allow }): Query<RestoreQuery>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<api::Group>), Problem> {
     let archive = Archive::decode(&body);
-    let archive =
-        archive.map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, told(&error)))?;
-    let allow = allow.split(',').filter(|peer| !peer.is_empty()).map(peer_of);
+    let archive = archive
+        .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
+    let allow = allow.split(',').filter(|peer| !peer.is_empty()).map(parse_peer);
     let new = NewGroup { name, validators, allow: allow.collect::<Result<_, _>>()? };
-    found(&api, &new, Begins::With(&archive)).await
+    found(&api, &new, InitialState::Restore(&archive)).await
 }
 
 pub(in crate::api) fn octets(bytes: Vec<u8>) -> impl IntoResponse {

@@ -1,4 +1,4 @@
-//! Names of a group's registry, and what is there.
+//! Routes that read and write the entries of a group's registry.
 
 use std::time::Duration;
 
@@ -11,33 +11,33 @@ use axum::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{unanswered, undone};
+use super::{group_problem, submit_problem};
 use crate::{
     api::{
         Api, GroupChange, GroupEntry, GroupExpected, GroupPage, GroupSum, GroupSwap, Problem,
-        json::Exact, services,
+        json::ExactJson, services,
     },
-    exact,
+    exact_json,
     registry::{self, Change, Command, Entry, Expected, Refused, Registry},
 };
 
-/// Entries of a page, unless another number is asked for, and at most.
-const ENTRIES: (usize, usize) = (100, 1000);
-/// How long the members may take to agree, unless something else is said.
+/// Default and maximum number of entries per page.
+const PAGE_LIMITS: (usize, usize) = (100, 1000);
+/// Default time allowed for reaching consensus.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// How to read.
+/// Query parameters of a read.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Asking {
+pub(in crate::api) struct ReadQuery {
     pub(super) local: bool,
     pub(super) deadline_seconds: Option<f64>,
 }
 
-/// Which part to read, and how.
+/// Query parameters of a paginated read.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Paging {
+pub(in crate::api) struct PageQuery {
     local: bool,
     deadline_seconds: Option<f64>,
     prefix: String,
@@ -45,15 +45,15 @@ pub(in crate::api) struct Paging {
     limit: Option<usize>,
 }
 
-/// How long a command may take.
+/// Query parameters of a write.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Writing {
+pub(in crate::api) struct WriteQuery {
     pub(super) deadline_seconds: Option<f64>,
 }
 
-/// What is at a name. It is linearizable, for which a quorum of validators has to answer; with
-/// `local` it is what this node has, which may be old.
+/// Returns the entry at a name. The read is linearizable and needs a quorum of validators; with
+/// `local` it returns this node's state, which may be stale.
 #[utoipa::path(get, path = "/v1/groups/{group}/items/{name}",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -71,17 +71,18 @@ pub(in crate::api) struct Writing {
 pub(in crate::api) async fn value(
     State(api): State<Api>,
     Path((group, name)): Path<(String, String)>,
-    Query(Asking { local, deadline_seconds }): Query<Asking>,
+    Query(ReadQuery { local, deadline_seconds }): Query<ReadQuery>,
 ) -> Result<Json<GroupEntry>, Problem> {
     let wanted = name.clone();
-    let found =
-        ask(&api, &group, local, deadline_seconds, move |_, view| registry::entry(view, &wanted));
+    let found = read_state(&api, &group, local, deadline_seconds, move |_, view| {
+        registry::entry(view, &wanted)
+    });
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("nothing is at {name:?}"));
-    found.await?.map(|entry| Json(shown(name.clone(), entry))).ok_or_else(missing)
+    found.await?.map(|entry| Json(api_entry(name.clone(), entry))).ok_or_else(missing)
 }
 
-/// Names that begin so and their values, all of one moment for each page. It is linearizable unless
-/// `local` is set. It reads all names that begin so, however short the page is.
+/// Lists the entries whose names have a prefix. Each page is a consistent snapshot, and
+/// linearizable unless `local` is set. Reads all matching names, however small the page.
 #[utoipa::path(get, path = "/v1/groups/{group}/items",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -101,10 +102,10 @@ pub(in crate::api) async fn value(
 pub(in crate::api) async fn page(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(Paging { local, deadline_seconds, prefix, after, limit }): Query<Paging>,
+    Query(PageQuery { local, deadline_seconds, prefix, after, limit }): Query<PageQuery>,
 ) -> Result<Json<GroupPage>, Problem> {
-    let limit = limit.unwrap_or(ENTRIES.0).clamp(1, ENTRIES.1);
-    let page = ask(&api, &group, local, deadline_seconds, move |_, view| {
+    let limit = limit.unwrap_or(PAGE_LIMITS.0).clamp(1, PAGE_LIMITS.1);
+    let page = read_state(&api, &group, local, deadline_seconds, move |_, view| {
         let is_after = |(name, _): &(String, Entry)| after.as_ref().is_none_or(|it| name > it);
         let mut found = registry::entries(view, &prefix).filter(is_after);
         let entries: Vec<_> = found.by_ref().take(limit).collect();
@@ -112,12 +113,12 @@ pub(in crate::api) async fn page(
         (view.height(), entries, last.filter(|_| found.next().is_some()))
     });
     let (height, entries, next) = page.await?;
-    let entries = entries.into_iter().map(|(name, entry)| shown(name, entry)).collect();
+    let entries = entries.into_iter().map(|(name, entry)| api_entry(name, entry)).collect();
     Ok(Json(GroupPage { height, entries, next }))
 }
 
-/// Gives a name a value, which is any JSON of at most 16 KiB. It answers when that is final. What
-/// isn't confirmed in time may take effect all the same, within a minute.
+/// Sets a name to any JSON value of at most 16 KiB. Responds once the write is final. A write that
+/// times out may still take effect within a minute.
 #[utoipa::path(put, path = "/v1/groups/{group}/items/{name}",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -138,14 +139,14 @@ pub(in crate::api) async fn page(
 pub(in crate::api) async fn put(
     State(api): State<Api>,
     Path((group, name)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
-    Exact(value): Exact<Value>,
+    Query(query): Query<WriteQuery>,
+    ExactJson(value): ExactJson<Value>,
 ) -> Result<Json<GroupChange>, Problem> {
-    submit(&api, &group, &writing, &name, |name| Command::Put { name, value: value.to_string() })
+    submit(&api, &group, &query, &name, |name| Command::Put { name, value: value.to_string() })
         .await
 }
 
-/// Removes a name. That nothing is there is no error.
+/// Removes a name. Succeeds even if the name doesn't exist.
 #[utoipa::path(delete, path = "/v1/groups/{group}/items/{name}",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -162,13 +163,13 @@ pub(in crate::api) async fn put(
 pub(in crate::api) async fn remove(
     State(api): State<Api>,
     Path((group, name)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
+    Query(query): Query<WriteQuery>,
 ) -> Result<Json<GroupChange>, Problem> {
-    submit(&api, &group, &writing, &name, |name| Command::Remove { name }).await
+    submit(&api, &group, &query, &name, |name| Command::Remove { name }).await
 }
 
-/// Gives a name a value, or removes it, if it is as expected; of several that try at once one
-/// succeeds. `is_done` tells whether it did, and `before` what was there.
+/// Compare-and-swap: sets or removes a name if its entry is as expected. Among concurrent attempts,
+/// one succeeds. `is_done` reports success, and `before` holds the previous entry.
 #[utoipa::path(post, path = "/v1/groups/{group}/items/{name}/swap",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -189,8 +190,8 @@ pub(in crate::api) async fn remove(
 pub(in crate::api) async fn swap(
     State(api): State<Api>,
     Path((group, name)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
-    Exact(GroupSwap { expected, value }): Exact<GroupSwap>,
+    Query(query): Query<WriteQuery>,
+    ExactJson(GroupSwap { expected, value }): ExactJson<GroupSwap>,
 ) -> Result<Json<GroupChange>, Problem> {
     let expected = match expected {
         GroupExpected::Nothing => Expected::Nothing,
@@ -198,11 +199,11 @@ pub(in crate::api) async fn swap(
         GroupExpected::Value(value) => Expected::Value(value.to_string()),
     };
     let value = value.map(|value| value.to_string());
-    submit(&api, &group, &writing, &name, |name| Command::Swap { name, expected, value }).await
+    submit(&api, &group, &query, &name, |name| Command::Swap { name, expected, value }).await
 }
 
-/// Adds to the integer at a name, which is 0 if nothing is there. One that isn't confirmed in time
-/// may be added all the same: who must know it uses `swap`.
+/// Adds to the integer at a name; a missing entry counts as 0. An addition that times out may still
+/// be applied, so use `swap` if you need to know the outcome.
 #[utoipa::path(post, path = "/v1/groups/{group}/items/{name}/add", operation_id = "addToGroupItem",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -220,63 +221,63 @@ pub(in crate::api) async fn swap(
 pub(in crate::api) async fn add(
     State(api): State<Api>,
     Path((group, name)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
+    Query(query): Query<WriteQuery>,
     Json(GroupSum { add }): Json<GroupSum>,
 ) -> Result<Json<GroupChange>, Problem> {
-    submit(&api, &group, &writing, &name, |name| Command::Add { name, add }).await
+    submit(&api, &group, &query, &name, |name| Command::Add { name, add }).await
 }
 
-/// Asks the state of a group's registry, once it is whole.
-pub(super) async fn ask<T: Send + 'static>(
+/// Queries a group's registry. Fails while the registry is being restored.
+pub(super) async fn read_state<T: Send + 'static>(
     api: &Api,
     group: &str,
     local: bool,
     deadline: Option<f64>,
     ask: impl FnOnce(&Registry, &View<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let taking = api.groups().get(group).await.map_err(undone)?;
-    let group = taking.group().map_err(undone)?;
+    let joined = api.groups().get(group).await.map_err(group_problem)?;
+    let group = joined.group().map_err(group_problem)?;
     let ask = |registry: &Registry, view: &View<'_>| {
-        registry.restores(view).is_none().then(|| ask(registry, view))
+        registry.next_part(view).is_none().then(|| ask(registry, view))
     };
     let answer = match local {
-        true => group.query_local(ask).await.map_err(unanswered)?,
-        false => in_time(deadline, group.query(ask)).await?,
+        true => group.query_local(ask).await.map_err(submit_problem)?,
+        false => with_deadline(deadline, group.query(ask)).await?,
     };
-    answer.ok_or_else(|| not_applied(&Refused::Restoring))
+    answer.ok_or_else(|| refusal_problem(&Refused::Restoring))
 }
 
-pub(in crate::api) async fn in_time<T>(
+pub(in crate::api) async fn with_deadline<T>(
     deadline: Option<f64>,
     answer: impl Future<Output = Result<T, SubmitError>>,
 ) -> Result<T, Problem> {
     let deadline = deadline.map_or(DEADLINE, services::deadline);
     let answered = tokio::time::timeout(deadline, answer).await;
-    answered.unwrap_or(Err(SubmitError::Expired)).map_err(unanswered)
+    answered.unwrap_or(Err(SubmitError::Expired)).map_err(submit_problem)
 }
 
 async fn submit(
     api: &Api,
     group: &str,
-    writing: &Writing,
+    query: &WriteQuery,
     name: &str,
     command: impl FnOnce(String) -> Command,
 ) -> Result<Json<GroupChange>, Problem> {
-    let taking = api.groups().get(group).await.map_err(undone)?;
-    let (group, command) = (taking.group().map_err(undone)?, command(name.to_owned()));
-    let applied = in_time(writing.deadline_seconds, group.submit(&command)).await?;
+    let joined = api.groups().get(group).await.map_err(group_problem)?;
+    let (group, command) = (joined.group().map_err(group_problem)?, command(name.to_owned()));
+    let applied = with_deadline(query.deadline_seconds, group.submit(&command)).await?;
     let Applied { height, index, reply, .. } = applied;
     let (is_done, before, after) = match reply {
         Ok(Change { before, after, .. }) => (true, before, after),
         Err(Refused::Differs { found }) => (false, found.clone(), found),
-        Err(refused) => return Err(not_applied(&refused)),
+        Err(refused) => return Err(refusal_problem(&refused)),
     };
-    let shown = |entry| shown(name.to_owned(), entry);
-    let (before, after) = (before.map(shown), after.map(shown));
+    let convert = |entry| api_entry(name.to_owned(), entry);
+    let (before, after) = (before.map(convert), after.map(convert));
     Ok(Json(GroupChange { is_done, before, after, height, index }))
 }
 
-pub(super) fn not_applied(refused: &Refused) -> Problem {
+pub(super) fn refusal_problem(refused: &Refused) -> Problem {
     let status = match refused {
         Refused::Full => StatusCode::INSUFFICIENT_STORAGE,
         Refused::Restoring => StatusCode::SERVICE_UNAVAILABLE,
@@ -288,12 +289,12 @@ pub(super) fn not_applied(refused: &Refused) -> Problem {
     Problem::new(status, refused)
 }
 
-fn shown(name: String, entry: Entry) -> GroupEntry {
+fn api_entry(name: String, entry: Entry) -> GroupEntry {
     let Entry { version, height, value } = entry;
     GroupEntry { name, value: json(value), version, height }
 }
 
-/// What members keep is checked before it is submitted, but not by those that lie.
+/// Parses a stored value. Only a Byzantine member submits invalid JSON, which becomes a string.
 pub(super) fn json(text: String) -> Value {
-    exact::value(text.as_bytes()).unwrap_or(Value::String(text))
+    exact_json::value(text.as_bytes()).unwrap_or(Value::String(text))
 }

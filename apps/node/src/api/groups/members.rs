@@ -1,4 +1,4 @@
-//! Who votes in a group, and who is to.
+//! Routes for a group's validators and elections.
 
 use aether_consensus::{
     SubmitError,
@@ -13,15 +13,15 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{Writing, items::in_time, key_of, unanswered, undone};
+use super::{WriteQuery, group_problem, items::with_deadline, key_of, submit_problem};
 use crate::{
     api::{Api, GroupMember, GroupMembers, GroupMotion, GroupSupport, Problem},
-    groups::Taking,
+    groups::GroupEntry,
     proto::founding::Founding,
     registry,
 };
 
-/// The validators of a group, or those that ask to be, and whom they want to vote next.
+/// Lists a group's validators (or applicants, before it starts) and their pending motions.
 #[utoipa::path(get, path = "/v1/groups/{group}/members",
     params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -33,14 +33,14 @@ pub(in crate::api) async fn members(
     State(api): State<Api>,
     Path(group): Path<String>,
 ) -> Result<Json<GroupMembers>, Problem> {
-    let taking = api.groups().get(&group).await.map_err(undone)?;
-    shown(&api, &taking).await.map(Json)
+    let joined = api.groups().get(&group).await.map_err(group_problem)?;
+    list_members(&api, &joined).await.map(Json)
 }
 
-/// Votes, as this node's validator, for a change of who votes in a group. It is made once
-/// validators with a quorum of the stake have voted for the same in one epoch, and who is to come
-/// has agreed. What a validator votes for last counts. It answers when the vote is final, with the
-/// members as they are then.
+/// Casts this node's vote for a change to the validator set. The change takes effect once
+/// validators with a quorum of the stake have voted for it in the same epoch, and the incoming
+/// validator has consented. Only a validator's latest vote counts. Responds with the members once
+/// the vote is final.
 #[utoipa::path(post, path = "/v1/groups/{group}/vote", operation_id = "voteInGroup",
     params(
         ("group" = String, Path, description = "Its id, or its name if no other has it."),
@@ -59,37 +59,37 @@ pub(in crate::api) async fn members(
 pub(in crate::api) async fn vote(
     State(api): State<Api>,
     Path(group): Path<String>,
-    Query(Writing { deadline_seconds }): Query<Writing>,
+    Query(WriteQuery { deadline_seconds }): Query<WriteQuery>,
     Json(GroupMotion { elect, stake, expel }): Json<GroupMotion>,
 ) -> Result<Json<GroupMembers>, Problem> {
     let comes = elect.as_ref().map(key_of).transpose()?.map(|key| Validator { key, stake });
     let motion = Motion { comes, leaves: expel.as_ref().map(key_of).transpose()? };
-    let taking = api.groups().get(&group).await.map_err(undone)?;
-    taking.check_open().map_err(undone)?;
-    let voted = in_time(deadline_seconds, api.groups().vote(&taking, motion)).await?;
+    let joined = api.groups().get(&group).await.map_err(group_problem)?;
+    joined.check_open().map_err(group_problem)?;
+    let voted = with_deadline(deadline_seconds, api.groups().vote(&joined, motion)).await?;
     voted.map_err(|uncounted| Problem::new(StatusCode::CONFLICT, uncounted))?;
-    shown(&api, &taking).await.map(Json)
+    list_members(&api, &joined).await.map(Json)
 }
 
-async fn shown(api: &Api, taking: &Taking) -> Result<GroupMembers, Problem> {
+async fn list_members(api: &Api, joined: &GroupEntry) -> Result<GroupMembers, Problem> {
     let me = api.groups().me();
-    if let (None, Some(founding)) = (taking.genesis(), taking.founding()) {
-        return Ok(joined(founding, &me));
+    if let (None, Some(founding)) = (joined.genesis(), joined.founding()) {
+        return Ok(founding_members(founding, &me));
     }
-    taking.check_open().map_err(undone)?;
-    let status = taking.status().await.ok_or(SubmitError::Closed).map_err(unanswered)?;
-    let election = api.groups().election(taking, status.epoch).await.map_err(undone)?;
-    let election = election.map_err(unanswered)?;
-    let liars = match taking.group() {
+    joined.check_open().map_err(group_problem)?;
+    let status = joined.status().await.ok_or(SubmitError::Closed).map_err(submit_problem)?;
+    let election = api.groups().election(joined, status.epoch).await.map_err(group_problem)?;
+    let election = election.map_err(submit_problem)?;
+    let liars = match joined.group() {
         Ok(group) => {
-            group.query_local(|_, view| registry::liars(view)).await.map_err(unanswered)?
+            group.query_local(|_, view| registry::offenders(view)).await.map_err(submit_problem)?
         }
-        // A ledger doesn't keep them.
+        // Ledgers don't record equivocators.
         Err(_) => Vec::new(),
     };
     let validators = &status.validators;
     let members = (0_u16..).zip(validators.iter()).map(|(place, Validator { key, stake })| {
-        let has_lied = liars.iter().any(|liar| liar.key == *key);
+        let has_lied = liars.iter().any(|offender| offender.key == *key);
         GroupMember {
             stake: *stake,
             since: election.since(key),
@@ -110,14 +110,14 @@ async fn shown(api: &Api, taking: &Taking) -> Result<GroupMembers, Problem> {
     })
 }
 
-fn joined(founding: &Founding, me: &PublicKey) -> GroupMembers {
+fn founding_members(founding: &Founding, me: &PublicKey) -> GroupMembers {
     let members = founding.joined();
     let members = members
         .map(|key| GroupMember { has_signed: founding.has_signed(&key), ..member(&key, me) });
     GroupMembers {
         epoch: 0,
         members: members.collect(),
-        // All have to sign.
+        // A founding needs every signature.
         quorum: founding.draft().validators.into(),
         motions: Vec::new(),
         is_decided: false,

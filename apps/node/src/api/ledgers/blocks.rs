@@ -1,4 +1,4 @@
-//! Blocks of ledgers, and what they hold.
+//! Routes for ledger blocks and their contents.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,28 +14,28 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::{transaction_of, unknown};
+use super::{parse_id, unknown};
 use crate::{
     api::{
         Api, LedgerBlock, LedgerBlocks, LedgerCall, LedgerContent, Problem,
-        groups::{in_time, octets, unanswered, undone},
+        groups::{group_problem, octets, submit_problem, with_deadline},
     },
-    groups::Taking,
+    groups::GroupEntry,
 };
 
-/// Blocks of a page, unless another number is asked for, and at most.
-const BLOCKS: (u64, u64) = (20, 200);
+/// Default and maximum number of blocks per page.
+const BLOCK_LIMITS: (u64, u64) = (20, 200);
 
-/// Which blocks.
+/// Query parameters for a page of blocks.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Leafing {
+pub(in crate::api) struct BlocksQuery {
     before: Option<u64>,
     limit: Option<u64>,
 }
 
-/// The newest final blocks, newest first, as this node knows them. A node that came late has no
-/// early ones.
+/// Lists the final blocks known to this node, newest first. A node that joined late doesn't have
+/// the early blocks.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks",
     params(
         ("ledger" = String, Path, description = "Its id, or its name."),
@@ -49,24 +49,24 @@ pub(in crate::api) struct Leafing {
 pub(in crate::api) async fn blocks(
     State(api): State<Api>,
     Path(ledger): Path<String>,
-    Query(Leafing { before, limit }): Query<Leafing>,
+    Query(BlocksQuery { before, limit }): Query<BlocksQuery>,
 ) -> Result<Json<LedgerBlocks>, Problem> {
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?;
-    let status = mempool.group().status().await.map_err(unanswered)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?;
+    let status = mempool.group().status().await.map_err(submit_problem)?;
     let newest = before.map_or(status.height, |before| before.saturating_sub(1).min(status.height));
-    let limit = limit.unwrap_or(BLOCKS.0).clamp(1, BLOCKS.1);
+    let limit = limit.unwrap_or(BLOCK_LIMITS.0).clamp(1, BLOCK_LIMITS.1);
     let after = newest.saturating_sub(limit).max(status.begins_after);
-    let mut found = read(mempool, after, newest).await?;
+    let mut found = read_blocks(mempool, after, newest).await?;
     found.reverse();
-    let voters = Voters::of(&taking, found.first().map_or(0, |it| it.header().epoch)).await?;
+    let epochs = Epochs::load(&joined, found.first().map_or(0, |it| it.header().epoch)).await?;
     Ok(Json(LedgerBlocks {
-        blocks: found.iter().map(|block| voters.described(block)).collect(),
+        blocks: found.iter().map(|block| epochs.describe(block)).collect(),
         next: (after > status.begins_after).then_some(after + 1),
     }))
 }
 
-/// A final block, and the transactions that it holds.
+/// Returns a final block and its transactions.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks/{height}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -81,9 +81,9 @@ pub(in crate::api) async fn block(
     State(api): State<Api>,
     Path((ledger, height)): Path<(String, u64)>,
 ) -> Result<Json<LedgerContent>, Problem> {
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?;
-    let block = at(mempool, height).await?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?;
+    let block = block_at(mempool, height).await?;
     let chain = mempool.group().id();
     let held: Vec<(TransactionId, Transaction)> =
         aether_ledger::transactions(&block).map(|it| (it.id(&chain), it)).collect();
@@ -92,7 +92,7 @@ pub(in crate::api) async fn block(
         let is_done = |id| ledger.receipt(view, id).is_some_and(|it| it.height == height);
         ids.iter().map(is_done).collect::<Vec<_>>()
     });
-    let done = done.await.map_err(unanswered)?;
+    let done = done.await.map_err(submit_problem)?;
     let calls = held.into_iter().zip(done).map(|((id, transaction), done)| LedgerCall {
         id,
         sender: transaction.sender(),
@@ -101,11 +101,11 @@ pub(in crate::api) async fn block(
         call: ciborium::from_reader(&transaction.call[..]).ok(),
         done,
     });
-    let block = Voters::of(&taking, block.header().epoch).await?.described(&block);
+    let block = Epochs::load(&joined, block.header().epoch).await?.describe(&block);
     Ok(Json(LedgerContent { block, calls: calls.collect() }))
 }
 
-/// A transaction that took effect, as it was signed, in its binary form.
+/// Returns the signed binary form of a transaction that took effect.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}/signed",
     operation_id = "getSignedLedgerTransaction",
     params(
@@ -121,20 +121,19 @@ pub(in crate::api) async fn signed(
     State(api): State<Api>,
     Path((ledger, name)): Path<(String, String)>,
 ) -> Result<impl IntoResponse, Problem> {
-    let id = transaction_of(&name)?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?;
+    let id = parse_id(&name)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?;
     let receipt = mempool
         .group()
         .query_local(move |ledger: &Machine<Tokens>, view| ledger.receipt(view, &id));
-    let receipt = receipt.await.map_err(unanswered)?.ok_or_else(|| unknown(&name))?;
-    let (block, chain) = (at(mempool, receipt.height).await?, mempool.group().id());
+    let receipt = receipt.await.map_err(submit_problem)?.ok_or_else(|| unknown(&name))?;
+    let (block, chain) = (block_at(mempool, receipt.height).await?, mempool.group().id());
     let found = aether_ledger::transactions(&block).find(|it| it.id(&chain) == id);
     Ok(octets(found.ok_or_else(|| unknown(&name))?.encode()))
 }
 
-/// What a ledger begins with, in the binary form of which the ledger's id is the hash. Proofs are
-/// checked with it.
+/// Returns the ledger's binary genesis, whose hash is the ledger's id. It is used to verify proofs.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/genesis",
     params(("ledger" = String, Path, description = "Its id, or its name.")),
     responses(
@@ -145,18 +144,18 @@ pub(in crate::api) async fn genesis(
     State(api): State<Api>,
     Path(ledger): Path<String>,
 ) -> Result<impl IntoResponse, Problem> {
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let genesis = began(&taking)?.encode();
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let genesis = ledger_genesis(&joined)?.encode();
     Ok(octets(genesis.expect("a genesis that a group began with is in bounds")))
 }
 
-pub(super) fn began(taking: &Taking) -> Result<&Genesis, Problem> {
-    taking.ledger().map_err(undone)?;
-    Ok(taking.genesis().expect("a ledger that is open has begun"))
+pub(super) fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
+    joined.ledger().map_err(group_problem)?;
+    Ok(joined.genesis().expect("a ledger that is open has begun"))
 }
 
-async fn at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, Problem> {
-    let status = mempool.group().status().await.map_err(unanswered)?;
+async fn block_at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, Problem> {
+    let status = mempool.group().status().await.map_err(submit_problem)?;
     let missing = || {
         let detail = format!(
             "this node has no block {height}: its first is {}, and its newest {}",
@@ -168,11 +167,11 @@ async fn at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, Proble
     if height <= status.begins_after || height > status.height {
         return Err(missing());
     }
-    read(mempool, height - 1, height).await?.pop().ok_or_else(missing)
+    read_blocks(mempool, height - 1, height).await?.pop().ok_or_else(missing)
 }
 
-/// Final blocks above one height, up to another that is final.
-pub(super) async fn read(
+/// Reads the final blocks with heights in `(after, to]`. Block `to` must be final.
+pub(super) async fn read_blocks(
     mempool: &Mempool<Tokens>,
     after: u64,
     to: u64,
@@ -188,17 +187,18 @@ pub(super) async fn read(
         found.retain(|block| block.header().height <= to);
         Ok(found)
     };
-    in_time(None, reading).await
+    with_deadline(None, reading).await
 }
 
-/// Who voted in each epoch, and whose turn it was.
-pub(super) struct Voters(Vec<(Validators, Leaders)>);
+/// The validator set and leader schedule of each epoch.
+pub(super) struct Epochs(Vec<(Validators, Leaders)>);
 
-impl Voters {
-    /// Those of all epochs through that of a final block. What ended the one before may still be on
-    /// its way to the disk.
-    pub(super) async fn of(taking: &Taking, epoch: u64) -> Result<Self, Problem> {
-        let (group, first) = (taking.ledger().map_err(undone)?.group(), began(taking)?);
+impl Epochs {
+    /// Loads all epochs through `epoch`, which must be that of a final block. Waits if the previous
+    /// epoch's handover hasn't reached the disk yet.
+    pub(super) async fn load(joined: &GroupEntry, epoch: u64) -> Result<Self, Problem> {
+        let (group, first) =
+            (joined.ledger().map_err(group_problem)?.group(), ledger_genesis(joined)?);
         let known = async {
             loop {
                 let later = group.handovers().await?;
@@ -208,12 +208,12 @@ impl Voters {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let later = in_time(None, known).await?.into_iter().map(|Handover { next, .. }| next);
+        let later = with_deadline(None, known).await?.into_iter().map(|Handover { next, .. }| next);
         let epochs = std::iter::once(first.validators.clone()).chain(later);
         Ok(Self(epochs.map(|set| (set.clone(), Leaders::new(&set))).collect()))
     }
 
-    pub(super) fn has(&self, epoch: u64) -> bool {
+    pub(super) fn contains(&self, epoch: u64) -> bool {
         usize::try_from(epoch).is_ok_and(|epoch| epoch < self.0.len())
     }
 
@@ -222,11 +222,11 @@ impl Voters {
         known.expect("they were asked for through the block's epoch")
     }
 
-    pub(super) fn of_epoch(&self, epoch: u64) -> &Validators {
+    pub(super) fn validators(&self, epoch: u64) -> &Validators {
         &self.epoch(epoch).0
     }
 
-    pub(super) fn described(&self, block: &Block) -> LedgerBlock {
+    pub(super) fn describe(&self, block: &Block) -> LedgerBlock {
         let header = block.header();
         let (set, leaders) = self.epoch(header.epoch);
         let peer = |place| -> PeerId {

@@ -1,9 +1,9 @@
-//! What happens in ledgers, as it becomes final.
+//! Event streams of finalized blocks and payments.
 
 use std::collections::VecDeque;
 
 use aether_consensus::Blocks;
-use aether_ledger::{Address, Ledger as Machine, Mempool, Place, tokens::Tokens};
+use aether_ledger::{Address, EventPosition, Ledger as Machine, Mempool, tokens::Tokens};
 use axum::{
     extract::{Path, State},
     http::HeaderMap,
@@ -11,21 +11,21 @@ use axum::{
 };
 use futures::{Stream, stream};
 
-use super::{address_of, blocks::Voters, payment};
+use super::{blocks::Epochs, parse_address, payment};
 use crate::{
     api::{
         Api, LedgerBlock, LedgerPayment, Problem,
-        groups::{unanswered, undone},
-        last_event,
+        groups::{group_problem, submit_problem},
+        last_event_id,
     },
-    groups::Taking,
+    groups::GroupEntry,
 };
 
-/// Payments that are read at a time.
+/// Number of payments read at a time.
 const PAGE: usize = 256;
 
-/// Final blocks from now on, or from the one on that `Last-Event-ID` names, as server-sent events
-/// named `block`. The id of each is its height.
+/// Streams final blocks as server-sent events named `block`, starting now or after the block given
+/// by `Last-Event-ID`. Each event's id is the block's height.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/events",
     params(
         ("ledger" = String, Path, description = "Its id, or its name."),
@@ -42,39 +42,40 @@ pub(in crate::api) async fn watch(
     Path(ledger): Path<String>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let group = taking.ledger().map_err(undone)?.group();
-    let after = match last_event(&headers)? {
+    let permit = api.stream_permit()?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let group = joined.ledger().map_err(group_problem)?.group();
+    let after = match last_event_id(&headers)? {
         Some(height) => height,
-        None => group.status().await.map_err(unanswered)?.height,
+        None => group.status().await.map_err(submit_problem)?.height,
     };
-    let (blocks, voters) = (group.subscribe(after), Voters::of(&taking, 0).await?);
-    let reader = Reader { taking, blocks, voters };
-    Ok(api.numbered(permit, stream::unfold(reader, Reader::next)))
+    let (blocks, epochs) = (group.subscribe(after), Epochs::load(&joined, 0).await?);
+    let reader = BlockStream { joined, blocks, epochs };
+    Ok(api.events_with_ids(permit, stream::unfold(reader, BlockStream::next)))
 }
 
-/// Somebody who is told of blocks.
-struct Reader {
-    taking: Taking,
+/// A subscriber to final blocks.
+struct BlockStream {
+    joined: GroupEntry,
     blocks: Blocks<Machine<Tokens>>,
-    voters: Voters,
+    epochs: Epochs,
 }
 
-impl Reader {
+impl BlockStream {
     async fn next(mut self) -> Option<((Option<u64>, &'static str, LedgerBlock), Self)> {
         let block = self.blocks.next().await?;
         let epoch = block.header().epoch;
-        if !self.voters.has(epoch) {
-            self.voters = Voters::of(&self.taking, epoch).await.ok()?;
+        if !self.epochs.contains(epoch) {
+            self.epochs = Epochs::load(&self.joined, epoch).await.ok()?;
         }
-        let event = (Some(block.header().height), "block", self.voters.described(&block));
+        let event = (Some(block.header().height), "block", self.epochs.describe(&block));
         Some((event, self))
     }
 }
 
-/// What an account pays and gets from now on, or after the block that `Last-Event-ID` names, as
-/// server-sent events named `payment`. The last of a block has its height for an id.
+/// Streams an account's outgoing and incoming payments as server-sent events named `payment`,
+/// starting now or after the block given by `Last-Event-ID`. The last payment of each block has the
+/// block's height as its id.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/events",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -92,51 +93,51 @@ pub(in crate::api) async fn watch_account(
     Path((ledger, address)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
-    let address = address_of(&address)?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?.clone();
-    let after = match last_event(&headers)? {
+    let permit = api.stream_permit()?;
+    let address = parse_address(&address)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?.clone();
+    let after = match last_event_id(&headers)? {
         Some(height) => height,
-        None => mempool.group().status().await.map_err(unanswered)?.height,
+        None => mempool.group().status().await.map_err(submit_problem)?.height,
     };
-    let (blocks, told) = (mempool.group().subscribe(after), (after, u32::MAX));
+    let (blocks, cursor) = (mempool.group().subscribe(after), (after, u32::MAX));
     let ready = VecDeque::new();
-    let payee = Payee { mempool, address, blocks, told, ready, is_torn: false };
-    Ok(api.numbered(permit, stream::unfold(payee, Payee::next)))
+    let payments = PaymentStream { mempool, address, blocks, cursor, ready, is_partial: false };
+    Ok(api.events_with_ids(permit, stream::unfold(payments, PaymentStream::next)))
 }
 
-/// Somebody who is told of payments.
-struct Payee {
+/// A subscriber to an account's payments.
+struct PaymentStream {
     mempool: Mempool<Tokens>,
     address: Address,
     blocks: Blocks<Machine<Tokens>>,
-    told: Place,
+    cursor: EventPosition,
     ready: VecDeque<LedgerPayment>,
-    /// The last block of what is ready may have more.
-    is_torn: bool,
+    /// Whether the last block in `ready` may have further payments.
+    is_partial: bool,
 }
 
-impl Payee {
+impl PaymentStream {
     async fn next(mut self) -> Option<((Option<u64>, &'static str, LedgerPayment), Self)> {
         while self.ready.is_empty() {
-            let (address, told) = (self.address, self.told);
+            let (address, cursor) = (self.address, self.cursor);
             let events = self.mempool.group().query_local(move |ledger, view| {
-                ledger.since(view, address.as_bytes(), told, PAGE)
+                ledger.since(view, address.as_bytes(), cursor, PAGE)
             });
             let events = events.await.ok()?;
             match events.last() {
-                Some(last) => self.told = last.place,
+                Some(last) => self.cursor = last.place,
                 None => drop(self.blocks.next().await?),
             }
-            self.is_torn = events.len() == PAGE;
+            self.is_partial = events.len() == PAGE;
             self.ready.extend(events.iter().filter_map(payment));
         }
         let payment = self.ready.pop_front()?;
-        // Whoever comes back behind a block must have had all of it.
+        // A client that resumes after a block must have received all of its payments.
         let is_last = match self.ready.front() {
             Some(next) => next.height > payment.height,
-            None => !self.is_torn,
+            None => !self.is_partial,
         };
         Some(((is_last.then_some(payment.height), "payment", payment), self))
     }

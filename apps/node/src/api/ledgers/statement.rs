@@ -1,7 +1,7 @@
-//! All that has changed what an account has, as blocks tell it.
+//! Account statements: every balance change, reconstructed from blocks.
 //!
-//! What an application told is found by its account, but fees and stakes stand in the transactions
-//! alone. So blocks are gone through backwards, and those are passed over that can't matter.
+//! Application events are indexed by account, but fees and stakes appear only in transactions.
+//! Blocks are therefore scanned backwards, skipping those that can't be relevant.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,8 +11,9 @@ use std::{
 use aether_consensus::proto::{block::Block, item::Item};
 use aether_core::PublicKey;
 use aether_ledger::{
-    Address, Ledger as Machine, Mempool, NodeKey, Place, Signers, Transaction, TransactionId,
-    tokens::{Call, News, Symbol, Tokens},
+    Address, EventPosition, Ledger as Machine, Mempool, NodeKey, Signers, Transaction,
+    TransactionId,
+    tokens::{Call, Symbol, Tokens, TransferEvent},
     transactions,
 };
 use axum::{
@@ -22,35 +23,35 @@ use axum::{
 use serde::Deserialize;
 
 use super::{
-    address_of,
-    blocks::{Voters, began, read},
+    blocks::{Epochs, ledger_genesis, read_blocks},
+    parse_address,
 };
 use crate::{
     api::{
         Api, LedgerAccounts, LedgerChange, LedgerHolder, LedgerKind, LedgerPayment,
         LedgerStatement, Problem,
-        groups::{unanswered, undone},
+        groups::{group_problem, submit_problem},
     },
-    groups::Taking,
+    groups::GroupEntry,
 };
 
-/// Blocks that are gone through for an answer, and at a time.
-const MOST: u64 = 4096;
+/// Maximum number of blocks scanned per response. They are read `PAGE` at a time.
+const MAX_BLOCKS: u64 = 4096;
 const PAGE: u64 = 128;
-/// Events that are read at a time.
-const EVENTS: usize = 1024;
+/// Number of events read at a time.
+const BATCH_SIZE: usize = 1024;
 
-/// Before which block to begin, and how much is enough.
+/// Query parameters for a page of a statement.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Leafing {
+pub(in crate::api) struct StatementQuery {
     before: Option<u64>,
     limit: Option<usize>,
 }
 
-/// All that has changed what an account has, newest first: payments, fees, stakes and what was
-/// issued. What the account has now, less all of that, is what it began with. A page may be empty
-/// and have another behind it; it ends with a whole block, so it may have more than was asked for.
+/// Lists all changes to an account's balances, newest first: payments, fees, stakes and issuance.
+/// The current balance minus all changes equals the initial balance. An empty page may be followed
+/// by another. Pages end at a block boundary, so they may exceed the limit.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts/{address}/statement",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -66,23 +67,23 @@ pub(in crate::api) struct Leafing {
 pub(in crate::api) async fn statement(
     State(api): State<Api>,
     Path((ledger, address)): Path<(String, String)>,
-    Query(Leafing { before, limit }): Query<Leafing>,
+    Query(StatementQuery { before, limit }): Query<StatementQuery>,
 ) -> Result<Json<LedgerStatement>, Problem> {
-    let address = address_of(&address)?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let mempool = taking.ledger().map_err(undone)?;
-    let status = mempool.group().status().await.map_err(unanswered)?;
+    let address = parse_address(&address)?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let mempool = joined.ledger().map_err(group_problem)?;
+    let status = mempool.group().status().await.map_err(submit_problem)?;
     let limit = limit.unwrap_or(50).clamp(1, 1000);
     let mut to = before.map_or(status.height, |it| it.saturating_sub(1).min(status.height));
-    let (mut changes, end) = (Vec::new(), to.saturating_sub(MOST));
-    let account = Statement { taking: &taking, mempool, address };
+    let (mut changes, end) = (Vec::new(), to.saturating_sub(MAX_BLOCKS));
+    let account = Statement { joined: &joined, mempool, address };
     while to > status.begins_after && to > end && changes.len() < limit {
         let after = to.saturating_sub(PAGE).max(status.begins_after);
-        let blocks = read(mempool, after, to).await?;
-        let heard = account.events((after, to)).await?;
+        let blocks = read_blocks(mempool, after, to).await?;
+        let transfers = account.events((after, to)).await?;
         to = after;
         for block in blocks.iter().rev() {
-            changes.extend(account.changes(block, &heard).await?);
+            changes.extend(account.changes(block, &transfers).await?);
             if changes.len() >= limit {
                 to = block.header().height - 1;
                 break;
@@ -91,8 +92,8 @@ pub(in crate::api) async fn statement(
     }
     let is_whole = to <= status.begins_after;
     let time_ms = match status.begins_after {
-        0 => began(&taking)?.time,
-        first => match read(mempool, first, first + 1).await?.first() {
+        0 => ledger_genesis(&joined)?.time,
+        first => match read_blocks(mempool, first, first + 1).await?.first() {
             Some(block) => block.header().time,
             None => 0,
         },
@@ -101,15 +102,15 @@ pub(in crate::api) async fn statement(
     Ok(Json(LedgerStatement { changes, next, begins_after: status.begins_after, time_ms }))
 }
 
-/// From which account on.
+/// The query parameter for a page of accounts.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Turning {
+pub(in crate::api) struct AccountsQuery {
     after: Option<String>,
 }
 
-/// What all accounts have in coins, as this node knows it: together it is what the ledger was
-/// founded with.
+/// Lists the coin balances of all accounts, as known to this node. They sum to the ledger's initial
+/// supply.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
@@ -123,67 +124,72 @@ pub(in crate::api) struct Turning {
 pub(in crate::api) async fn accounts(
     State(api): State<Api>,
     Path(ledger): Path<String>,
-    Query(Turning { after }): Query<Turning>,
+    Query(AccountsQuery { after }): Query<AccountsQuery>,
 ) -> Result<Json<LedgerAccounts>, Problem> {
-    let after = after.as_deref().map(address_of).transpose()?;
-    let taking = api.groups().get(&ledger).await.map_err(undone)?;
-    let group = taking.ledger().map_err(undone)?.group();
+    let after = after.as_deref().map(parse_address).transpose()?;
+    let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
+    let group = joined.ledger().map_err(group_problem)?.group();
     let found = group.query_local(move |ledger, view| {
-        (ledger.accounts(view, after.as_ref(), EVENTS), view.height())
+        (ledger.accounts(view, after.as_ref(), BATCH_SIZE), view.height())
     });
-    let (found, height) = found.await.map_err(unanswered)?;
-    let next = found.last().filter(|_| found.len() == EVENTS).map(|(address, _)| *address);
+    let (found, height) = found.await.map_err(submit_problem)?;
+    let next = found.last().filter(|_| found.len() == BATCH_SIZE).map(|(address, _)| *address);
     let rich = found.into_iter().filter(|(_, account)| account.coins > 0);
     let accounts = rich.map(|(address, it)| LedgerHolder { address, coins: it.coins }).collect();
     Ok(Json(LedgerAccounts { accounts, next, height }))
 }
 
-/// What was told an account, by the transactions.
-type Heard = BTreeMap<TransactionId, Vec<News>>;
+/// An account's transfer events, by transaction.
+type Transfers = BTreeMap<TransactionId, Vec<TransferEvent>>;
 
 struct Statement<'a> {
-    taking: &'a Taking,
+    joined: &'a GroupEntry,
     mempool: &'a Mempool<Tokens>,
     address: Address,
 }
 
 impl Statement<'_> {
-    /// What was told above one height, through another.
-    async fn events(&self, (after, to): (u64, u64)) -> Result<Heard, Problem> {
-        let (mut heard, mut at): (Heard, Place) = (Heard::new(), (after, u32::MAX));
+    /// Returns the account's events at heights in `(after, to]`.
+    async fn events(&self, (after, to): (u64, u64)) -> Result<Transfers, Problem> {
+        let (mut transfers, mut at): (Transfers, EventPosition) =
+            (Transfers::new(), (after, u32::MAX));
         loop {
             let address = self.address;
             let events = self.mempool.group().query_local(move |ledger, view| {
-                ledger.since(view, address.as_bytes(), at, EVENTS)
+                ledger.since(view, address.as_bytes(), at, BATCH_SIZE)
             });
-            let events = events.await.map_err(unanswered)?;
-            let is_last = events.len() < EVENTS;
+            let events = events.await.map_err(submit_problem)?;
+            let is_last = events.len() < BATCH_SIZE;
             for event in events {
                 if event.place.0 > to {
-                    return Ok(heard);
+                    return Ok(transfers);
                 }
                 at = event.place;
-                heard.entry(event.id).or_default().extend(event.read::<News>());
+                transfers.entry(event.id).or_default().extend(event.read::<TransferEvent>());
             }
             if is_last {
-                return Ok(heard);
+                return Ok(transfers);
             }
         }
     }
 
-    /// What a block has changed, newest first.
-    async fn changes(&self, block: &Block, heard: &Heard) -> Result<Vec<LedgerChange>, Problem> {
+    /// Returns the changes that a block made to the account, newest first.
+    async fn changes(
+        &self,
+        block: &Block,
+        transfers: &Transfers,
+    ) -> Result<Vec<LedgerChange>, Problem> {
         let (chain, header) = (self.mempool.group().id(), *block.header());
         let held: Vec<_> = transactions(block).map(|it| (it.id(&chain), it)).collect();
         if held.is_empty() {
             return Ok(Vec::new());
         }
-        let voters = Voters::of(self.taking, header.epoch).await?;
-        let proposer = voters.key(header.epoch, header.proposer);
+        let epochs = Epochs::load(self.joined, header.epoch).await?;
+        let proposer = epochs.key(header.epoch, header.proposer);
         let proposer = Signers::one(proposer).address();
         let mut known = BTreeSet::new();
         let matters = |id: &TransactionId, it: &Transaction| {
-            proposer == self.address || it.sender() == self.address || heard.contains_key(id)
+            proposer == self.address || it.sender() == self.address || transfers.contains_key(id)
         };
         let held: Vec<_> = held.into_iter().filter(|(id, it)| matters(id, it)).collect();
         let ids: Vec<_> = held.iter().map(|(id, _)| *id).collect();
@@ -192,10 +198,10 @@ impl Statement<'_> {
                 |id| ledger.receipt(view, id).is_some_and(|it| it.height == header.height);
             ids.iter().map(is_done).collect::<Vec<_>>()
         });
-        let done = done.await.map_err(unanswered)?;
+        let done = done.await.map_err(submit_problem)?;
         let mut changes = Vec::new();
         for ((id, transaction), is_done) in held.into_iter().zip(done) {
-            // One that is there twice took effect once.
+            // A duplicated transaction took effect only once.
             if !is_done || !known.insert(id) {
                 continue;
             }
@@ -209,12 +215,14 @@ impl Statement<'_> {
                 let way = (sender, proposer);
                 changes.push(change(LedgerKind::Fee, way, transaction.fee, None));
             }
-            for News { from, to, token, amount } in heard.get(&id).into_iter().flatten().cloned() {
+            for TransferEvent { from, to, token, amount } in
+                transfers.get(&id).into_iter().flatten().cloned()
+            {
                 changes.push(change(kind_of(&from, &to), (from, to), amount, token));
             }
             if sender == self.address
                 && let Some((kind, way, amount, token)) =
-                    self.own(&transaction, header.height).await?
+                    self.call_effect(&transaction, header.height).await?
             {
                 changes.push(change(kind, way, amount, token));
             }
@@ -223,8 +231,12 @@ impl Statement<'_> {
         Ok(changes)
     }
 
-    /// What a call of the account did that nobody was told.
-    async fn own(&self, transaction: &Transaction, height: u64) -> Result<Option<Own>, Problem> {
+    /// Returns the effect of one of the account's own calls that emitted no event.
+    async fn call_effect(
+        &self,
+        transaction: &Transaction,
+        height: u64,
+    ) -> Result<Option<Effect>, Problem> {
         let (me, stakes) = (self.address, Address::of_application("stakes"));
         let Ok(call) = ciborium::from_reader(&transaction.call[..]) else { return Ok(None) };
         Ok(match call {
@@ -241,23 +253,24 @@ impl Statement<'_> {
         })
     }
 
-    /// What was at stake for a validator when it was taken back in a block.
+    /// Returns a validator's stake at the time it was redeemed in block `height`.
     async fn redeemed(&self, validator: &NodeKey, height: u64) -> Result<u64, Problem> {
         let group = self.mempool.group();
         let begun = group.query_local(|ledger, _| ledger.beginning().clone());
-        let begun = begun.await.map_err(unanswered)?;
+        let begun = begun.await.map_err(submit_problem)?;
         let first = begun.stakes.iter().find(|(key, _, _)| key == validator);
         let mut stake = first.map_or(0, |(_, _, coins)| *coins);
         let lost = begun.staking.map_or(0, |staking| u64::from(staking.lost.min(100)));
-        let (mut at, mut lies) =
-            (group.status().await.map_err(unanswered)?.begins_after, BTreeSet::new());
+        let (mut at, mut offences) =
+            (group.status().await.map_err(submit_problem)?.begins_after, BTreeSet::new());
         while at < height {
             let to = (at + PAGE).min(height);
-            for block in read(self.mempool, at, to).await? {
-                stake = self.staked(&block, height, validator, stake).await?;
-                for lie in lies_of(&block) {
-                    let liar = Voters::of(self.taking, lie.0).await?.key(lie.0, lie.1);
-                    if liar == validator.0 && lies.insert(lie) {
+            for block in read_blocks(self.mempool, at, to).await? {
+                stake = self.stake_after(&block, height, validator, stake).await?;
+                for offence in equivocations(&block) {
+                    let offender =
+                        Epochs::load(self.joined, offence.0).await?.key(offence.0, offence.1);
+                    if offender == validator.0 && offences.insert(offence) {
                         stake -= stake / 100 * lost;
                     }
                 }
@@ -267,9 +280,8 @@ impl Statement<'_> {
         Ok(stake)
     }
 
-    /// What is at stake for a validator after the transactions of a block, but for the one that is
-    /// asked about.
-    async fn staked(
+    /// Returns a validator's stake after a block, ignoring the redemption at height `until`.
+    async fn stake_after(
         &self,
         block: &Arc<Block>,
         until: u64,
@@ -287,7 +299,7 @@ impl Statement<'_> {
             let done = self.mempool.group().query_local(move |ledger: &Machine<Tokens>, view| {
                 ledger.receipt(view, &id).is_some_and(|it| it.height == height)
             });
-            if done.await.map_err(unanswered)? {
+            if done.await.map_err(submit_problem)? {
                 stake = coins.map_or(0, |coins| stake + coins);
             }
         }
@@ -295,26 +307,26 @@ impl Statement<'_> {
     }
 }
 
-/// What changed, from whom to whom, how much, and of which token.
-type Own = (LedgerKind, (Address, Address), u64, Option<Symbol>);
+/// A balance change: kind, sender and recipient, amount, and token.
+type Effect = (LedgerKind, (Address, Address), u64, Option<Symbol>);
 
 fn kind_of(from: &Address, to: &Address) -> LedgerKind {
     let escrows = Address::of_application("escrow");
     if *from == escrows || *to == escrows { LedgerKind::Escrow } else { LedgerKind::Payment }
 }
 
-/// The lies that a block proves: an epoch, and a place in it.
-fn lies_of(block: &Block) -> Vec<(u64, u16)> {
-    let lies = block.items().filter_map(|item| match Item::decode(item) {
-        Ok(Item::Evidence(lie)) => Some((lie.epoch(), lie.offender())),
+/// Returns the epoch and validator index of each equivocation that a block proves.
+fn equivocations(block: &Block) -> Vec<(u64, u16)> {
+    let offences = block.items().filter_map(|item| match Item::decode(item) {
+        Ok(Item::Evidence(offence)) => Some((offence.epoch(), offence.offender())),
         _ => None,
     });
-    lies.collect()
+    offences.collect()
 }
 
-impl Voters {
-    /// The key of a validator, by its place in an epoch.
+impl Epochs {
+    /// Returns the key of a validator, by its index in an epoch.
     fn key(&self, epoch: u64, place: u16) -> PublicKey {
-        self.of_epoch(epoch).get(place).expect("a final block has a validator's place").key
+        self.validators(epoch).get(place).expect("a final block has a validator's place").key
     }
 }

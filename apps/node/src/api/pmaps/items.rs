@@ -9,43 +9,43 @@ use axum::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{open_at, undone};
-use crate::api::{Api, Level, MapEntry, PmapPage, Problem, json::Exact, spaces::AnyJson};
+use super::{open_at, pmap_problem};
+use crate::api::{Api, Level, MapEntry, PmapPage, Problem, json::ExactJson, spaces::AnyJson};
 
-/// Entries of a page, unless another number is asked for.
-const ENTRIES: usize = 100;
+/// Default number of entries per page.
+const DEFAULT_LIMIT: usize = 100;
 
-/// How to write.
+/// Query parameters of a write.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Writing {
+pub(in crate::api) struct WriteQuery {
     level: Level,
     deadline_seconds: Option<f64>,
 }
 
-/// How to read.
+/// Query parameters of a read.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Reading {
+pub(in crate::api) struct ReadQuery {
     level: Level,
     deadline_seconds: Option<f64>,
     all: bool,
 }
 
-/// Which part to read, and how.
+/// Query parameters of a scan.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Scanning {
+pub(in crate::api) struct ScanQuery {
     level: Level,
     deadline_seconds: Option<f64>,
     from: Option<String>,
     limit: Option<usize>,
 }
 
-/// The value of a key, read from as many of its owners as the level says.
+/// Returns a key's value, read from as many owners as the level requires.
 ///
-/// Writes that don't know of each other leave several values: this is the latest by hybrid time,
-/// and with `all` an array of all of them, the latest last. The next put resolves them.
+/// Concurrent writes leave several values. This returns the latest by hybrid time or, with `all`,
+/// an array of all of them, latest last. The next put resolves the conflict.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/items/{key}",
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
@@ -66,22 +66,22 @@ pub(in crate::api) struct Scanning {
 pub(in crate::api) async fn value(
     State(api): State<Api>,
     Path((map, key)): Path<(String, String)>,
-    Query(reading): Query<Reading>,
+    Query(query): Query<ReadQuery>,
 ) -> Result<Json<Value>, Problem> {
-    let map = open_at(&api, &map, reading.level, reading.deadline_seconds).await?;
-    let found = if reading.all {
-        let all = map.all(&key).await.map_err(undone)?;
+    let map = open_at(&api, &map, query.level, query.deadline_seconds).await?;
+    let found = if query.all {
+        let all = map.all(&key).await.map_err(pmap_problem)?;
         let all: Vec<Value> = all.into_iter().map(|AnyJson(value)| value).collect();
         (!all.is_empty()).then_some(Value::Array(all))
     } else {
-        map.get(&key).await.map_err(undone)?.map(|AnyJson(value)| value)
+        map.get(&key).await.map_err(pmap_problem)?.map(|AnyJson(value)| value)
     };
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("nothing is at the key {key:?}"));
     found.map(Json).ok_or_else(missing)
 }
 
-/// Gives a key a value, which is any JSON. As many of its owners as the level says hold it, synced,
-/// when this answers. One that isn't confirmed in time may be done all the same.
+/// Sets a key to any JSON value. Responds once as many owners as the level requires have synced it.
+/// A write that times out may still take effect.
 #[utoipa::path(put, path = "/v1/pmaps/{map}/items/{key}",
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
@@ -104,15 +104,15 @@ pub(in crate::api) async fn value(
 pub(in crate::api) async fn put(
     State(api): State<Api>,
     Path((map, key)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
-    Exact(value): Exact<Value>,
+    Query(query): Query<WriteQuery>,
+    ExactJson(value): ExactJson<Value>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_at(&api, &map, writing.level, writing.deadline_seconds).await?;
-    map.put(&key, &AnyJson(value)).await.map_err(undone)?;
+    let map = open_at(&api, &map, query.level, query.deadline_seconds).await?;
+    map.put(&key, &AnyJson(value)).await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes what an owner holds at a key. That nothing is there is no error.
+/// Removes the values that an owner holds at a key. Succeeds even if the key doesn't exist.
 #[utoipa::path(delete, path = "/v1/pmaps/{map}/items/{key}",
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
@@ -132,15 +132,15 @@ pub(in crate::api) async fn put(
 pub(in crate::api) async fn remove(
     State(api): State<Api>,
     Path((map, key)): Path<(String, String)>,
-    Query(writing): Query<Writing>,
+    Query(query): Query<WriteQuery>,
 ) -> Result<StatusCode, Problem> {
-    let map = open_at::<String>(&api, &map, writing.level, writing.deadline_seconds).await?;
-    map.remove(&key).await.map_err(undone)?;
+    let map = open_at::<String>(&api, &map, query.level, query.deadline_seconds).await?;
+    map.remove(&key).await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Some keys of one partition with their values. Page by page come all keys, partition by partition
-/// and in each ascending; what is written meanwhile may be among them or not.
+/// Returns a page of entries from one partition. Paging visits all keys, partition by partition and
+/// in ascending order within each. Concurrent writes may or may not be included.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/items",
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
@@ -162,17 +162,17 @@ pub(in crate::api) async fn remove(
 pub(in crate::api) async fn page(
     State(api): State<Api>,
     Path(map): Path<String>,
-    Query(scanning): Query<Scanning>,
+    Query(query): Query<ScanQuery>,
 ) -> Result<Json<PmapPage>, Problem> {
-    let Scanning { level, deadline_seconds, from, limit } = scanning;
+    let ScanQuery { level, deadline_seconds, from, limit } = query;
     let wrong = |error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error);
     let from: Option<ScanCursor> = from.map(|from| from.parse().map_err(wrong)).transpose()?;
     let map = open_at::<Vec<u8>>(&api, &map, level, deadline_seconds).await?;
-    let page = map.scan(from, limit.unwrap_or(ENTRIES)).await.map_err(undone)?;
-    Ok(Json(described(page)))
+    let page = map.scan(from, limit.unwrap_or(DEFAULT_LIMIT)).await.map_err(pmap_problem)?;
+    Ok(Json(api_page(page)))
 }
 
-fn described(page: ScanPage<Vec<u8>, AnyJson>) -> PmapPage {
+fn api_page(page: ScanPage<Vec<u8>, AnyJson>) -> PmapPage {
     let ScanPage { items, mut unreadable, next } = page;
     let mut entries = Vec::with_capacity(items.len());
     for (key, AnyJson(value)) in items {

@@ -1,4 +1,4 @@
-//! Which nodes hold partitioned maps.
+//! Routes for the membership of partitioned maps.
 
 use aether_crdt::PartitionMember;
 use axum::{
@@ -7,10 +7,10 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{Patience, open, undone};
-use crate::api::{Api, PmapMember, PmapMembers, Problem, spaces::peer_of};
+use super::{DeadlineQuery, open, pmap_problem};
+use crate::api::{Api, PmapMember, PmapMembers, Problem, spaces::parse_peer};
 
-/// The members of a map, each of which owns some of its partitions, as this node knows them.
+/// Lists a map's members as known to this node. Each owns some of the partitions.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/members",
     params(
         ("map" = String, Path, description = "Its id, or its name if no other has it."),
@@ -28,9 +28,9 @@ use crate::api::{Api, PmapMember, PmapMembers, Problem, spaces::peer_of};
 pub(in crate::api) async fn members(
     State(api): State<Api>,
     Path(map): Path<String>,
-    Query(patience): Query<Patience>,
+    Query(query): Query<DeadlineQuery>,
 ) -> Result<Json<PmapMembers>, Problem> {
-    let members = open(&api, &map, &patience).await?.members().await.map_err(undone)?;
+    let members = open(&api, &map, &query).await?.members().await.map_err(pmap_problem)?;
     let members = members.into_iter().map(|member| {
         let PartitionMember { peer, is_leaving, owns } = member;
         PmapMember { peer, is_leaving, owns }
@@ -38,8 +38,8 @@ pub(in crate::api) async fn members(
     Ok(Json(PmapMembers { members: members.collect() }))
 }
 
-/// Makes this node a member, durably: it fetches its share of the partitions from now on, and keeps
-/// it. The map's status tells how far that is.
+/// Durably makes this node a member, which fetches and stores its share of the partitions. The
+/// map's status shows the progress.
 #[utoipa::path(post, path = "/v1/pmaps/{map}/serve",
     params(
         ("map" = String, Path, description = "Its id, or its name if no other has it."),
@@ -58,14 +58,14 @@ pub(in crate::api) async fn members(
 pub(in crate::api) async fn serve(
     State(api): State<Api>,
     Path(map): Path<String>,
-    Query(patience): Query<Patience>,
+    Query(query): Query<DeadlineQuery>,
 ) -> Result<StatusCode, Problem> {
-    open(&api, &map, &patience).await?.join_members().await.map_err(undone)?;
+    open(&api, &map, &query).await?.join_members().await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Takes this node out of the members once all that it holds is handed over, and answers then. If
-/// the deadline comes first that goes on by itself, as the map's status shows.
+/// Hands over this node's partitions, then removes it from the members and responds. If the
+/// deadline passes first, the handover continues in the background; see the map's status.
 #[utoipa::path(post, path = "/v1/pmaps/{map}/retire",
     params(
         ("map" = String, Path, description = "Its id, or its name if no other has it."),
@@ -84,14 +84,14 @@ pub(in crate::api) async fn serve(
 pub(in crate::api) async fn retire(
     State(api): State<Api>,
     Path(map): Path<String>,
-    Query(patience): Query<Patience>,
+    Query(query): Query<DeadlineQuery>,
 ) -> Result<StatusCode, Problem> {
-    open(&api, &map, &patience).await?.leave_members().await.map_err(undone)?;
+    open(&api, &map, &query).await?.leave_members().await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Takes another node out of the members that won't come back: others own what it owned, and fetch
-/// it from those who hold it too.
+/// Removes a member that is permanently gone. Other members take over its partitions and fetch them
+/// from the remaining replicas.
 #[utoipa::path(delete, path = "/v1/pmaps/{map}/members/{peer}",
     params(
         ("map" = String, Path, description = "Its id, or its name if no other has it."),
@@ -109,7 +109,7 @@ pub(in crate::api) async fn expel(
     State(api): State<Api>,
     Path((map, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let (map, peer) = (open(&api, &map, &Patience::default()).await?, peer_of(&peer)?);
-    map.remove_member(&peer).await.map_err(undone)?;
+    let (map, peer) = (open(&api, &map, &DeadlineQuery::default()).await?, parse_peer(&peer)?);
+    map.remove_member(&peer).await.map_err(pmap_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }

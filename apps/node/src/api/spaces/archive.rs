@@ -1,4 +1,4 @@
-//! Archives of spaces, as they are written and read.
+//! Export and import of space archives.
 
 use std::{
     io::{self, Write},
@@ -20,21 +20,21 @@ use tokio::{
     sync::mpsc::{self, error::SendTimeoutError},
 };
 
-use super::{described, no_space, open};
+use super::{describe, open, open_problem};
 use crate::{
     api::{Api, Problem, SpaceImported, blobs::BodyReader},
-    output::told,
+    output::error_chain,
 };
 
-/// Bytes that are sent at a time, about.
-const PIECE: usize = 64 * 1024;
-/// Pieces that wait for a slow client.
-const MAX_PIECES: usize = 4;
-/// How long a client may take nothing: as long the disk keeps what is overwritten meanwhile.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Approximate number of bytes sent at a time.
+const CHUNK_SIZE: usize = 64 * 1024;
+/// Maximum number of chunks buffered for a slow client.
+const MAX_CHUNKS: usize = 4;
+/// Time a client may stall. Overwritten data stays on disk for as long as the export runs.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An archive of all that the node has of a space now: a backup, which another node imports. It
-/// ends with a record that says so; what breaks off before isn't whole.
+/// Exports the node's current copy of a space as an archive: a backup that another node can import.
+/// The archive has an end record, without which it is incomplete.
 #[utoipa::path(get, path = "/v1/spaces/{space}/archive",
     params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -46,20 +46,22 @@ pub(in crate::api) async fn archive(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<Response, Problem> {
-    let permit = api.transfer().await?;
+    let permit = api.transfer_permit().await?;
     let space = open(&api, &space).await?;
-    let (pieces, mut taken) = mpsc::channel(MAX_PIECES);
+    let (chunks, mut taken) = mpsc::channel(MAX_CHUNKS);
     let runtime = Handle::current();
-    let writer = PieceWriter { runtime, pieces: pieces.clone(), piece: Vec::with_capacity(PIECE) };
+    let writer =
+        ChunkWriter { runtime, chunks: chunks.clone(), chunk: Vec::with_capacity(CHUNK_SIZE) };
     #[expect(clippy::disallowed_methods, reason = "it ends with the body, which takes its pieces")]
     tokio::spawn(async move {
         if let Err(error) = space.export(writer, |_| {}).await {
             if !matches!(error, ExportError::Write(_)) {
-                tracing::error!(space = %space.id(), error = told(&error), "an export broke off");
+                let error = error_chain(&error);
+                tracing::error!(space = %space.id(), error, "an export broke off");
             }
             drop(permit);
-            // Whoever has gone needs no answer; else the body breaks off, and isn't whole.
-            let _ = pieces.send(Err(io::Error::other(error))).await;
+            // Abort the body to mark it incomplete, unless the client has already gone.
+            let _ = chunks.send(Err(io::Error::other(error))).await;
         }
     });
     let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
@@ -69,28 +71,28 @@ pub(in crate::api) async fn archive(
     Ok(response)
 }
 
-/// Sends what is written, from a thread that may block.
-struct PieceWriter {
+/// A writer that sends chunks to a channel, for use on a blocking thread.
+struct ChunkWriter {
     runtime: Handle,
-    pieces: mpsc::Sender<io::Result<Bytes>>,
-    piece: Vec<u8>,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    chunk: Vec<u8>,
 }
 
-impl Write for PieceWriter {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE {
+        self.chunk.extend_from_slice(bytes);
+        if self.chunk.len() >= CHUNK_SIZE {
             self.flush()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.piece.is_empty() {
+        if self.chunk.is_empty() {
             return Ok(());
         }
-        let piece = mem::replace(&mut self.piece, Vec::with_capacity(PIECE));
-        let sent = self.pieces.send_timeout(Ok(piece.into()), PATIENCE);
+        let chunk = mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK_SIZE));
+        let sent = self.chunks.send_timeout(Ok(chunk.into()), SEND_TIMEOUT);
         self.runtime.block_on(sent).map_err(|error| match error {
             SendTimeoutError::Timeout(_) => io::ErrorKind::TimedOut.into(),
             SendTimeoutError::Closed(_) => io::ErrorKind::BrokenPipe.into(),
@@ -98,8 +100,8 @@ impl Write for PieceWriter {
     }
 }
 
-/// Takes in an archive: opens its space, and takes in what is new here. All is checked as what a
-/// peer sends. Of an archive that isn't whole, what stands before the damage is taken in.
+/// Imports an archive: opens its space and adds the missing entries, validating them like entries
+/// from a peer. A damaged archive is imported up to the damage.
 #[utoipa::path(post, path = "/v1/spaces/import",
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses(
@@ -113,20 +115,20 @@ pub(in crate::api) async fn import(
     State(api): State<Api>,
     body: Body,
 ) -> Result<Json<SpaceImported>, Problem> {
-    let _permit = api.transfer().await?;
+    let _permit = api.transfer_permit().await?;
     let mut body = body.into_data_stream();
     let (reader, feeding) = BodyReader::new(&mut body);
     let (fed, imported) = tokio::join!(feeding, api.spaces().import(reader));
     fed?;
-    let (space, imported) = imported.map_err(not_imported)?;
+    let (space, imported) = imported.map_err(import_problem)?;
     let Imported { taken, known, left, bytes } = imported;
-    let space = described(&space).await?;
+    let space = describe(&space).await?;
     Ok(Json(SpaceImported { space, taken, known, left, bytes }))
 }
 
-fn not_imported(error: ImportError) -> Problem {
+fn import_problem(error: ImportError) -> Problem {
     let status = match error {
-        ImportError::Open(error) => return no_space(error),
+        ImportError::Open(error) => return open_problem(error),
         ImportError::Read { .. } => StatusCode::BAD_REQUEST,
         ImportError::Write { source: aether_crdt::WriteFailed::Refused(_), .. } => {
             StatusCode::INSUFFICIENT_STORAGE
@@ -135,5 +137,5 @@ fn not_imported(error: ImportError) -> Problem {
         ImportError::Write { .. } => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    Problem::new(status, told(&error))
+    Problem::new(status, error_chain(&error))
 }

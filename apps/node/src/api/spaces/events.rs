@@ -1,4 +1,4 @@
-//! Changes of maps, as they happen.
+//! The event stream of a map's changes.
 
 use aether_crdt::{Changed, LookupError, Map, Watch, proto::id::Position};
 use axum::{
@@ -8,16 +8,16 @@ use axum::{
 };
 use futures::{FutureExt as _, Stream, stream};
 
-use super::{AnyJson, no_space, open};
+use super::{AnyJson, open, open_problem};
 use crate::{
-    api::{Api, MapEvent, Problem, last_event},
-    output::told,
+    api::{Api, MapEvent, Problem, last_event_id},
+    output::error_chain,
 };
 
-/// Changes of a map as server-sent events, in the order in which this node takes them in, each with
-/// what is at the key now. The first event says where they begin: here and now, or where the one
-/// with the id ended that `Last-Event-ID` names. None is missed; the changes that were written with
-/// the last one may come twice.
+/// Streams a map's changes as server-sent events, in the order this node applied them, each with
+/// the key's current value. The first event gives the starting point: now, or after the event given
+/// by `Last-Event-ID`. No change is missed, but changes written together with the last received one
+/// may be repeated.
 #[utoipa::path(get, path = "/v1/spaces/{space}/events/{map}", operation_id = "watchSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -35,54 +35,54 @@ pub(in crate::api) async fn events(
     Path((space, map)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
-    let permit = api.stream()?;
+    let permit = api.stream_permit()?;
     let space = open(&api, &space).await?;
-    let after = match last_event(&headers)? {
+    let after = match last_event_id(&headers)? {
         Some(id) => id,
-        None => space.status().await.map_err(no_space)?.entries,
+        None => space.status().await.map_err(open_problem)?.entries,
     };
     let map = space.map::<String, AnyJson>(&map);
     let watch = map.watch(Some(Position::from_number(after)));
-    let reader = Reader { map, watch, held: None, begins: Some(after), has_ended: false };
-    Ok(api.numbered(permit, stream::unfold(reader, Reader::next)))
+    let reader = Subscriber { map, watch, peeked: None, start: Some(after), has_ended: false };
+    Ok(api.events_with_ids(permit, stream::unfold(reader, Subscriber::next)))
 }
 
 type Next = Option<Result<Changed<String>, LookupError>>;
 
-/// Somebody who is told of changes.
-struct Reader {
+/// A subscriber to a map's changes.
+struct Subscriber {
     map: Map<String, AnyJson>,
     watch: Watch<String>,
-    /// What came behind the change that was told last.
-    held: Option<Next>,
-    begins: Option<u64>,
+    /// The item that follows the last change sent.
+    peeked: Option<Next>,
+    start: Option<u64>,
     has_ended: bool,
 }
 
-type Numbered = (Option<u64>, &'static str, MapEvent);
+type EventWithId = (Option<u64>, &'static str, MapEvent);
 
-impl Reader {
-    async fn next(mut self) -> Option<(Numbered, Self)> {
-        if let Some(position) = self.begins.take() {
-            return Some((named(Some(position), MapEvent::Begun { position }), self));
+impl Subscriber {
+    async fn next(mut self) -> Option<(EventWithId, Self)> {
+        if let Some(position) = self.start.take() {
+            return Some((with_id(Some(position), MapEvent::Begun { position }), self));
         }
         if self.has_ended {
             return None;
         }
-        let changed = match self.held.take() {
+        let changed = match self.peeked.take() {
             Some(next) => next?,
             None => self.watch.next().await?,
         };
         let event = match changed {
-            Ok(Changed::Key { key, at }) => self.changed(key, at).await,
-            Ok(Changed::Rebuilt) => named(None, MapEvent::Rebuilt),
-            Err(error) => self.failed(&error),
+            Ok(Changed::Key { key, at }) => self.on_change(key, at).await,
+            Ok(Changed::Rebuilt) => with_id(None, MapEvent::Rebuilt),
+            Err(error) => self.on_error(&error),
         };
         Some((event, self))
     }
 
-    /// A change, with what is there now.
-    async fn changed(&mut self, key: String, at: Position) -> Numbered {
+    /// Builds the event for a change, with the key's current value.
+    async fn on_change(&mut self, key: String, at: Position) -> EventWithId {
         let (map, asked) = (self.map.clone(), key.clone());
         let value = tokio::task::spawn_blocking(move || map.get(&asked)).await;
         let position = at.as_number();
@@ -90,27 +90,27 @@ impl Reader {
             Ok(Ok(Some(AnyJson(value)))) => MapEvent::Put { key, value, position },
             Ok(Ok(None)) => MapEvent::Removed { key, position },
             Ok(Err(error @ (LookupError::Store(_) | LookupError::Left))) => {
-                return self.failed(&error);
+                return self.on_error(&error);
             }
-            Ok(Err(error)) => MapEvent::Unreadable { key, position, error: told(&error) },
-            Err(error) => return self.failed(&error),
+            Ok(Err(error)) => MapEvent::Unreadable { key, position, error: error_chain(&error) },
+            Err(error) => return self.on_error(&error),
         };
-        // Many changes share a position. Whoever comes back behind it must have had all of them, so
-        // only the last one of them has it for its id. All of them are ready at once.
-        self.held = self.watch.next().now_or_never();
-        let is_last = match &self.held {
+        // Several changes can share a position. A client that resumes after it must have received
+        // them all, so only the last one uses it as its id. They all become ready together.
+        self.peeked = self.watch.next().now_or_never();
+        let is_last = match &self.peeked {
             Some(Some(Ok(Changed::Key { at: next, .. }))) => *next != at,
             _ => true,
         };
-        named(Some(if is_last { at } else { at.before() }.as_number()), event)
+        with_id(Some(if is_last { at } else { at.before() }.as_number()), event)
     }
 
-    fn failed(&mut self, error: &(dyn std::error::Error + 'static)) -> Numbered {
+    fn on_error(&mut self, error: &(dyn std::error::Error + 'static)) -> EventWithId {
         self.has_ended = true;
-        named(None, MapEvent::Failed { error: told(error) })
+        with_id(None, MapEvent::Failed { error: error_chain(error) })
     }
 }
 
-fn named(id: Option<u64>, event: MapEvent) -> Numbered {
+fn with_id(id: Option<u64>, event: MapEvent) -> EventWithId {
     (id, event.name(), event)
 }

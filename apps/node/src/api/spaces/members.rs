@@ -1,4 +1,4 @@
-//! Who may do what in a space.
+//! Routes for the members of a space and their roles.
 
 use aether_crdt::{ChangeAccessError, Role, WriteError};
 use aether_mesh::PeerId;
@@ -8,11 +8,11 @@ use axum::{
     http::StatusCode,
 };
 
-use super::{no_space, not_written, open};
+use super::{open, open_problem, write_problem};
 use crate::api::{Api, Problem, SpaceMember, SpaceMembers, SpaceRole};
 
-/// The members of a space: nodes that were given a role. In a space that is everyone's that may be
-/// nobody.
+/// Lists a space's members: the nodes that were granted a role. A space with open access may have
+/// none.
 #[utoipa::path(get, path = "/v1/spaces/{space}/members",
     params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
     responses(
@@ -24,7 +24,7 @@ pub(in crate::api) async fn members(
     State(api): State<Api>,
     Path(space): Path<String>,
 ) -> Result<Json<SpaceMembers>, Problem> {
-    let members = open(&api, &space).await?.members().await.map_err(no_space)?;
+    let members = open(&api, &space).await?.members().await.map_err(open_problem)?;
     let described = members.iter().filter_map(|member| {
         let role = match member.role {
             Role::Reader => SpaceRole::Reader,
@@ -38,7 +38,8 @@ pub(in crate::api) async fn members(
     Ok(Json(SpaceMembers { members: described.collect() }))
 }
 
-/// Gives a node a role in a space, durably. The owner's node may, and admins up to writer.
+/// Durably grants a node a role in a space. Requires the owner's node, or an admin for roles up to
+/// writer.
 #[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "Its id, or its name if no other has it."),
@@ -62,13 +63,13 @@ pub(in crate::api) async fn grant(
         SpaceRole::Writer => Role::Writer,
         SpaceRole::Admin => Role::Admin,
     };
-    let (space, peer) = (open(&api, &space).await?, peer_of(&peer)?);
-    space.grant(&peer, role).await.map_err(unchanged)?;
+    let (space, peer) = (open(&api, &space).await?, parse_peer(&peer)?);
+    space.grant(&peer, role).await.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Removes a node from a space, durably: what this node holds of its entries stays, and nothing
-/// else of it ever counts.
+/// Durably removes a member from a space. Its entries that this node already holds remain valid; no
+/// others ever take effect.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "Its id, or its name if no other has it."),
@@ -85,19 +86,19 @@ pub(in crate::api) async fn expel(
     State(api): State<Api>,
     Path((space, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let (space, peer) = (open(&api, &space).await?, peer_of(&peer)?);
-    space.remove(&peer).await.map_err(unchanged)?;
+    let (space, peer) = (open(&api, &space).await?, parse_peer(&peer)?);
+    space.remove(&peer).await.map_err(access_problem)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(in crate::api) fn peer_of(text: &str) -> Result<PeerId, Problem> {
+pub(in crate::api) fn parse_peer(text: &str) -> Result<PeerId, Problem> {
     let wrong = |_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "that is no peer id");
     text.parse().map_err(wrong)
 }
 
-fn unchanged(error: ChangeAccessError) -> Problem {
+fn access_problem(error: ChangeAccessError) -> Problem {
     match error {
-        ChangeAccessError::Write(failed) => not_written(WriteError::Failed(failed)),
+        ChangeAccessError::Write(failed) => write_problem(WriteError::Failed(failed)),
         error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
     }
 }

@@ -1,4 +1,4 @@
-//! Parts of maps.
+//! Paginated reads of maps.
 
 use std::ops::Bound;
 
@@ -12,24 +12,24 @@ use serde::Deserialize;
 use super::{AnyJson, blocking, open};
 use crate::api::{Api, MapEntry, MapPage, Problem};
 
-/// Entries of a page, unless another number is asked for.
-const ENTRIES: usize = 100;
-/// Most entries of a page.
+/// Default number of entries per page.
+const DEFAULT_LIMIT: usize = 100;
+/// Maximum number of entries per page.
 const MAX_ENTRIES: usize = 1000;
-/// Bytes of keys and values in JSON, above which a page ends.
+/// Size of the keys and JSON values, in bytes, at which a page ends.
 const MAX_BYTES: usize = 4 << 20;
 
-/// Which part of a map.
+/// Query parameters for a page of a map.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::api) struct Part {
+pub(in crate::api) struct PageQuery {
     prefix: String,
     after: Option<String>,
     limit: Option<usize>,
 }
 
-/// A part of a map, ascending by the bytes of the keys. It ends after 4 MiB, be it short of the
-/// limit.
+/// Returns a page of a map, in ascending byte order of the keys. A page ends after 4 MiB, even if
+/// the limit isn't reached.
 #[utoipa::path(get, path = "/v1/spaces/{space}/maps/{map}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -47,22 +47,22 @@ pub(in crate::api) struct Part {
 pub(in crate::api) async fn page(
     State(api): State<Api>,
     Path((space, map)): Path<(String, String)>,
-    Query(part): Query<Part>,
+    Query(query): Query<PageQuery>,
 ) -> Result<Json<MapPage>, Problem> {
     let map = open(&api, &space).await?.map(&map);
-    blocking(move || read(&map, &part)).await.map(Json)
+    blocking(move || read(&map, &query)).await.map(Json)
 }
 
-fn read(map: &Map<Vec<u8>, AnyJson>, part: &Part) -> Result<MapPage, LookupError> {
-    let limit = part.limit.unwrap_or(ENTRIES).clamp(1, MAX_ENTRIES);
+fn read(map: &Map<Vec<u8>, AnyJson>, query: &PageQuery) -> Result<MapPage, LookupError> {
+    let limit = query.limit.unwrap_or(DEFAULT_LIMIT).clamp(1, MAX_ENTRIES);
     let mut page = MapPage { entries: Vec::new(), next: None, unreadable: 0 };
-    let Some(keys) = keys(&part.prefix, part.after.as_deref()) else { return Ok(page) };
+    let Some(keys) = keys(&query.prefix, query.after.as_deref()) else { return Ok(page) };
     let mut bytes = 0;
     for item in map.range(keys) {
         let (key, AnyJson(value)) = match item {
             Ok((key, value)) => (String::from_utf8(key), value),
             Err(LookupError::Store(error)) => return Err(error.into()),
-            // One value that somebody wrote badly doesn't hide the others.
+            // One malformed value must not hide the others.
             Err(_) => {
                 page.unreadable += 1;
                 continue;
@@ -83,17 +83,17 @@ fn read(map: &Map<Vec<u8>, AnyJson>, part: &Part) -> Result<MapPage, LookupError
     Ok(page)
 }
 
-/// Where keys begin, and where they end.
+/// The bounds of a key range.
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// The keys behind one that begin so; `None` if there can't be any.
+/// Returns the range of keys with `prefix` that follow `after`; `None` if there can't be any.
 fn keys(prefix: &str, after: Option<&str>) -> Option<Bounds> {
     let from = match after {
         Some(after) if after >= prefix && !after.starts_with(prefix) => return None,
         Some(after) if after >= prefix => Bound::Excluded(after.into()),
         _ => Bound::Included(prefix.into()),
     };
-    // The least that begins otherwise and sorts behind. No byte of UTF-8 is the last there is.
+    // The smallest key past the prefix. UTF-8 never contains 0xff, so this can't overflow.
     let mut below = Vec::from(prefix);
     let below = match below.last_mut() {
         Some(last) => {

@@ -1,12 +1,11 @@
-//! Values of maps and of presence, as JSON has them.
+//! The JSON representation of map and presence values.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::api::json;
 
-/// Any value: what JSON can say is written as it is, and what CBOR says beyond that is
-/// read as what comes nearest.
+/// An arbitrary value. JSON is written unchanged, and CBOR is read as the nearest JSON.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(transparent)]
 pub(in crate::api) struct AnyJson(pub(in crate::api) Value);
@@ -32,9 +31,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::json::Exact,
+        api::json::ExactJson,
         commands::map::parse,
-        exact::{
+        exact_json::{
             self,
             cases::{Cases, each},
         },
@@ -59,32 +58,32 @@ mod tests {
     fn posted(body: &str) -> Result<Value, StatusCode> {
         let request = Request::builder().header("content-type", "application/json");
         let request = request.body(Body::from(body.to_owned())).unwrap();
-        let read = block_on(Exact::<Value>::from_request(request, &()));
-        read.map(|Exact(value)| value).map_err(|refused| refused.status())
+        let read = block_on(ExactJson::<Value>::from_request(request, &()));
+        read.map(|ExactJson(value)| value).map_err(|refused| refused.status())
     }
 
     #[test]
     fn a_value_is_the_same_by_every_door() {
         each(|cases| {
             let value = cases.value();
-            // Equal numbers may be written in two ways: 0.0 and -0.0 are equal.
+            // Equal numbers can differ as text: 0.0 equals -0.0.
             let text = value.to_string();
             let given = parse(text.clone(), false).unwrap();
             let sent = posted(&text).unwrap();
             let mut bytes = Vec::new();
             ciborium::into_writer(&AnyJson(sent.clone()), &mut bytes).unwrap();
             let kept = read(&bytes);
-            let answer = exact::value(&serde_json::to_vec(&kept).unwrap()).unwrap();
+            let answer = exact_json::value(&serde_json::to_vec(&kept).unwrap()).unwrap();
             for found in [given, sent, kept, answer] {
                 assert_eq!((found.to_string(), found), (text.clone(), value.clone()));
             }
-            // A hyphen alone stands for the input.
+            // A lone hyphen means standard input.
             let text = Some(cases.text()).filter(|text| text != "-").unwrap_or_default();
             assert_eq!(parse(text.clone(), true).unwrap(), Value::String(text));
         });
     }
 
-    /// What a program writes is read here, and the other way round.
+    /// Checks that the API reads a value written by a program, and vice versa.
     fn shared<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
         let mut bytes = Vec::new();
         ciborium::into_writer(value, &mut bytes).unwrap();

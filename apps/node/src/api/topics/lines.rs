@@ -1,14 +1,14 @@
-//! A body as lines, held one at a time.
+//! A line reader for request bodies, which buffers one line at a time.
 
 use aether_mesh::MAX_INLINE;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 
-/// Longest line: any message that fits an envelope, each byte of which may be escaped in six
-/// (`\u0000`), within two quotes.
+/// Maximum line length: the largest message that fits an envelope, with every byte escaped as six
+/// (`\u0000`), plus two quotes.
 const MAX_LINE: usize = 6 * MAX_INLINE + 2;
 
-/// Why there is no line.
+/// An error reading a line.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LineError {
     #[error(
@@ -19,11 +19,11 @@ pub(super) enum LineError {
     Body(axum::Error),
 }
 
-/// Cuts a stream of bytes into lines, and passes over empty ones.
+/// A reader that splits a byte stream into lines, skipping blank ones.
 pub(super) struct Lines<S> {
     body: S,
     buffer: BytesMut,
-    /// So much of the buffer has no line end in it.
+    /// Length of the buffer's prefix that is known to contain no newline.
     searched: usize,
     number: u64,
     ended: bool,
@@ -34,14 +34,14 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Lines<S> {
         Self { body, buffer: BytesMut::new(), searched: 0, number: 0, ended: false }
     }
 
-    /// The number of the last line, from 1.
+    /// Returns the 1-based number of the last line read.
     pub(super) fn number(&self) -> u64 {
         self.number
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, LineError> {
         loop {
-            while let Some(line) = self.cut() {
+            while let Some(line) = self.take_line() {
                 self.number += 1;
                 if line.len() > MAX_LINE {
                     return Err(LineError::TooLong { number: self.number });
@@ -63,8 +63,8 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Lines<S> {
         }
     }
 
-    /// Takes a line that is whole, or at the end the rest.
-    fn cut(&mut self) -> Option<Bytes> {
+    /// Takes the next complete line, or the remainder at the end of the body.
+    fn take_line(&mut self) -> Option<Bytes> {
         let end = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n');
         let line = match end {
             Some(end) => self.buffer.split_to(self.searched + end + 1),

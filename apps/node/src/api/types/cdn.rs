@@ -1,25 +1,25 @@
-//! What the interface says of a site.
+//! API types for sites.
 
 use std::time::Duration;
 
-use aether_cdn::{Receipt, Rule, Scope, Source, Standing, Warmed};
+use aether_cdn::{Receipt, Rule, Scope, Source, UpstreamStatus, WarmReport};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Where a site is from.
+/// The source of a site's content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SiteSource {
-    /// Servers that give the same.
+    /// Origin servers with identical content.
     Servers {
-        /// Their addresses.
+        /// The servers' URLs.
         #[schema(example = json!(["https://example.org"]))]
         urls: Vec<String>,
-        /// What they are asked for to see whether they are well.
+        /// The path requested for health checks.
         #[serde(default)]
         health: Option<String>,
     },
-    /// A folder that was added to the node's blobs, by its id.
+    /// The id of a folder that was added to the node's blobs.
     Files(String),
 }
 
@@ -41,69 +41,69 @@ impl From<Source> for SiteSource {
     }
 }
 
-/// Which site is meant.
+/// The query parameter that selects a site.
 #[derive(Clone, Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct SiteMeant {
-    /// The host that its clients name, if it isn't the first.
+    /// The site's host name. Omit it for the first site.
     pub(in crate::api) host: Option<String>,
 }
 
 /// A site that the node serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Site {
-    /// Where this node serves it.
+    /// The URL at which this node serves the site.
     #[schema(example = "http://127.0.0.1:8080")]
     pub url: String,
-    /// Where it is from; `null` until that is said.
+    /// The site's source; `null` until one is set.
     pub source: Option<SiteSource>,
-    /// How its servers do, as this node sees them.
+    /// The status of the origin servers, as seen by this node.
     pub servers: Vec<SiteServer>,
-    /// What is said to the caches of its parts, whatever the servers say.
+    /// Caching rules, which override the origin servers.
     pub rules: Vec<SiteRule>,
-    /// Nodes that serve it now, this one included.
+    /// Number of nodes serving the site, including this one.
     pub edges: usize,
-    /// Other sites that this node serves: the hosts that their clients name.
+    /// Host names of the other sites that this node serves.
     pub hosts: Vec<String>,
-    /// Requests that this node has answered by what it had stored, of all its sites.
+    /// Requests served from this node's cache, across all its sites.
     pub hits: u64,
-    /// Requests for which somebody else was asked.
+    /// Requests that had to be forwarded.
     pub misses: u64,
-    /// Addresses of which something is stored here.
+    /// Number of addresses with a cached response on this node.
     pub addresses: usize,
-    /// Bytes that it takes.
+    /// Size of the cache, in bytes.
     pub bytes: u64,
-    /// What lets another node serve the site. Who has it can change where the site is from.
+    /// A ticket that lets another node serve the site. Its holder can change the site's source.
     pub ticket: String,
 }
 
-/// A server that a site is from.
+/// An origin server of a site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteServer {
-    /// Its address.
+    /// The server's URL.
     #[schema(example = "https://example.org")]
     pub url: String,
-    /// Whether it gets requests: one that fails is left alone for a while.
+    /// Whether the server receives requests. A failing server is skipped for a while.
     pub asked: bool,
-    /// Until it begins to answer, in milliseconds; `null` while that isn't known.
+    /// Time to first byte, in milliseconds; `null` if unknown.
     pub latency_ms: Option<u64>,
 }
 
-impl From<Standing> for SiteServer {
-    fn from(Standing { url, is_asked: asked, latency }: Standing) -> Self {
+impl From<UpstreamStatus> for SiteServer {
+    fn from(UpstreamStatus { url, is_asked: asked, latency }: UpstreamStatus) -> Self {
         let millis = |latency: Duration| u64::try_from(latency.as_millis()).unwrap_or(u64::MAX);
         Self { url, asked, latency_ms: latency.map(millis) }
     }
 }
 
-/// What is said to the caches of a part of a site.
+/// A caching rule for part of a site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteRule {
-    /// What the paths begin with. The longest prefix counts.
+    /// The path prefix. The longest matching prefix wins.
     #[schema(example = "/static/")]
     pub prefix: String,
-    /// As in `Cache-Control`; `null` if nothing is said any longer.
+    /// Directives as in `Cache-Control`; `null` removes the rule.
     #[schema(example = "max-age=86400")]
     pub control: Option<String>,
 }
@@ -114,59 +114,59 @@ impl From<Rule> for SiteRule {
     }
 }
 
-/// Who has fetched pages before clients ask for them.
+/// The result of warming the caches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteWarmed {
-    /// Nodes that serve the site now.
+    /// Number of nodes serving the site.
     pub edges: usize,
-    /// Those of them that have tried all pages.
+    /// Number of nodes that attempted every path.
     pub done: usize,
-    /// Paths of which some node could store nothing.
+    /// Paths that at least one node couldn't cache.
     pub missing: Vec<String>,
 }
 
-impl From<Warmed> for SiteWarmed {
-    fn from(Warmed { edges, done, missing }: Warmed) -> Self {
+impl From<WarmReport> for SiteWarmed {
+    fn from(WarmReport { edges, done, missing }: WarmReport) -> Self {
         Self { edges, done, missing: missing.into_iter().collect() }
     }
 }
 
-/// What is to be forgotten: exactly one of the first four.
+/// A purge request. Set exactly one of `path`, `prefix`, `tag` and `all`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SitePurge {
-    /// What is at this path, with its query.
+    /// Purge this path, including its query string.
     pub path: Option<String>,
-    /// All paths that begin so.
+    /// Purge all paths with this prefix.
     pub prefix: Option<String>,
-    /// All that the origin has given this name.
+    /// Purge all responses to which the origin gave this tag.
     pub tag: Option<String>,
-    /// Everything.
+    /// Purge everything.
     pub all: bool,
-    /// It is kept, and used again if the origin says that it is still good, or fails.
+    /// Retain the responses, and reuse them if the origin revalidates them or fails.
     pub soft: bool,
 }
 
 impl SitePurge {
-    /// What it means; `None` if it isn't exactly one thing.
+    /// Returns the scope; `None` unless exactly one is set.
     pub(crate) fn scope(self) -> Option<Scope> {
         let all = self.all.then_some(Scope::All);
         let named = [self.path.map(Scope::Address), self.prefix.map(Scope::Prefix)];
-        let mut meant = named.into_iter().chain([self.tag.map(Scope::Tag), all]).flatten();
-        meant.next().filter(|_| meant.next().is_none())
+        let mut scopes = named.into_iter().chain([self.tag.map(Scope::Tag), all]).flatten();
+        scopes.next().filter(|_| scopes.next().is_none())
     }
 }
 
-/// Who has heard of a change.
+/// A report on which edges have applied a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteReceipt {
-    /// Nodes that serve the site now.
+    /// Number of nodes serving the site.
     pub edges: usize,
-    /// Those of them that use nothing from before any more. Others hear of it when they can.
+    /// Number of nodes that no longer serve old content. The rest catch up when they can.
     pub done: usize,
-    /// Responses that they had stored, and have forgotten.
+    /// Number of cached responses that those nodes purged.
     pub responses: usize,
-    /// How long that took, in milliseconds.
+    /// Time taken, in milliseconds.
     pub took: u64,
 }
 

@@ -1,40 +1,40 @@
-//! What the interface says of the network that a node is in.
+//! API types for network diagnostics.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How a connected peer is reached.
+/// The network path to a connected peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PeerPath {
-    /// Directly.
+    /// A direct connection.
     Direct,
-    /// Directly, since hole punching got through the NATs between the two.
+    /// A direct connection established by NAT hole punching.
     Punched,
-    /// Through a relay.
+    /// A connection through a relay.
     Relayed,
 }
 
-/// What a node's network allows, and what to do about it.
+/// A diagnosis of a node's connectivity, with advice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
-    /// Whether nothing hinders the node.
+    /// Whether no finding impairs the node.
     pub ok: bool,
-    /// What was found, one for each matter.
+    /// The findings, one per subject.
     pub findings: Vec<Finding>,
 }
 
-/// One thing that a network allows, or doesn't.
+/// One finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
-    /// What it is about: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`,
-    /// `access` or `spaces`.
+    /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`
+    /// or `spaces`.
     pub about: String,
-    /// Whether it hinders the node.
+    /// Whether the finding impairs the node.
     pub hinders: bool,
-    /// What was found, in words.
+    /// A human-readable description.
     pub says: String,
-    /// What to do about it, in words.
+    /// A human-readable remedy.
     #[serde(default)]
     pub advice: Option<String>,
 }

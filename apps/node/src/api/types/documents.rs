@@ -1,4 +1,4 @@
-//! What the interface says and hears about documents.
+//! API types for documents.
 
 use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
@@ -8,91 +8,91 @@ use utoipa::ToSchema;
 /// A document, at a version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Document {
-    /// The version: the changes on which no other builds, in hexadecimal digits. Equal ones mean
-    /// equal documents.
+    /// The version: the hex hashes of the heads, the changes that no other depends on. Equal
+    /// versions mean equal documents.
     pub version: Vec<String>,
-    /// All that is in it. Counters and timestamps are numbers, bytes base64url without padding; of
-    /// values that were put at the same time the one is here that all nodes show.
+    /// The full content. Counters and timestamps are numbers, and bytes are unpadded base64url.
+    /// Concurrent values resolve to the same winner on all nodes.
     pub content: Value,
 }
 
-/// What a document is after it was written to.
+/// A document's state after a write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DocumentVersion {
-    /// The version, which is durable here.
+    /// The new version, which is durable on this node.
     pub version: Vec<String>,
-    /// How full the document is, in percent: all that was ever written in it counts. At 100 it
-    /// takes no more; a copy of it begins without what was written before.
+    /// Percentage of the size limit used, counting everything ever written. At 100 the document
+    /// rejects writes; a copy starts without the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub full: Option<u8>,
 }
 
-/// Where a document is copied to.
+/// The destination of a document copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DocumentCopy {
-    /// The copy's name, under which nothing was written yet.
+    /// The copy's name, which must not have been written to yet.
     pub to: String,
 }
 
-/// A place in a text, and what becomes of it.
+/// A deletion and insertion at one position in a text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DocumentSplice {
-    /// Where, in code points from the beginning.
+    /// The position, in code points from the start.
     pub at: usize,
-    /// How many code points behind it are deleted.
+    /// Number of code points to delete at that position.
     #[serde(default)]
     pub delete: usize,
-    /// What is inserted there.
+    /// The text to insert.
     #[serde(default)]
     pub insert: String,
 }
 
-/// What became of a request to undo or redo.
+/// The result of an undo or redo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DocumentTurn {
-    /// Whether there was something to take back.
+    /// Whether there was anything to undo or redo.
     pub done: bool,
 }
 
-/// A change of a document.
+/// A change in a document's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DocumentChange {
-    /// Its hash, by which versions name it.
+    /// The change's hash, as used in versions.
     pub change: String,
-    /// Who wrote it.
+    /// The author.
     #[schema(value_type = String)]
     pub author: PeerId,
-    /// When, as the author says (RFC 3339).
+    /// The time according to the author (RFC 3339).
     #[schema(example = "2026-11-22T01:05:46.000Z")]
     pub time: String,
-    /// How many operations it has.
+    /// Number of operations.
     pub operations: usize,
-    /// The changes that it builds on.
+    /// Hashes of the change's dependencies.
     pub deps: Vec<String>,
-    /// Whether it is shown: one of an author who forked may not be.
+    /// Whether the change is in effect. Changes by an author who forked may not be.
     pub counts: bool,
 }
 
-/// What happens to a document; the data of an event of the same name.
+/// A document update, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum DocumentEvent {
-    /// It became different.
+    /// The document changed.
     Patches {
-        /// Who made it so.
+        /// The cause of the change.
         origin: DocumentOrigin,
-        /// What to do, in this order, to the content as it was before.
+        /// Patches to apply, in order, to the previous content.
         patches: Vec<DocumentPatch>,
     },
-    /// The reader was slow, or edits were taken back: read the document anew.
+    /// The subscriber lagged, or edits were rolled back. Read the document again.
     Missed,
 }
 
 impl DocumentEvent {
-    /// The event's name.
+    /// Returns the event's name.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
             Self::Patches { .. } => "patches",
@@ -101,7 +101,7 @@ impl DocumentEvent {
     }
 }
 
-/// Who made a document different.
+/// The cause of a change to a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DocumentOrigin {
@@ -109,45 +109,45 @@ pub enum DocumentOrigin {
     Local,
     /// An undo or redo at this node.
     Undo,
-    /// Other nodes.
+    /// Edits by other nodes.
     Remote,
-    /// An author forked, and changes were set aside.
+    /// An author forked, and changes were excluded.
     Rebuilt,
 }
 
-/// A difference in one object of a document.
+/// A change to one object of a document.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DocumentPatch {
     /// Keys and indices that lead to the object from the root.
     pub path: Vec<Value>,
-    /// What happened to it.
+    /// The operation on the object.
     #[serde(flatten)]
     pub action: DocumentAction,
 }
 
-/// What happened to an object. A new object is empty; what is in it follows in patches of its own.
+/// An operation on an object. New objects are empty; their content follows in separate patches.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum DocumentAction {
-    /// Something was put at a key, or replaced what was at an index.
+    /// A value was set at a key, or replaced at an index.
     Put {
         /// The key or index.
         at: Value,
-        /// What is there now.
+        /// The new value.
         value: Value,
     },
     /// Elements were inserted into a list.
     Insert {
-        /// The first one's index.
+        /// Index of the first inserted element.
         at: usize,
-        /// What they are.
+        /// The inserted elements.
         values: Vec<Value>,
     },
     /// Characters were inserted into a text.
     Splice {
-        /// The first one's index, in code points.
+        /// Index of the first inserted character, in code points.
         at: usize,
-        /// What they are.
+        /// The inserted text.
         text: String,
     },
     /// A key was deleted.
@@ -157,16 +157,16 @@ pub enum DocumentAction {
     },
     /// Elements of a list, or code points of a text, were deleted.
     Delete {
-        /// The first one's index.
+        /// Index of the first deleted item.
         at: usize,
-        /// How many.
+        /// Number of deleted items.
         length: usize,
     },
-    /// Something was added to a counter.
+    /// A counter was incremented.
     Increment {
         /// The key or index.
         at: Value,
-        /// How much.
+        /// The amount added.
         by: i64,
     },
 }

@@ -1,175 +1,176 @@
-//! What the interface says and hears about groups, whose members agree on one order of changes.
+//! API types for groups, whose members agree on the order of changes.
 
 use aether_mesh::PeerId;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// The groups that the node takes part in.
+/// The node's groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = GroupList)]
 pub struct Groups {
-    /// By their names.
+    /// The groups, ordered by name.
     pub groups: Vec<Group>,
 }
 
 /// A group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Group {
-    /// Its id, in hexadecimal digits. It changes once, when the group begins.
+    /// The group's id, in hex. It changes once, when the group starts.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the founder.
     pub name: String,
-    /// Whether it has begun.
+    /// Whether the group has started.
     pub has_begun: bool,
-    /// Whether its members keep accounts, and no registry.
+    /// Whether the group runs a ledger rather than a registry.
     #[serde(default)]
     pub is_ledger: bool,
-    /// How many vote, or are to vote.
+    /// The current or planned number of validators.
     pub validators: usize,
-    /// What has to be done for it to begin, or to be opened; missing if all is well.
+    /// The step needed before the group can start or be opened; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next: Option<String>,
 }
 
-/// A group to found.
+/// Parameters for founding a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewGroup {
-    /// Its name, 1 to 64 bytes.
+    /// The group's name, 1 to 64 bytes.
     pub name: String,
-    /// How many are to vote, this node among them: 1 to 256. With 4 one may fail or lie.
+    /// Number of validators including this node, 1 to 256. Four tolerate one failed or malicious
+    /// validator.
     pub validators: u16,
-    /// The peer ids of those that may join to vote; without any, whoever has the ticket may.
+    /// Peer ids allowed to join as validators. If empty, anyone with the ticket can.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub allow: Vec<PeerId>,
 }
 
-/// A ticket, and how to take part.
+/// A group's ticket, with options for joining.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupTicket {
     /// The text.
     #[schema(example = "group-...")]
     pub ticket: String,
-    /// Not to vote, though there may be room, or the group elects this node.
+    /// Join as a follower: never vote, even if a slot is free or the group elects this node.
     #[serde(default)]
     pub follow: bool,
 }
 
-/// How it stands with a group on the node.
+/// A group's status on the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupStatus {
     /// The group.
     pub group: Group,
-    /// What its members agree on; missing until it has begun.
+    /// The consensus status; absent until the group has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub agreed: Option<GroupAgreed>,
 }
 
-/// What a group's members agree on, as this node sees it.
+/// A group's consensus status, as seen by this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupAgreed {
-    /// The newest final block.
+    /// Height of the latest final block.
     pub height: u64,
-    /// Its hash.
+    /// Hash of that block.
     pub block: String,
-    /// A hash of the state after it: equal on all members at one height.
+    /// Hash of the state after that block, equal on all members at the same height.
     pub root: String,
-    /// How many changes the registry had; 0 of a ledger.
+    /// Number of changes to the registry; 0 for a ledger.
     pub version: u64,
-    /// Whether the state that the group begins with is still being restored.
+    /// Whether the group's initial state is still being restored.
     pub is_restoring: bool,
-    /// The epoch of the next block; each has validators of its own.
+    /// The epoch of the next block. Each epoch has its own validator set.
     pub epoch: u64,
-    /// The view that its validators are in.
+    /// The validators' current view.
     pub view: u64,
-    /// Who may propose the next block.
+    /// The validator that may propose the next block.
     #[schema(value_type = String)]
     pub leader: PeerId,
     /// Whether this node is a validator.
     pub is_validator: bool,
-    /// Whether it votes: a validator that was started asks a quorum first.
+    /// Whether this node is voting. After starting, a validator first consults a quorum.
     pub is_voting: bool,
-    /// Validators that it is linked to.
+    /// Validators linked to this node.
     #[schema(value_type = Vec<String>)]
     pub linked: Vec<PeerId>,
-    /// Other members that it is linked to.
+    /// Number of other members linked to this node.
     pub followers: usize,
-    /// Commands that wait here to be agreed on.
+    /// Number of commands pending on this node.
     pub waiting: usize,
-    /// The block of which a snapshot is kept, with which others may begin; 0 before the first.
+    /// Height of the stored snapshot, from which other nodes can start; 0 before the first.
     pub snapshot: u64,
-    /// The block after which this node's blocks begin; 0 unless it came late.
+    /// The height after which this node has blocks; 0 unless it joined late.
     pub begins_after: u64,
-    /// Validators that were proved to have lied.
+    /// Validators proven to have equivocated.
     pub liars: Vec<GroupLiar>,
 }
 
-/// A validator that signed what contradicts itself.
+/// A validator that equivocated, by signing conflicting messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupLiar {
-    /// Who.
+    /// The validator.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// In which epoch.
+    /// The epoch of the equivocation.
     pub epoch: u64,
-    /// In which view.
+    /// The view of the equivocation.
     pub view: u64,
-    /// The block with the proof.
+    /// Height of the block with the evidence.
     pub height: u64,
 }
 
-/// Those who vote in a group, or ask to, and whom they want to vote next.
+/// A group's validators or applicants, and their pending motions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupMembers {
-    /// The epoch in which they vote.
+    /// The current epoch.
     pub epoch: u64,
-    /// In the order of their keys; before the group has begun in the order in which they joined.
+    /// The members, ordered by key; before the group starts, in the order they joined.
     pub members: Vec<GroupMember>,
-    /// The least stake that decides something.
+    /// The minimum stake needed for a decision.
     pub quorum: u64,
-    /// Changes of who votes that somebody is for. They are dropped when the epoch ends.
+    /// Proposed changes to the validator set. They are dropped when the epoch ends.
     pub motions: Vec<GroupSupport>,
-    /// Whether one was decided, and the next epoch begins in a moment.
+    /// Whether a motion has passed, so that the next epoch is about to start.
     pub is_decided: bool,
 }
 
-/// A validator, or who is to be one.
+/// A current or prospective validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupMember {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// Whether it is this node.
+    /// Whether the member is this node.
     pub is_self: bool,
-    /// What its vote weighs.
+    /// The member's voting weight.
     pub stake: u64,
-    /// Since which epoch it votes.
+    /// The epoch since which the member has been a validator.
     pub since: u64,
-    /// Whether it has signed what the group begins with.
+    /// Whether the member has signed the group's genesis.
     pub has_signed: bool,
-    /// Whether this node is linked to it, once the group has begun.
+    /// Whether this node is linked to the member, once the group has started.
     pub is_linked: bool,
-    /// Whether it was proved to have lied; the group's status tells when.
+    /// Whether the member was proven to have equivocated; the group's status shows when.
     pub has_lied: bool,
 }
 
-/// A change of who votes in a group: one to come, one to leave, or both at once.
+/// A change to the validator set: an addition, a removal, or both at once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupMotion {
-    /// The peer id of a node that is to vote, or of a validator that is to have another stake.
+    /// Peer id of a node to add as a validator, or of a validator whose stake should change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub elect: Option<PeerId>,
-    /// What its vote is to weigh: 1 unless it is said, at most 2^48.
+    /// The elected node's voting weight: 1 by default, at most 2^48.
     #[serde(default = "one")]
     pub stake: u64,
-    /// The peer id of a validator that is to vote no more.
+    /// Peer id of a validator to remove.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub expel: Option<PeerId>,
@@ -179,7 +180,7 @@ const fn one() -> u64 {
     1
 }
 
-/// Who is for a change of who votes.
+/// The support for a change to the validator set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupSupport {
     /// The change.
@@ -187,107 +188,107 @@ pub struct GroupSupport {
     /// The validators that have voted for it.
     #[schema(value_type = Vec<String>)]
     pub voters: Vec<PeerId>,
-    /// Their stake.
+    /// The voters' total stake.
     pub stake: u64,
-    /// Whether who is to come has agreed. Its node does so by itself, unless it joined to follow.
+    /// Whether the candidate has consented, which is automatic unless it joined as a follower.
     pub has_agreed: bool,
 }
 
-/// What is at a name.
+/// A registry entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupEntry {
     /// The name.
     pub name: String,
     /// The value.
     pub value: Value,
-    /// Which change of the registry it comes from.
+    /// The registry version at which the entry was written.
     pub version: u64,
-    /// The block with that change.
+    /// Height of the block with that write.
     pub height: u64,
 }
 
-/// A part of a registry.
+/// A page of a registry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupPage {
-    /// After which block it is like this.
+    /// The block height that the page reflects.
     pub height: u64,
-    /// Ascending by the bytes of their names.
+    /// The entries, in ascending byte order of their names.
     pub entries: Vec<GroupEntry>,
-    /// What `after` is to be for the next page, if there is one.
+    /// The `after` value for the next page, if there is one.
     pub next: Option<String>,
 }
 
-/// What a command did, once it is final.
+/// The result of a finalized command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupChange {
-    /// Whether it took effect; `false` only of a swap that found something else than it expected.
+    /// Whether the command took effect; `false` only for a swap whose expectation wasn't met.
     pub is_done: bool,
-    /// What was there.
+    /// The entry before the command.
     pub before: Option<GroupEntry>,
-    /// What is there now.
+    /// The entry after the command.
     pub after: Option<GroupEntry>,
-    /// The block in which the command is final.
+    /// Height of the block that contains the command.
     pub height: u64,
-    /// Its place in the block: with the height it says what to prove.
+    /// The command's index in the block. Use it with the height to request a proof.
     pub index: u32,
 }
 
-/// To give a name a value if it is as expected.
+/// A compare-and-swap request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupSwap {
-    /// What has to be there.
+    /// The condition that the current entry must meet.
     pub expected: GroupExpected,
-    /// The new value; without it the name is removed.
+    /// The new value; omit it to remove the name.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub value: Option<Value>,
 }
 
-/// `null` is a value, too.
+/// Deserializes `null` as a value rather than as `None`.
 fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
     Value::deserialize(from).map(Some)
 }
 
-/// What a swap expects: `"nothing"`, `{"version": 7}` or `{"value": ...}`.
+/// The condition of a swap: `"nothing"`, `{"version": 7}` or `{"value": ...}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GroupExpected {
-    /// That nothing is there.
+    /// The entry must not exist.
     Nothing,
-    /// That this change was the last.
+    /// The entry must have this version.
     Version(u64),
-    /// This value.
+    /// The entry must have this value.
     Value(Value),
 }
 
-/// To add to an integer.
+/// A request to add to an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupSum {
-    /// What to add; it may be negative.
+    /// The amount to add; may be negative.
     pub add: i64,
 }
 
-/// A change of a registry; the data of an event of the same name.
+/// A registry change, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum GroupEvent {
-    /// All changes above this version follow.
+    /// The stream has started. All changes after this version follow.
     Begun {
-        /// The last change before.
+        /// The registry version at the start.
         version: u64,
-        /// After which block.
+        /// The block height at the start.
         height: u64,
     },
-    /// A name has a value.
+    /// A name was set.
     Put {
         /// The name.
         name: String,
-        /// Its value.
+        /// The new value.
         value: Value,
-        /// Which change it is.
+        /// The registry version of the change.
         version: u64,
-        /// In which block.
+        /// The block's height.
         height: u64,
         /// The block's time, in milliseconds since 1970.
         time_ms: u64,
@@ -296,23 +297,23 @@ pub enum GroupEvent {
     Removed {
         /// The name.
         name: String,
-        /// Which change it is.
+        /// The registry version of the change.
         version: u64,
-        /// In which block.
+        /// The block's height.
         height: u64,
         /// The block's time, in milliseconds since 1970.
         time_ms: u64,
     },
-    /// So many changes aren't told: the reader was slow, or this node was away and went on from a
-    /// snapshot. Read anew what matters.
+    /// Changes were skipped: the subscriber lagged, or this node was offline and resumed from a
+    /// snapshot. Read the relevant entries again.
     Missed {
-        /// How many.
+        /// Number of skipped changes.
         count: u64,
     },
 }
 
 impl GroupEvent {
-    /// The event's name.
+    /// Returns the event's name.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
             Self::Begun { .. } => "begun",

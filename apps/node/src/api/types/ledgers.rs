@@ -1,4 +1,4 @@
-//! What the interface says and hears about ledgers.
+//! API types for ledgers.
 
 mod exact;
 
@@ -14,80 +14,80 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::NewGroup;
 
-/// A ledger to found.
+/// Parameters for founding a ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewLedger {
-    /// The group whose members keep it.
+    /// The group that runs the ledger.
     pub group: NewGroup,
-    /// Who has how many coins, by their addresses. There will never be others.
+    /// Initial coin balances by address. No further coins are ever created.
     #[serde(deserialize_with = "exact::each")]
     #[schema(value_type = BTreeMap<String, exact::Given>)]
     pub accounts: BTreeMap<Address, u64>,
-    /// What each transaction has to pay at least, in coins.
+    /// Base fee per transaction, in coins.
     #[serde(default, deserialize_with = "exact::one")]
     #[schema(value_type = exact::Given)]
     pub fee: u64,
-    /// What it has to pay for each byte, beside that.
+    /// Additional fee per byte.
     #[serde(default, deserialize_with = "exact::one")]
     #[schema(value_type = exact::Given)]
     pub fee_per_byte: u64,
-    /// Has those vote for whom coins are at stake. The group begins with one validator then.
+    /// Selects validators by their staked coins. The group then starts with one validator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staking: Option<NewStaking>,
-    /// Who may have all members change to other rules; without it nobody can.
+    /// The account that may change the rules for all members; if omitted, nobody can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub governor: Option<Address>,
 }
 
-/// How validators are chosen by what is at stake for them.
+/// Parameters for selecting validators by stake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewStaking {
-    /// Who can put more at stake for the founder's node, which begins with one coin.
+    /// The account that can add to the stake of the founder's node, which starts at one coin.
     #[schema(value_type = String)]
     pub founder: Address,
-    /// Fewest coins for a validator.
+    /// Minimum stake of a validator, in coins.
     #[serde(deserialize_with = "exact::one")]
     #[schema(value_type = exact::Given)]
     pub least: u64,
-    /// How long coins stay at stake after their validator has left.
+    /// Time that coins stay staked after their validator has left.
     pub term_seconds: u64,
-    /// How much of them a validator loses that is proved to have lied, in percent.
+    /// Percentage of its stake that a validator loses for a proven equivocation.
     pub lost_percent: u8,
 }
 
-/// A ledger, as this node knows it.
+/// This node's view of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ledger {
-    /// Its id, in hexadecimal digits: what transactions are signed for.
+    /// The ledger's id, in hex. Transactions are signed for this id.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the founder.
     pub name: String,
-    /// The newest final block.
+    /// Height of the latest final block.
     pub height: u64,
-    /// A hash of the state after it.
+    /// Hash of the state after that block.
     pub root: String,
-    /// What a transaction has to pay at least, in coins.
+    /// Base fee per transaction, in coins.
     #[serde(flatten, with = "exact::fee")]
     #[schema(value_type = exact::fee::LedgerFee)]
     pub fee: u64,
-    /// What it has to pay for each byte, beside that.
+    /// Additional fee per byte.
     #[serde(flatten, with = "exact::fee_per_byte")]
     #[schema(value_type = exact::fee_per_byte::LedgerFeePerByte)]
     pub fee_per_byte: u64,
-    /// What it has to pay for each unit of work, beside that.
+    /// Additional fee per unit of work.
     #[serde(flatten, with = "exact::fee_per_work")]
     #[schema(value_type = exact::fee_per_work::LedgerFeePerWork)]
     pub fee_per_work: u64,
-    /// Who votes on what is final.
+    /// The current validators.
     #[schema(value_type = Vec<String>)]
     pub validators: Vec<PeerId>,
 }
 
 impl Ledger {
-    /// The least fee for a transaction, which is to be signed yet.
+    /// Returns the minimum fee for a transaction that hasn't been signed yet.
     pub fn least_fee(&self, transaction: &Transaction, call: &Call) -> u64 {
         let (base, byte, work) = (self.fee, self.fee_per_byte, self.fee_per_work);
         let prices = Prices { base, byte, work, ..Prices::default() };
@@ -95,30 +95,30 @@ impl Ledger {
     }
 }
 
-/// The ledgers that a node takes part in, and that have begun.
+/// The node's ledgers that have started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = LedgerList)]
 pub struct Ledgers {
-    /// By their names.
+    /// The ledgers, ordered by name.
     pub ledgers: Vec<Ledger>,
 }
 
 /// A final block of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerBlock {
-    /// Its number, from 1.
+    /// The block's height, from 1.
     pub height: u64,
-    /// Its name, in hexadecimal digits.
+    /// The block's hash, in hex.
     pub id: String,
-    /// Its time, in milliseconds since 1970.
+    /// The block's time, in milliseconds since 1970.
     pub time_ms: u64,
-    /// The validator that proposed it, which gets its fees.
+    /// The validator that proposed the block and receives its fees.
     #[schema(value_type = String)]
     pub proposer: PeerId,
-    /// Validators whose turns came to nothing between the block before and this one.
+    /// Leaders whose views produced no block between the previous block and this one.
     #[schema(value_type = Vec<String>)]
     pub missed: Vec<PeerId>,
-    /// How many transactions it holds, refused ones too.
+    /// Number of transactions, including rejected ones.
     pub transactions: usize,
 }
 
@@ -127,114 +127,114 @@ pub struct LedgerBlock {
 pub struct LedgerBlocks {
     /// The blocks.
     pub blocks: Vec<LedgerBlock>,
-    /// What `before` is to be for those that are older, if this node has some.
+    /// The `before` value for the next page, if this node has older blocks.
     pub next: Option<u64>,
 }
 
-/// A final block, and the transactions that it holds.
+/// A final block with its transactions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerContent {
     /// The block.
     #[serde(flatten)]
     pub block: LedgerBlock,
-    /// Its transactions, in order.
+    /// The transactions, in order.
     pub calls: Vec<LedgerCall>,
 }
 
-/// A transaction of a block.
+/// A transaction in a block.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerCall {
-    /// Its name.
+    /// The transaction's id.
     #[schema(value_type = String)]
     pub id: TransactionId,
-    /// Whose it is.
+    /// The sending account.
     #[schema(value_type = String)]
     pub sender: Address,
-    /// How many of the account came before.
+    /// Number of earlier transactions from the account.
     pub nonce: u64,
-    /// What it paid, in coins.
+    /// The fee, in coins.
     #[serde(flatten, with = "exact::fee")]
     #[schema(value_type = exact::fee::LedgerFee)]
     pub fee: u64,
-    /// What it asked for, as `aether ledger call` takes it; nothing if this release can't read it.
+    /// The call, in the format of `aether ledger call`; `null` if this release can't decode it.
     #[serde(flatten, with = "exact::call")]
     #[schema(value_type = exact::call::LedgerCalled)]
     pub call: Option<Call>,
-    /// Whether it took effect in this block.
+    /// Whether the transaction took effect in this block.
     pub done: bool,
 }
 
 /// An account of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerAccount {
-    /// Its address.
+    /// The account's address.
     #[schema(value_type = String)]
     pub address: Address,
-    /// What it has, in coins.
+    /// The coin balance.
     #[serde(flatten, with = "exact::coins")]
     #[schema(value_type = exact::coins::LedgerCoins)]
     pub coins: u64,
-    /// What it has of each token.
+    /// The balance of each token.
     #[serde(flatten, with = "exact::tokens")]
     #[schema(value_type = exact::tokens::LedgerTokens)]
     pub tokens: BTreeMap<Symbol, u64>,
-    /// How many of its transactions are final: the nonce of the next.
+    /// The next nonce, which is the number of the account's final transactions.
     pub nonce: u64,
-    /// After which block it is like this.
+    /// The block height that these values reflect.
     pub height: u64,
 }
 
-/// What accounts have in coins, by their addresses.
+/// A page of coin balances, ordered by address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerAccounts {
-    /// Each account that has some.
+    /// The accounts with a non-zero balance.
     pub accounts: Vec<LedgerHolder>,
-    /// What `after` is to be for more, if there are some.
+    /// The `after` value for the next page, if there is one.
     #[schema(value_type = Option<String>)]
     pub next: Option<Address>,
-    /// After which block it is like this.
+    /// The block height that the page reflects.
     pub height: u64,
 }
 
-/// An account, and its coins.
+/// An account and its coin balance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerHolder {
-    /// Its address.
+    /// The account's address.
     #[schema(value_type = String)]
     pub address: Address,
-    /// What it has, in coins.
+    /// The coin balance.
     #[serde(flatten, with = "exact::coins")]
     #[schema(value_type = exact::coins::LedgerCoins)]
     pub coins: u64,
 }
 
-/// A transaction that the node was asked about.
+/// A transaction and its status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerTransaction {
-    /// Its name, in hexadecimal digits.
+    /// The transaction's id, in hex.
     #[schema(value_type = String)]
     pub id: TransactionId,
-    /// How far it is.
+    /// The transaction's status.
     #[serde(flatten)]
     pub standing: LedgerStanding,
 }
 
-/// How far a transaction is.
+/// The status of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "standing", rename_all = "lowercase")]
 pub enum LedgerStanding {
-    /// It waits at this node.
+    /// The transaction is pending on this node.
     Waiting,
-    /// It has taken effect, for ever.
+    /// The transaction has taken effect irreversibly.
     Final {
-        /// In which block.
+        /// The block's height.
         height: u64,
         /// The block's time, in milliseconds since 1970.
         time_ms: u64,
     },
-    /// It has had no effect.
+    /// The transaction was rejected and had no effect.
     Refused {
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
@@ -244,79 +244,79 @@ pub enum LedgerStanding {
 pub struct LedgerPayments {
     /// The payments.
     pub payments: Vec<LedgerPayment>,
-    /// What `before` is to be for those that are older, if there are some.
+    /// The `before` value for the next page, if there are older payments.
     pub next: Option<String>,
 }
 
-/// A payment that is final.
+/// A finalized payment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerPayment {
-    /// The transaction.
+    /// The transaction's id.
     #[schema(value_type = String)]
     pub id: TransactionId,
-    /// In which block.
+    /// The block's height.
     pub height: u64,
-    /// Who paid.
+    /// The payer.
     #[schema(value_type = String)]
     pub from: Address,
-    /// Who was paid.
+    /// The payee.
     #[schema(value_type = String)]
     pub to: Address,
-    /// How much.
+    /// The amount.
     #[serde(flatten, with = "exact::amount")]
     #[schema(value_type = exact::amount::LedgerAmount)]
     pub amount: u64,
-    /// Of which token; coins if it is missing.
+    /// The token; absent for coins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub token: Option<Symbol>,
 }
 
-/// All that has changed what an account has, newest first.
+/// A page of an account's balance changes, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerStatement {
-    /// Each change.
+    /// The changes.
     pub changes: Vec<LedgerChange>,
-    /// What `before` is to be for those that are older, if there may be some.
+    /// The `before` value for the next page, if there may be older changes.
     pub next: Option<u64>,
-    /// After which block this node has all: 0 if it has them from the beginning.
+    /// The height after which this node has all blocks; 0 if it has the full history.
     pub begins_after: u64,
-    /// When that was, in milliseconds since 1970.
+    /// The time at which this node's history starts, in milliseconds since 1970.
     pub time_ms: u64,
 }
 
-/// Something that has changed what an account has.
+/// A change to an account's balance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerChange {
-    /// From whom to whom, and how much.
+    /// The payer, payee and amount.
     #[serde(flatten)]
     pub payment: LedgerPayment,
-    /// The time of its block, in milliseconds since 1970.
+    /// The block's time, in milliseconds since 1970.
     pub time_ms: u64,
-    /// What it was.
+    /// The kind of change.
     pub kind: LedgerKind,
 }
 
-/// What has changed what an account has.
+/// The kind of a balance change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LedgerKind {
-    /// Somebody paid.
+    /// A payment.
     Payment,
-    /// For a transaction, to the node that proposed its block.
+    /// A transaction fee, paid to the block's proposer.
     Fee,
-    /// Money was held, or an escrow ended.
+    /// Funds were placed in escrow, or an escrow ended.
     Escrow,
-    /// Coins were put at stake for a validator, or taken back.
+    /// Coins were staked for a validator, or redeemed.
     Stake,
-    /// The issuer of a token made some.
+    /// A token's issuer minted tokens.
     Issue,
-    /// Of a token some was destroyed.
+    /// Tokens were destroyed.
     Burn,
 }
 
 impl LedgerKind {
-    /// Its name, as it is told.
+    /// Returns the name used in JSON.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Payment => "payment",
@@ -329,13 +329,13 @@ impl LedgerKind {
     }
 }
 
-/// How long to wait, and how to read.
+/// Query parameters of a ledger read.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::api) struct LedgerAsking {
-    /// Ask nobody else: what this node has may be old.
+pub(in crate::api) struct LedgerQuery {
+    /// Read this node's state, which may be stale, without consulting other nodes.
     pub(in crate::api) local: bool,
-    /// 10 by default, a day at most.
+    /// Deadline in seconds: 10 by default, a day at most.
     pub(in crate::api) deadline_seconds: Option<f64>,
 }

@@ -1,4 +1,4 @@
-//! What the interface says and hears about partitioned maps.
+//! API types for partitioned maps.
 
 use aether_mesh::PeerId;
 use clap::ValueEnum;
@@ -7,64 +7,64 @@ use utoipa::ToSchema;
 
 use super::MapEntry;
 
-/// The partitioned maps that the node has.
+/// The node's partitioned maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pmaps {
-    /// All that aren't closed, ascending by id.
+    /// The open maps, ordered by id.
     pub maps: Vec<Pmap>,
 }
 
 /// A partitioned map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pmap {
-    /// Its id, in hexadecimal digits, which is that of the space with its settings.
+    /// The map's id, in hex. It is also the id of the space that holds the map's settings.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the creator.
     pub name: String,
 }
 
-/// A partitioned map to found.
+/// Parameters for creating a partitioned map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewPmap {
-    /// Its name, at most 255 bytes.
+    /// The map's name, at most 255 bytes.
     pub name: String,
-    /// Into how many partitions it is split for good, 1 to 1,024; 64 by default.
+    /// Number of partitions, 1 to 1,024; 64 by default. Can't be changed later.
     #[serde(default)]
     pub partitions: Option<u16>,
-    /// How many members own each for good, 1 to 16; 3 by default.
+    /// Number of owners per partition, 1 to 16; 3 by default. Can't be changed later.
     #[serde(default)]
     pub replicas: Option<u8>,
 }
 
-/// How it stands with a partitioned map on the node.
+/// A partitioned map's status on the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PmapStatus {
-    /// Its id, in hexadecimal digits.
+    /// The map's id, in hex.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the creator.
     pub name: String,
-    /// How many partitions it has, numbered from 0 on.
+    /// Number of partitions. They are numbered from 0.
     pub partitions: u16,
-    /// How many owners each has, if there are as many members.
+    /// Number of owners per partition, given enough members.
     pub replicas: u8,
-    /// How many members there are, those that are leaving among them.
+    /// Number of members, including those that are leaving.
     pub members: usize,
     /// Whether this node is a member.
     pub is_member: bool,
-    /// Whether it is one that hands over what it has.
+    /// Whether this node is handing over its partitions in order to leave.
     pub is_leaving: bool,
-    /// How many partitions this node owns: those that are whole and those that it fetches.
+    /// Number of partitions that this node owns, whether complete or being fetched.
     pub owned: usize,
-    /// Partitions that this node owns and holds wholly, ascending.
+    /// Owned partitions that are complete on this node, in ascending order.
     pub whole: Vec<u16>,
-    /// Partitions that it owns and has yet to fetch from other members, wholly or in part.
+    /// Owned partitions that must still be fetched from other members, fully or in part.
     pub fetching: Vec<u16>,
-    /// Partitions that it holds and doesn't own: it hands them over.
+    /// Partitions that this node holds but doesn't own, and is handing over.
     pub parting: Vec<u16>,
-    /// How many it has handed over since it was started.
+    /// Number of partitions handed over since the node started.
     pub parted: u64,
-    /// A hash of the settings and the list of members: equal on two nodes that agree on them.
+    /// Hash of the settings and the member list, equal on nodes that agree on both.
     pub view: String,
 }
 
@@ -74,48 +74,48 @@ pub struct PmapMember {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// Whether it hands over what it has, and is gone then.
+    /// Whether the member is handing over its partitions in order to leave.
     pub is_leaving: bool,
-    /// How many partitions it owns.
+    /// Number of partitions that the member owns.
     pub owns: usize,
 }
 
 /// The members of a partitioned map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PmapMembers {
-    /// By their keys, as they are known to this node.
+    /// The members known to this node, ordered by key.
     pub members: Vec<PmapMember>,
 }
 
-/// A part of a partitioned map: some keys of one partition.
+/// A page of entries from one partition of a map.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PmapPage {
-    /// Ascending by the bytes of the keys; there may be none though there is a next page.
+    /// The entries, in ascending byte order of the keys. May be empty even if a page follows.
     pub entries: Vec<MapEntry>,
-    /// What `from` is to be for the next page, if there is one.
+    /// The `from` value for the next page, if there is one.
     pub next: Option<String>,
-    /// Keys that were passed over, as they are no text or their values no CBOR.
+    /// Number of entries skipped because the key isn't text or the value isn't CBOR.
     #[serde(default)]
     pub unreadable: u64,
 }
 
-/// How many owners of a key are to have answered before an operation is done.
+/// Consistency level: how many of a key's owners must respond before an operation completes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// One, or for a write whose owners can't be reached the node itself: sloppy, and eventual.
+    /// One owner, or this node if a write can't reach any: sloppy and eventually consistent.
     One,
-    /// More than half: a read finds what was written at quorum before it.
+    /// A majority of the owners: reads see earlier quorum writes.
     #[default]
     Quorum,
-    /// All of them.
+    /// All owners.
     All,
 }
 
 impl Level {
-    /// The level's name.
+    /// Returns the level's name.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::One => "one",

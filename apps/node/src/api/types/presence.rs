@@ -1,38 +1,38 @@
-//! What the interface says and hears about presence.
+//! API types for presence.
 
 use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// What a node says of itself under a name.
+/// A node's presence value under a name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Present {
-    /// Which node.
+    /// The node.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// What it says.
+    /// The node's value.
     pub value: Value,
 }
 
-/// What becomes of presence; the data of an event of the same name.
+/// A presence change, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum PresenceEvent {
-    /// A node says something, or something else than before.
+    /// A node set or changed its value.
     Says(Present),
-    /// A node says nothing any more, or isn't heard any more.
+    /// A node cleared its value or timed out.
     Gone {
-        /// Which node.
+        /// The node.
         #[schema(value_type = String)]
         peer: PeerId,
     },
-    /// The reader was slow: ask who is there.
+    /// The subscriber lagged. Fetch the current values again.
     Missed,
 }
 
 impl PresenceEvent {
-    /// The event's name.
+    /// Returns the event's name.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
             Self::Says(_) => "says",

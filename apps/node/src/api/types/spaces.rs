@@ -1,4 +1,4 @@
-//! What the interface says and hears about spaces and their maps.
+//! API types for spaces and their maps.
 
 use std::collections::BTreeMap;
 
@@ -8,150 +8,150 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// The spaces that the node has.
+/// The node's spaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = SpaceList)]
 pub struct Spaces {
-    /// Those in which it takes part, ascending by id.
+    /// The open spaces, ordered by id.
     pub spaces: Vec<Space>,
-    /// Those that are closed, ascending by id.
+    /// The closed spaces, ordered by id.
     #[serde(default)]
     pub closed: Vec<ClosedSpace>,
 }
 
-/// A space in which the node takes no part, though it has what is stored of it.
+/// A space that the node still stores but doesn't participate in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClosedSpace {
-    /// Its id, in hexadecimal digits.
+    /// The space's id, in hex.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the creator.
     pub name: String,
 }
 
 /// A space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Space {
-    /// Its id, in hexadecimal digits.
+    /// The space's id, in hex.
     pub id: String,
-    /// What whoever founded it called it.
+    /// The name chosen by the creator.
     pub name: String,
-    /// How it stands with it on this node.
+    /// The space's status on this node.
     pub status: SpaceStatus,
-    /// A hash of what all its collections show, equal on two nodes that hold the same; if it was
-    /// asked for.
+    /// Hash of the visible state of all collections, equal on nodes with the same data. Present
+    /// only if requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub state: Option<String>,
 }
 
-/// How it stands with a space on a node.
+/// A space's status on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceStatus {
-    /// Entries that were taken in, those that were evicted since among them.
+    /// Number of accepted entries, including those evicted since.
     pub entries: u64,
-    /// Feeds: one for each author and life of its data folder.
+    /// Number of feeds: one per author and incarnation of its data folder.
     pub feeds: usize,
-    /// Feeds whose authors signed two entries of one number.
+    /// Number of feeds whose author signed two entries with the same sequence number.
     pub forked: usize,
-    /// Nodes with which it is being synced.
+    /// Number of nodes that the space is being synced with.
     pub peers: usize,
-    /// A hash of all that is held: equal on two nodes exactly if they hold the same.
+    /// Hash of all stored data, equal on two nodes if and only if they hold the same.
     pub digest: String,
-    /// What this node may do: `owner`, `admin`, `writer` or `reader`; missing if it has no role,
-    /// and nobody tells it anything.
+    /// This node's role: `owner`, `admin`, `writer` or `reader`. Absent if it has none, in which
+    /// case peers send it nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub role: Option<String>,
-    /// Whether payloads that were discarded are still to be dropped here.
+    /// Whether this node has yet to drop payloads discarded by a compaction.
     pub is_compacting: bool,
     /// Whether the disk failed, so that nothing is written until a restart.
     pub has_failed: bool,
-    /// What somebody has to see to, in words: wrong clocks, or another node with this one's key.
+    /// Problems that need an operator's attention: wrong clocks, or another node using this key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// What became of an archive.
+/// The result of importing an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceImported {
-    /// Its space, as it is now.
+    /// The space after the import.
     pub space: Space,
-    /// Entries, and evidence of forks, that are new here.
+    /// Number of records (entries and fork evidence) that were new to this node.
     pub taken: u64,
-    /// Those that were here before.
+    /// Number of records that the node already had.
     pub known: u64,
-    /// Those that can't be taken in, though nobody did wrong: to import the archive again tries
-    /// again.
+    /// Number of records that couldn't be accepted, through no one's fault. Import the archive
+    /// again to retry them.
     pub left: u64,
-    /// Bytes of the archive.
+    /// Size of the archive, in bytes.
     pub bytes: u64,
 }
 
-/// What is discarded of a space, or would be.
+/// The data that a compaction discarded, or would discard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceCompacted {
-    /// Entries whose payloads go.
+    /// Number of entries whose payloads are discarded.
     pub entries: u64,
-    /// Bytes of those.
+    /// Total size of those payloads, in bytes.
     pub bytes: u64,
 }
 
-/// A space to found.
+/// Parameters for creating a space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSpace {
-    /// Its name, at most 255 bytes.
+    /// The space's name, at most 255 bytes.
     pub name: String,
-    /// Who has access without being given a role.
+    /// Access for nodes that haven't been granted a role.
     #[serde(default)]
     pub access: SpaceAccess,
 }
 
-/// Who has access to a space without being given a role.
+/// Access to a space for nodes that haven't been granted a role.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum SpaceAccess {
-    /// Everyone who has its ticket reads and writes.
+    /// Anyone with the ticket can read and write.
     #[default]
     Open,
-    /// Everyone who has its ticket reads; who writes is granted.
+    /// Anyone with the ticket can read; writing requires a role.
     Readable,
-    /// Nobody: who reads and who writes is granted.
+    /// Both reading and writing require a role.
     Granted,
 }
 
-/// What a member of a space may do.
+/// A member's role in a space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum SpaceRole {
-    /// Is served.
+    /// Can read.
     Reader,
-    /// Writes.
+    /// Can write.
     Writer,
-    /// Admits and removes writers.
+    /// Can admit and remove writers.
     Admin,
 }
 
 /// A member of a space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceMember {
-    /// The peer id of its node.
+    /// The member's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// What it may do.
+    /// The member's role.
     pub role: SpaceRole,
 }
 
 /// The members of a space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceMembers {
-    /// Those that were given a role, by their keys.
+    /// The nodes that were granted a role, ordered by key.
     pub members: Vec<SpaceMember>,
 }
 
-/// What lets a node into a space.
+/// A ticket for joining a space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceTicket {
     /// The text.
@@ -164,77 +164,77 @@ pub struct SpaceTicket {
 pub struct MapEntry {
     /// The key.
     pub key: String,
-    /// Its value; of several that were put at the same time, the latest.
+    /// The value; the latest, if there were concurrent writes.
     pub value: Value,
 }
 
-/// A part of a map.
+/// A page of a map.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapPage {
-    /// Ascending by the bytes of the keys.
+    /// The entries, in ascending byte order of the keys.
     pub entries: Vec<MapEntry>,
-    /// What `after` is to be for the next page, if there may be one.
+    /// The `after` value for the next page, if there may be one.
     pub next: Option<String>,
-    /// Keys that were passed over, as they are no text or their values no CBOR.
+    /// Number of entries skipped because the key isn't text or the value isn't CBOR.
     #[serde(default)]
     pub unreadable: u64,
 }
 
-/// Changes to a map, made all at once.
+/// An atomic batch of changes to a map.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MapBatch {
-    /// Keys and the values that they get.
+    /// Keys to set, with their values.
     pub put: BTreeMap<String, Value>,
-    /// Keys to remove, none of which is put as well.
+    /// Keys to remove. They must not also appear in `put`.
     pub remove: Vec<String>,
 }
 
-/// What happens to a map; the data of an event of the same name.
+/// A map change, sent as an event of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum MapEvent {
-    /// What changes behind this position will be told; the first event.
+    /// The first event. All changes after this position follow.
     Begun {
-        /// The position, by which this node alone counts.
+        /// The position, which is meaningful only on this node.
         position: u64,
     },
-    /// Somebody wrote to a key, and this is there now.
+    /// A key was written, and now has this value.
     Put {
         /// The key.
         key: String,
-        /// Its value; of several that were put at the same time, the latest.
+        /// The value; the latest, if there were concurrent writes.
         value: Value,
-        /// Where the change is.
+        /// The change's position.
         position: u64,
     },
-    /// Somebody wrote to a key, and nothing is there now.
+    /// A key was written, and now has no value.
     Removed {
         /// The key.
         key: String,
-        /// Where the change is.
+        /// The change's position.
         position: u64,
     },
-    /// Somebody wrote to a key what is no CBOR.
+    /// A key was written with a value that isn't CBOR.
     Unreadable {
         /// The key.
         key: String,
-        /// Where the change is.
+        /// The change's position.
         position: u64,
-        /// What is wrong.
+        /// The decoding error.
         error: String,
     },
-    /// Any key may have changed: an author forked, or the reader was slow. Read the map anew.
+    /// Any key may have changed: an author forked, or the subscriber lagged. Read the map again.
     Rebuilt,
-    /// The map can't be read; no more events come.
+    /// The map can't be read; no more events follow.
     Failed {
-        /// Why.
+        /// The error message.
         error: String,
     },
 }
 
 impl MapEvent {
-    /// The event's name.
+    /// Returns the event's name.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
             Self::Begun { .. } => "begun",

@@ -9,48 +9,48 @@ use std::{
 use anyhow::{Context as _, bail};
 use tempfile::TempPath;
 
-use super::{connected, warn_if_full};
+use super::{connect, warn_if_full};
 use crate::{
     api::DocumentVersion,
-    cli::{Common, Output, Paper},
+    cli::{Common, DocArgs, Output},
     output, system,
 };
 
-/// Nobody reads a text and closes it in less.
-const AT_ONCE: Duration = Duration::from_secs(2);
+/// The least time in which a person could read a text and close the editor.
+const MIN_EDIT_TIME: Duration = Duration::from_secs(2);
 
-pub(super) async fn edit(common: &Common, paper: &Paper) -> anyhow::Result<()> {
-    let node = connected(common, paper)?;
-    let document = node.client.document(&paper.space, &paper.name, None).await;
+pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
+    let node = connect(common, doc)?;
+    let document = node.client.document(&doc.space, &doc.name, None).await;
     let base = node.explain(document)?.version;
-    let text = node.client.document_text(&paper.space, &paper.name, Some(&base)).await;
+    let text = node.client.document_text(&doc.space, &doc.name, Some(&base)).await;
     let text = node.explain(text)?;
     let mut file = tempfile::Builder::new()
         .prefix("aether-")
-        .suffix(&suffix(&paper.name))
+        .suffix(&suffix(&doc.name))
         .tempfile()
         .context("can't make a file to edit")?;
     file.write_all(text.as_bytes()).context("can't write the file to edit")?;
     // Editors on Windows can't save a file that another program has open.
     let file = file.into_temp_path();
-    // Ctrl-C in an editor, or at its shell, is no reason to lose what was typed.
+    // Ctrl-C in the editor or its shell must not lose the user's edits.
     let _caught = system::catch_interrupt()?;
-    let begun = begin();
+    let started = now();
     let ran = run(&file).await;
-    let typed = read(&file).map(|typed| ended_as(&text, typed));
+    let typed = read(&file).map(|typed| strip_added_newline(&text, typed));
     let typed = match (ran, typed) {
         (Ok(()), Ok(typed)) => typed,
         (Err(error), Ok(typed)) if typed == text => return Err(error),
         (ran, typed) => {
             let error = ran.and(typed.map(drop)).expect_err("one of them failed");
-            return Err(error.context(format!("nothing was written; {}", kept(file)?)));
+            return Err(error.context(format!("nothing was written; {}", persist(file)?)));
         }
     };
     if typed == text {
-        // Editors with a window of their own go on after their command has ended.
-        if begun.elapsed() < AT_ONCE {
+        // GUI editors keep running after their command has exited.
+        if started.elapsed() < MIN_EDIT_TIME {
             let path = file.display().to_string();
-            let (kept, space, name) = (kept(file)?, &paper.space, &paper.name);
+            let (kept, space, name) = (persist(file)?, &doc.space, &doc.name);
             bail!(
                 "the editor has ended at once, and nothing was changed; {kept}. If it has a \
                  window, save the file there, and `aether doc write {space} {name} {path}` writes \
@@ -60,44 +60,44 @@ pub(super) async fn edit(common: &Common, paper: &Paper) -> anyhow::Result<()> {
         output::note("nothing was changed");
         return Ok(());
     }
-    let writing = node.client.write_document(&paper.space, &paper.name, Some(&base), typed);
+    let writing = node.client.write_document(&doc.space, &doc.name, Some(&base), typed);
     let written = tokio::select! {
         written = writing => node.explain(written),
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("stopped before it was written")),
     };
     match written {
-        Ok(written) => done(common, paper, &written),
+        Ok(written) => print_written(common, doc, &written),
         Err(error) => {
-            let (space, name) = (&paper.space, &paper.name);
+            let (space, name) = (&doc.space, &doc.name);
             let again = format!("aether doc write {space} {name} FILE");
-            Err(error.context(format!("{}; `{again}` writes it as it is", kept(file)?)))
+            Err(error.context(format!("{}; `{again}` writes it as it is", persist(file)?)))
         }
     }
 }
 
 #[expect(clippy::disallowed_methods, reason = "a command's time is the user's")]
-fn begin() -> Instant {
+fn now() -> Instant {
     Instant::now()
 }
 
-fn done(common: &Common, paper: &Paper, written: &DocumentVersion) -> anyhow::Result<()> {
+fn print_written(common: &Common, doc: &DocArgs, written: &DocumentVersion) -> anyhow::Result<()> {
     match common.output {
         Output::Json => output::json(written)?,
         Output::Table => {
             output::note("written");
-            warn_if_full(paper, written);
+            warn_if_full(doc, written);
         }
     }
     Ok(())
 }
 
-/// Keeps what was typed, and says where.
-fn kept(file: TempPath) -> anyhow::Result<String> {
+/// Persists the edited file and returns a message with its path.
+fn persist(file: TempPath) -> anyhow::Result<String> {
     let path: PathBuf = file.keep().context("can't keep the edited file")?;
     Ok(format!("what you typed is kept in {}", path.display()))
 }
 
-/// Editors go by the end of a name.
+/// Returns the temporary file's extension, from which editors infer the file type.
 fn suffix(name: &str) -> String {
     let extension = Path::new(name).extension().and_then(|extension| extension.to_str());
     let is_plain = |extension: &&str| {
@@ -106,8 +106,8 @@ fn suffix(name: &str) -> String {
     format!(".{}", extension.filter(is_plain).unwrap_or("txt"))
 }
 
-/// Many editors end each file with a newline: one that wasn't there isn't meant.
-fn ended_as(before: &str, mut typed: String) -> String {
+/// Strips a final newline that the original didn't have: many editors add one on save.
+fn strip_added_newline(before: &str, mut typed: String) -> String {
     if !before.is_empty() && !before.ends_with('\n') && typed.ends_with('\n') {
         typed.pop();
     }
@@ -118,7 +118,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).context("the edited file can't be read as UTF-8")
 }
 
-/// Runs the editor, which may be a command with arguments, as other programs do it.
+/// Runs the editor. As in other programs, it may be a command with arguments.
 async fn run(path: &Path) -> anyhow::Result<()> {
     let named = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
     let editor = named("VISUAL").or_else(|| named("EDITOR"));
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn a_newline_that_an_editor_adds_is_taken_away() {
-        assert_eq!(ended_as("a", "ab\n".into()), "ab");
-        assert_eq!(ended_as("a\n", "ab\n".into()), "ab\n");
-        assert_eq!(ended_as("", "ab\n".into()), "ab\n");
+        assert_eq!(strip_added_newline("a", "ab\n".into()), "ab");
+        assert_eq!(strip_added_newline("a\n", "ab\n".into()), "ab\n");
+        assert_eq!(strip_added_newline("", "ab\n".into()), "ab\n");
     }
 }

@@ -5,29 +5,29 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use super::connected;
+use super::connect;
 use crate::{
     api::PresenceEvent,
-    cli::{Attending, Common, NoNode, Output, TimedOut},
+    cli::{Common, NoNode, Output, PresenceArgs, TimedOut},
     commands::Connected,
     output,
 };
 
-/// How often is said again what the node says: it forgets it after 45 seconds.
-const BEAT: Duration = Duration::from_secs(15);
+/// The interval for refreshing the presence state, which the node expires after 45 seconds.
+const HEARTBEAT: Duration = Duration::from_secs(15);
 
-pub(super) async fn presence(common: &Common, attending: &Attending) -> anyhow::Result<()> {
-    let Attending { paper, say, count, timeout } = attending;
-    let node = connected(common, paper)?;
+pub(super) async fn presence(common: &Common, args: &PresenceArgs) -> anyhow::Result<()> {
+    let PresenceArgs { paper: doc, say, count, timeout } = args;
+    let node = connect(common, doc)?;
     let value = say
         .as_deref()
         .map(|text| serde_json::from_str(text).unwrap_or_else(|_| Value::String(text.to_owned())));
     let work = async {
         tokio::select! {
-            // The signal comes first, so that it is caught before the work begins.
+            // Poll the signal first, so that its handler is installed before the work starts.
             biased;
             _ = tokio::signal::ctrl_c() => Ok(()),
-            result = attend(common.output, &node, attending, value.as_ref()) => result,
+            result = watch(common.output, &node, args, value.as_ref()) => result,
         }
     };
     let done = match timeout {
@@ -39,29 +39,29 @@ pub(super) async fn presence(common: &Common, attending: &Attending) -> anyhow::
         },
     };
     if value.is_some() {
-        // It would be forgotten anyway.
-        let _ = node.client.clear_presence(&paper.space, &paper.name).await;
+        // Best effort: the state expires anyway.
+        let _ = node.client.clear_presence(&doc.space, &doc.name).await;
     }
     done
 }
 
-async fn attend(
+async fn watch(
     form: Output,
     node: &Connected,
-    Attending { paper, count, .. }: &Attending,
+    PresenceArgs { paper: doc, count, .. }: &PresenceArgs,
     value: Option<&Value>,
 ) -> anyhow::Result<()> {
-    let events = node.client.watch_presence(&paper.space, &paper.name).await;
+    let events = node.client.watch_presence(&doc.space, &doc.name).await;
     let mut events = node.explain(events)?;
-    output::note(&format!("who is at {}", output::plain(&paper.name)));
-    let mut beat = tokio::time::interval(BEAT);
+    output::note(&format!("who is at {}", output::sanitize(&doc.name)));
+    let mut beat = tokio::time::interval(HEARTBEAT);
     let mut left = *count;
     while left != Some(0) {
         let event = tokio::select! {
             event = events.next() => event,
             _ = beat.tick() => {
                 if let Some(value) = value {
-                    let said = node.client.say_presence(&paper.space, &paper.name, value).await;
+                    let said = node.client.say_presence(&doc.space, &doc.name, value).await;
                     node.explain(said)?;
                 }
                 continue;
@@ -70,21 +70,21 @@ async fn attend(
         let event = event.ok_or_else(|| NoNode("the node has stopped".to_owned()))??;
         match form {
             Output::Json => output::line(&serde_json::to_string(&event)?)?,
-            Output::Table => output::line(&shown(&event))?,
+            Output::Table => output::line(&format_event(&event))?,
         }
         left = left.map(|left| left - 1);
     }
     Ok(())
 }
 
-fn shown(event: &PresenceEvent) -> String {
+fn format_event(event: &PresenceEvent) -> String {
     match event {
         PresenceEvent::Says(said) => {
             let text = match &said.value {
                 Value::String(text) => text.clone(),
                 value => value.to_string(),
             };
-            format!("{} {}", said.peer, output::plain(&text))
+            format!("{} {}", said.peer, output::sanitize(&text))
         }
         PresenceEvent::Gone { peer } => format!("{peer} is gone"),
         PresenceEvent::Missed => "some was missed".to_owned(),

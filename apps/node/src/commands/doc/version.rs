@@ -1,32 +1,32 @@
-//! Versions, as people name them.
+//! Resolution of document versions given on the command line.
 
 use anyhow::bail;
 
-use crate::{api::DocumentChange, cli::Paper, commands::Connected};
+use crate::{api::DocumentChange, cli::DocArgs, commands::Connected};
 
-/// Digits of a whole hash.
-const WHOLE: usize = 64;
+/// The number of digits in a full hash.
+const HASH_DIGITS: usize = 64;
 
-/// The version that somebody means: one or more hashes of changes with commas, each whole or as
-/// much of its beginning as no other change has.
-pub(super) async fn found(
+/// Resolves a version: one or more comma-separated change hashes, each in full or as a unique
+/// prefix.
+pub(super) async fn resolve(
     node: &Connected,
-    paper: &Paper,
+    doc: &DocArgs,
     text: Option<&str>,
 ) -> anyhow::Result<Option<Vec<String>>> {
     let Some(text) = text else { return Ok(None) };
     let hashes: Vec<String> = text.split(',').map(|part| part.trim().to_lowercase()).collect();
-    if hashes.iter().all(|hash| hash.len() == WHOLE) {
+    if hashes.iter().all(|hash| hash.len() == HASH_DIGITS) {
         return Ok(Some(hashes));
     }
-    let changes = node.client.document_history(&paper.space, &paper.name).await;
+    let changes = node.client.document_history(&doc.space, &doc.name).await;
     let changes = node.explain(changes)?;
-    hashes.iter().map(|hash| whole(&changes, hash)).collect::<anyhow::Result<_>>().map(Some)
+    hashes.iter().map(|hash| expand_prefix(&changes, hash)).collect::<anyhow::Result<_>>().map(Some)
 }
 
-/// The change whose hash begins so. That with which documents begin is in no history, but those
-/// after it name it.
-fn whole(changes: &[DocumentChange], beginning: &str) -> anyhow::Result<String> {
+/// Expands a prefix to a change's full hash. The initial change of a document is not in its
+/// history, but appears as a dependency of later changes.
+fn expand_prefix(changes: &[DocumentChange], beginning: &str) -> anyhow::Result<String> {
     let all = changes.iter().flat_map(|change| change.deps.iter().chain([&change.change]));
     let mut fitting: Vec<&String> = all.filter(|hash| hash.starts_with(beginning)).collect();
     fitting.sort_unstable();
@@ -58,7 +58,8 @@ mod tests {
             counts: true,
         };
         let changes = [change("ab12", "ff00"), change("ab34", "ab12")];
-        let found = |beginning: &str| whole(&changes, beginning).map_err(|error| error.to_string());
+        let found =
+            |beginning: &str| expand_prefix(&changes, beginning).map_err(|error| error.to_string());
         assert_eq!(found("ab1").unwrap(), "ab12");
         assert_eq!(found("f").unwrap(), "ff00");
         assert!(found("ab").unwrap_err().contains("2 changes"));

@@ -2,21 +2,21 @@
 
 use futures::{FutureExt as _, StreamExt as _};
 
-use super::{connected, difference};
+use super::{connect, difference};
 use crate::{
     api::DocumentEvent,
-    cli::{Common, NoNode, Output, Paper, TimedOut, Watching},
+    cli::{Common, DocArgs, DocWatchArgs, NoNode, Output, TimedOut},
     client::Events,
     commands::Connected,
     output,
 };
 
-pub(super) async fn watch(common: &Common, watching: &Watching) -> anyhow::Result<()> {
-    let Watching { paper, count, timeout } = watching;
-    let node = connected(common, paper)?;
-    let events = node.client.watch_document(&paper.space, &paper.name).await;
+pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Result<()> {
+    let DocWatchArgs { paper: doc, count, timeout } = args;
+    let node = connect(common, doc)?;
+    let events = node.client.watch_document(&doc.space, &doc.name).await;
     let events = node.explain(events)?;
-    let work = print(common.output, &node, paper, events, *count);
+    let work = print(common.output, &node, doc, events, *count);
     let Some(timeout) = timeout else { return work.await };
     match tokio::time::timeout(*timeout, work).await {
         Ok(result) => result,
@@ -28,26 +28,26 @@ pub(super) async fn watch(common: &Common, watching: &Watching) -> anyhow::Resul
 async fn print(
     form: Output,
     node: &Connected,
-    paper: &Paper,
+    doc: &DocArgs,
     mut events: Events<DocumentEvent>,
     count: Option<u64>,
 ) -> anyhow::Result<()> {
     let text = async || {
-        let text = node.client.document_text(&paper.space, &paper.name, None).await;
+        let text = node.client.document_text(&doc.space, &doc.name, None).await;
         node.explain(text)
     };
     let (mut left, mut shown) = (count, String::new());
     if form == Output::Table {
-        // What came since the events began is shown with the first of them, or not at all.
+        // Changes made since subscribing are shown with the first event, or not at all.
         shown = text().await?;
     }
-    output::note(&format!("watching {}", output::plain(&paper.name)));
+    output::note(&format!("watching {}", output::sanitize(&doc.name)));
     while left != Some(0) {
         let event = next(&mut events).await?;
         if form == Output::Json {
             output::line(&serde_json::to_string(&event)?)?;
         } else {
-            // Those that wait already are in what is read next.
+            // Drain queued events: the text read next includes their changes.
             while let Some(event) = next(&mut events).now_or_never() {
                 event?;
             }

@@ -1,4 +1,4 @@
-//! What leaves a group as a file: proofs, and its whole state.
+//! Files exported from a group: proofs and state snapshots.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,24 +14,24 @@ use serde_json::{Value, json};
 
 use crate::{
     api::GroupMotion,
-    cli::{Asked, Club, Common, Output, Position},
+    cli::{Common, GroupArgs, GroupCallArgs, Output, Position},
     commands::{Connected, space::ticket_of},
-    exact,
-    groups::{ProofFile, Proved, Ticket, Topic},
+    exact_json,
+    groups::{ProofFile, Proved, Ticket, TicketTarget},
     output,
     registry::{Archive, Command, Expected},
 };
 
 pub(super) async fn prove(
     common: &Common,
-    club: &Club,
+    target: &GroupArgs,
     place: Position,
     file: &Path,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let proof = node.client.group_proof(&club.group, place.height, place.index).await;
+    let node = Connected::new(common, &target.remote)?;
+    let proof = node.client.group_proof(&target.group, place.height, place.index).await;
     write(file, &node.explain(proof)?)?;
-    let (group, file) = (output::plain(&club.group), file.display());
+    let (group, file) = (output::sanitize(&target.group), file.display());
     output::note(&format!(
         "anybody can check it with `aether group verify {file} --ticket TICKET`, where the ticket \
          is what `aether group ticket {group}` prints"
@@ -41,19 +41,19 @@ pub(super) async fn prove(
 
 pub(super) async fn snapshot(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     file: &Path,
     local: bool,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &asked.club.remote)?;
-    let found = node.client.group_snapshot(&asked.club.group, asked.call(local)).await;
+    let node = Connected::new(common, &args.target.remote)?;
+    let found = node.client.group_snapshot(&args.target.group, args.call(local)).await;
     let found = node.explain(found).with_context(|| match local {
         true => "the state can't be had",
         false => "if a quorum is lost for good, --local writes what this node has",
     })?;
     let archive = Archive::decode(&found)?;
     write(file, &found)?;
-    let (names, height) = (archive.names(), archive.height);
+    let (names, height) = (archive.entry_count(), archive.height);
     output::note(&format!("{names} names, as they are after block {height}"));
     Ok(())
 }
@@ -62,7 +62,7 @@ pub(super) async fn snapshot(
 pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let archive = Archive::decode(&bytes).with_context(|| file.display().to_string())?;
-    let (names, group, height) = (archive.names(), archive.group, archive.height);
+    let (names, group, height) = (archive.entry_count(), archive.group, archive.height);
     output::note(&format!("{names} names of the group {group}, after its block {height}"));
     Ok(bytes)
 }
@@ -77,7 +77,7 @@ pub(in crate::commands) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()
 }
 
 pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
-    let Topic::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.topic else {
+    let TicketTarget::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.target else {
         bail!(
             "the ticket was made before the group began, so it doesn't say who votes; take the one \
              that `aether group ticket` prints now"
@@ -95,7 +95,7 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
         validators.get(place).map(|it| peer_id(&it.key).to_string())
     };
     let proposer = peer(header.epoch, header.proposer).context("nobody proposed it")?;
-    let (what, group) = (said(&item, peer), genesis.id()?);
+    let (what, group) = (describe(&item, peer), genesis.id()?);
     let (height, index, time) = (header.height, proof.inclusion.index, header.time);
     if common.output == Output::Json {
         return Ok(output::json(&json!({
@@ -108,10 +108,10 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
             "proved": what,
         }))?);
     }
-    let what: Vec<String> = what.iter().map(|one| output::plain(&one.to_string())).collect();
+    let what: Vec<String> = what.iter().map(|one| output::sanitize(&one.to_string())).collect();
     let mut table = output::table(&["PROVED", &what.join("\n")]);
     for (name, value) in [
-        ("group", format!("{} ({group})", output::plain(&genesis.name))),
+        ("group", format!("{} ({group})", output::sanitize(&genesis.name))),
         ("final in", format!("block {height}, at {index}")),
         ("time", Wall::from_secs(time / 1000).to_string()),
         ("proposed by", proposer),
@@ -121,9 +121,9 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// What an item asked for: what one member submitted at a time. `peer` tells who a validator was,
-/// by epoch and place.
-fn said(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value> {
+/// Describes an item, which is one member's submission, as JSON. `peer` looks up a validator by
+/// epoch and index.
+fn describe(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value> {
     match item {
         Item::Lot { commands, .. } => commands.iter().map(command).collect(),
         Item::Evidence(lie) => {
@@ -133,9 +133,9 @@ fn said(item: &Item<'_>, peer: impl Fn(u64, u16) -> Option<String>) -> Vec<Value
     }
 }
 
-/// What a command asked for. Whether a swap found what it expected isn't in it.
+/// Describes a command as JSON. The command doesn't record whether a swap succeeded.
 fn command(bytes: &[u8]) -> Value {
-    let value = |text: &str| exact::value(text.as_bytes()).unwrap_or_else(|_| json!(text));
+    let value = |text: &str| exact_json::value(text.as_bytes()).unwrap_or_else(|_| json!(text));
     match ciborium::from_reader(bytes) {
         Ok(Command::Put { name, value: put }) => {
             json!({ "do": "put", "name": name, "value": value(&put) })

@@ -1,4 +1,4 @@
-//! Names of a group's registry.
+//! Commands that read and write the names in a group's registry.
 
 use anyhow::bail;
 use comfy_table::Cell;
@@ -6,63 +6,63 @@ use futures::StreamExt as _;
 
 use crate::{
     api::{GroupChange, GroupEvent, GroupExpected, GroupSwap},
-    cli::{Asked, Club, Common, Expecting, Group, NoNode, Output, TimedOut},
+    cli::{CasCondition, Common, Group, GroupArgs, GroupCallArgs, NoNode, Output, TimedOut},
     client::Events,
     commands::{Connected, map::parse},
     output,
 };
 
-/// Most entries of a page.
+/// The maximum number of entries per page.
 const PAGE: usize = 1000;
 
 pub(super) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
     match command {
-        Group::Get { asked, name, local } => {
-            let (node, group) = at(common, &asked, &name)?;
-            let found = node.client.group_value(group, &name, asked.call(local)).await;
+        Group::Get { asked: args, name, local } => {
+            let (node, group) = connect(common, &args, &name)?;
+            let found = node.client.group_value(group, &name, args.call(local)).await;
             let found = node.explain(found)?;
             match common.output {
                 Output::Json => Ok(output::json(&found)?),
                 Output::Table => Ok(output::json(&found.value)?),
             }
         }
-        Group::Put { asked, name, value, text } => {
+        Group::Put { asked: args, name, value, text } => {
             let value = parse(value, text)?;
-            let (node, group) = at(common, &asked, &name)?;
-            let change = node.client.put_group(group, &name, &value, asked.call(false)).await;
-            done(common, &node.explain(change)?)
+            let (node, group) = connect(common, &args, &name)?;
+            let change = node.client.put_group(group, &name, &value, args.call(false)).await;
+            print_change(common, &node.explain(change)?)
         }
-        Group::Remove { asked, names } => {
+        Group::Remove { asked: args, names } => {
             names.iter().try_for_each(|name| check(name))?;
             for name in &names {
-                let (node, group) = at(common, &asked, name)?;
-                let change = node.client.remove_group(group, name, asked.call(false)).await;
-                done(common, &node.explain(change)?)?;
+                let (node, group) = connect(common, &args, name)?;
+                let change = node.client.remove_group(group, name, args.call(false)).await;
+                print_change(common, &node.explain(change)?)?;
             }
             Ok(())
         }
-        Group::Cas { asked, name, value, expecting } => {
+        Group::Cas { asked: args, name, value, expecting } => {
             let expected = expected(expecting)?;
             let value = value.map(|value| parse(value, false)).transpose()?;
-            let (node, group) = at(common, &asked, &name)?;
+            let (node, group) = connect(common, &args, &name)?;
             let swap = GroupSwap { expected, value };
-            let change = node.client.swap_group(group, &name, &swap, asked.call(false)).await;
-            done(common, &node.explain(change)?)
+            let change = node.client.swap_group(group, &name, &swap, args.call(false)).await;
+            print_change(common, &node.explain(change)?)
         }
-        Group::Add { asked, name, number } => {
-            let (node, group) = at(common, &asked, &name)?;
-            let change = node.client.add_group(group, &name, number, asked.call(false)).await;
+        Group::Add { asked: args, name, number } => {
+            let (node, group) = connect(common, &args, &name)?;
+            let change = node.client.add_group(group, &name, number, args.call(false)).await;
             let change = node.explain(change)?;
             match (common.output, &change.after) {
                 (Output::Table, Some(after)) => Ok(output::line(&after.value.to_string())?),
                 _ => Ok(output::json(&change)?),
             }
         }
-        Group::Scan { asked, prefix, limit, local } => {
-            scan(common, &asked, &prefix, limit, local).await
+        Group::Scan { asked: args, prefix, limit, local } => {
+            scan(common, &args, &prefix, limit, local).await
         }
-        Group::Watch { club, prefix, count, timeout } => {
-            let Club { group, remote } = club;
+        Group::Watch { target, prefix, count, timeout } => {
+            let GroupArgs { group, remote } = target;
             let node = Connected::new(common, &remote)?;
             let events = node.explain(node.client.watch_group(&group, &prefix).await)?;
             let Some(timeout) = timeout else { return print(events, common.output, count).await };
@@ -76,13 +76,17 @@ pub(super) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
     }
 }
 
-/// The node and the group, for a name that can be asked for.
-fn at<'a>(common: &Common, asked: &'a Asked, name: &str) -> anyhow::Result<(Connected, &'a str)> {
+/// Validates `name`, and returns a client for the node and the group's id or name.
+fn connect<'a>(
+    common: &Common,
+    args: &'a GroupCallArgs,
+    name: &str,
+) -> anyhow::Result<(Connected, &'a str)> {
     check(name)?;
-    Ok((Connected::new(common, &asked.club.remote)?, &asked.club.group))
+    Ok((Connected::new(common, &args.target.remote)?, &args.target.group))
 }
 
-/// A name is a part of a URL here.
+/// Checks that a name can be used as a URL path segment.
 fn check(name: &str) -> anyhow::Result<()> {
     if matches!(name, "" | "." | "..") {
         bail!("the name {name:?} can't be in a URL; take another");
@@ -90,8 +94,8 @@ fn check(name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn expected(expecting: Expecting) -> anyhow::Result<GroupExpected> {
-    let Expecting { is, version, .. } = expecting;
+fn expected(expecting: CasCondition) -> anyhow::Result<GroupExpected> {
+    let CasCondition { is, version, .. } = expecting;
     Ok(match (is, version) {
         (Some(value), _) => GroupExpected::Value(parse(value, false)?),
         (None, Some(version)) => GroupExpected::Version(version),
@@ -99,8 +103,8 @@ fn expected(expecting: Expecting) -> anyhow::Result<GroupExpected> {
     })
 }
 
-/// Prints where a command is final, or fails if it did nothing.
-fn done(common: &Common, change: &GroupChange) -> anyhow::Result<()> {
+/// Prints the position at which a command was finalized. Fails if the command had no effect.
+fn print_change(common: &Common, change: &GroupChange) -> anyhow::Result<()> {
     match common.output {
         Output::Json => output::json(change)?,
         Output::Table if change.is_done => {
@@ -112,7 +116,7 @@ fn done(common: &Common, change: &GroupChange) -> anyhow::Result<()> {
         _ if change.is_done => Ok(()),
         None => bail!("nothing was changed: nothing is there"),
         Some(found) => {
-            let value = output::plain(&found.value.to_string());
+            let value = output::sanitize(&found.value.to_string());
             bail!("nothing was changed: {value} is there, of version {}", found.version)
         }
     }
@@ -120,18 +124,18 @@ fn done(common: &Common, change: &GroupChange) -> anyhow::Result<()> {
 
 async fn scan(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     prefix: &str,
     limit: usize,
     local: bool,
 ) -> anyhow::Result<()> {
-    let Club { group, remote } = &asked.club;
+    let GroupArgs { group, remote } = &args.target;
     let node = Connected::new(common, remote)?;
     let mut table = output::table(&["NAME", "VALUE", "VERSION"]);
     let (mut left, mut after) = (limit, None::<String>);
     while left > 0 {
         let (from, most) = (after.as_deref(), left.min(PAGE));
-        let page = node.client.group_page(group, prefix, from, most, asked.call(local)).await;
+        let page = node.client.group_page(group, prefix, from, most, args.call(local)).await;
         let page = node.explain(page)?;
         left -= page.entries.len().min(left);
         for entry in &page.entries {
@@ -139,8 +143,8 @@ async fn scan(
                 output::line(&serde_json::to_string(entry)?)?;
                 continue;
             }
-            let value = output::plain(&entry.value.to_string());
-            let cells = [Cell::new(output::plain(&entry.name)), Cell::new(value)];
+            let value = output::sanitize(&entry.value.to_string());
+            let cells = [Cell::new(output::sanitize(&entry.name)), Cell::new(value)];
             table.add_row(cells.into_iter().chain([Cell::new(entry.version)]));
         }
         after = page.next;
@@ -176,11 +180,11 @@ async fn print(
                 output::note(&format!("watching from version {version} on"));
             }
             (GroupEvent::Put { name, value, .. }, _) => {
-                let (name, value) = (output::plain(name), output::plain(&value.to_string()));
+                let (name, value) = (output::sanitize(name), output::sanitize(&value.to_string()));
                 output::line(&format!("{name} {value}"))?;
             }
             (GroupEvent::Removed { name, .. }, _) => {
-                output::line(&format!("{} removed", output::plain(name)))?;
+                output::line(&format!("{} removed", output::sanitize(name)))?;
             }
             (GroupEvent::Missed { count }, _) => {
                 output::note(&format!("{count} changes were missed: scan anew"));

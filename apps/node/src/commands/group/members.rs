@@ -1,23 +1,23 @@
-//! Who votes in a group, and who is to.
+//! A group's validators, and votes to change them.
 
 use aether_mesh::PeerId;
 use comfy_table::{Cell, Color};
 
 use crate::{
     api::{GroupMember, GroupMembers, GroupMotion, GroupSupport},
-    cli::{Asked, Common, Output},
+    cli::{Common, GroupCallArgs, Output},
     commands::Connected,
     output,
 };
 
-/// Votes for a change, and shows how it stands then.
+/// Votes for a validator change and prints the resulting tally.
 pub(super) async fn vote(
     common: &Common,
-    asked: &Asked,
+    args: &GroupCallArgs,
     motion: &GroupMotion,
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &asked.club.remote)?;
-    let voted = node.client.vote_group(&asked.club.group, motion, asked.call(false)).await;
+    let node = Connected::new(common, &args.target.remote)?;
+    let voted = node.client.vote_group(&args.target.group, motion, args.call(false)).await;
     show(common, &node.explain(voted)?)
 }
 
@@ -28,13 +28,13 @@ pub(super) fn show(common: &Common, members: &GroupMembers) -> anyhow::Result<()
     let mut table = output::table(&["PEER ID", "STAKE", "SINCE EPOCH", "STANDING"]);
     for member in &members.members {
         let GroupMember { peer, stake, since, .. } = member;
-        table.add_row([Cell::new(peer), Cell::new(stake), Cell::new(since), standing(member)]);
+        table.add_row([Cell::new(peer), Cell::new(stake), Cell::new(since), status_cell(member)]);
     }
     output::line(&table.trim_fmt())?;
     motions(members)
 }
 
-/// Shows whom validators want to vote next.
+/// Prints the pending motions to change the validator set.
 pub(in crate::commands) fn motions(members: &GroupMembers) -> anyhow::Result<()> {
     if !members.motions.is_empty() {
         let mut table = output::table(&["TO VOTE", "STAKE", "TO LEAVE", "FOR IT"]);
@@ -49,7 +49,7 @@ pub(in crate::commands) fn motions(members: &GroupMembers) -> anyhow::Result<()>
     Ok(())
 }
 
-fn standing(member: &GroupMember) -> Cell {
+fn status_cell(member: &GroupMember) -> Cell {
     match member {
         GroupMember { has_lied: true, .. } => {
             Cell::new("has lied: see `aether group status`").fg(Color::Red)

@@ -1,9 +1,9 @@
-//! `aether ledger dev`: a ledger to write programs against.
+//! `aether ledger dev`: a local ledger for development.
 
 use std::path::PathBuf;
 
 use aether_core::{Domain, SecretKey};
-use aether_ledger::{Address, Beginning, Effort, Signers};
+use aether_ledger::{Address, GenesisConfig, KdfParams, Signers};
 use aether_light::{Genesis, Validator, Validators};
 use aether_mesh::{
     Node,
@@ -16,35 +16,35 @@ use tempfile::TempDir;
 use crate::{
     cli::{Common, Dev, Output},
     client::ApiFile,
-    config::Given,
-    groups::{Groups, Ticket, Topic},
+    config::Override,
+    groups::{Groups, Ticket, TicketTarget},
     output,
     wallet::Wallet,
 };
 
 const KEY: Domain = Domain::new("aether 2026-12 dev chain key v1");
-/// What the ledger is called, and its mesh.
+/// The name of the ledger and of its mesh.
 const NAME: &str = "dev";
-/// Anybody can make the keys, so their password hides nothing.
+/// The keys' password. It protects nothing, since anyone can derive the keys.
 const PASSWORD: &str = "dev";
-const EFFORT: Effort = Effort { memory: 8, passes: 1 };
-/// What the first accounts are called.
+const EFFORT: KdfParams = KdfParams { memory: 8, passes: 1 };
+/// The names of the first accounts.
 const NAMES: [&str; 10] =
     ["alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy"];
 
-/// A chain of one validator, whose accounts and keys follow from a seed.
+/// A single-validator chain whose accounts and keys are derived from a seed.
 pub(crate) struct Chain {
     seed: String,
     coins: u64,
     accounts: u16,
     output: Output,
     data: PathBuf,
-    /// Gone with the chain, unless it is to be kept.
+    /// The temporary data folder, deleted on drop; `None` if the data is to persist.
     folder: Option<TempDir>,
 }
 
 impl Chain {
-    /// A chain in the data folder that was asked for, or else in one that ends with it.
+    /// Creates a chain in the given data folder, or else in a temporary one.
     pub(crate) fn new(common: &Common, dev: Dev) -> anyhow::Result<Self> {
         let (data, folder) = match &common.data {
             Some(data) => (data.clone(), None),
@@ -59,15 +59,15 @@ impl Chain {
         Ok(chain)
     }
 
-    /// What differs from the settings of other nodes: it is alone.
-    pub(crate) fn settings(&self) -> Vec<Given> {
+    /// Returns the setting overrides that make this a standalone node.
+    pub(crate) fn settings(&self) -> Vec<Override> {
         let data = self.data.to_string_lossy().into_owned();
         vec![
-            Given::flag("ledger dev", "data", data),
-            Given::flag("ledger dev", "preset", "local"),
-            Given::flag("ledger dev", "mesh", NAME),
-            Given::flag("ledger dev", "network.seeds", Vec::<String>::new()),
-            Given::flag("ledger dev", "log.filter", "warn"),
+            Override::flag("ledger dev", "data", data),
+            Override::flag("ledger dev", "preset", "local"),
+            Override::flag("ledger dev", "mesh", NAME),
+            Override::flag("ledger dev", "network.seeds", Vec::<String>::new()),
+            Override::flag("ledger dev", "log.filter", "warn"),
         ]
     }
 
@@ -78,7 +78,7 @@ impl Chain {
         )
     }
 
-    /// The accounts: what they are called, and their keys.
+    /// Returns the name and key of each account.
     fn keys(&self) -> impl Iterator<Item = (String, SecretKey)> {
         (0..usize::from(self.accounts)).map(|at| {
             let name = NAMES.get(at).map_or_else(|| format!("a{}", at + 1), ToString::to_string);
@@ -87,7 +87,7 @@ impl Chain {
         })
     }
 
-    /// Writes the keys into the data folder: that of the node, and those of the accounts.
+    /// Writes the node's key and the accounts' keys to the data folder.
     fn prepare(&self) -> anyhow::Result<()> {
         let (path, own) = (self.data.join("identity.key"), self.key("validator"));
         match identity::save(&path, &own) {
@@ -98,17 +98,17 @@ impl Chain {
             }
             saved => saved?,
         }
-        let wallet = Wallet::of(&self.data);
+        let wallet = Wallet::new(&self.data);
         for (name, key) in self.keys() {
             if !wallet.has(&name)? {
-                wallet.keep(&name, &key, PASSWORD, EFFORT)?;
+                wallet.store(&name, &key, PASSWORD, EFFORT)?;
             }
         }
         Ok(())
     }
 
-    /// Founds the ledger, or goes on with it, and tells how it is used.
-    pub(crate) async fn begin(
+    /// Founds or resumes the ledger, and prints usage instructions.
+    pub(crate) async fn start(
         &self,
         node: &Node,
         groups: &Groups,
@@ -121,13 +121,13 @@ impl Chain {
         let genesis = Genesis {
             mesh: node.mesh(),
             name: NAME.to_owned(),
-            // So that the same seed makes the same chain.
+            // A fixed time, so that the same seed gives the same chain.
             time: 0,
             validators: Validators::new([me])?,
-            application: Beginning { accounts, ..Beginning::default() }.encode(),
+            application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
         };
         let id = genesis.id()?;
-        let ticket = Ticket::new(Topic::Genesis(genesis), []).to_string();
+        let ticket = Ticket::new(TicketTarget::Genesis(genesis), []).to_string();
         let taking = groups.join(&ticket, false).await?;
         taking.ledger()?;
         let keys = keys.iter().map(|(name, key)| (&name[..], address(key), hex(key)));

@@ -1,24 +1,24 @@
-//! All that has come about in a ledger, for programs.
+//! Machine-readable export of a ledger's transactions.
 
 use std::collections::BTreeMap;
 
-use aether_ledger::{Address, Beginning, Signers};
+use aether_ledger::{Address, GenesisConfig, Signers};
 use aether_light::Genesis;
 use aether_mesh::identity::public_key;
 
 use crate::{
-    cli::{Club, Common},
+    cli::{Common, GroupArgs},
     commands::Connected,
     output,
 };
 
-/// Blocks that are looked through at a time.
+/// The number of blocks listed per request.
 const PAGE: u64 = 200;
 
-/// What accounts began with.
+/// Returns the accounts' balances at genesis.
 async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<String, u64>> {
     let genesis = node.explain(node.client.ledger_genesis(ledger).await)?;
-    let begun = Beginning::of(&Genesis::decode(&genesis)?)?;
+    let begun = GenesisConfig::of(&Genesis::decode(&genesis)?)?;
     let staked = begun.stakes.iter().map(|(_, _, coins)| *coins);
     let staked = staked.map(|coins| (Address::of_application("stakes"), coins));
     let mut opening = BTreeMap::new();
@@ -28,14 +28,14 @@ async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<Stri
     Ok(opening)
 }
 
-/// Prints what stands in blocks that this node still has, and with the first transaction what
-/// accounts began with.
-pub(super) async fn run(common: &Common, club: &Club) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let mut opening = Some(opening(&node, &club.group).await?);
+/// Prints the transactions of the blocks that this node still has. The first line also carries the
+/// opening balances.
+pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &target.remote)?;
+    let mut opening = Some(opening(&node, &target.group).await?);
     let (mut full, mut next) = (Vec::new(), None);
     loop {
-        let page = node.explain(node.client.ledger_blocks(&club.group, next, PAGE).await)?;
+        let page = node.explain(node.client.ledger_blocks(&target.group, next, PAGE).await)?;
         full.extend(page.blocks.iter().filter(|it| it.transactions > 0).map(|it| it.height));
         next = page.next;
         if next.is_none() {
@@ -43,7 +43,7 @@ pub(super) async fn run(common: &Common, club: &Club) -> anyhow::Result<()> {
         }
     }
     for height in full.into_iter().rev() {
-        let block = node.explain(node.client.ledger_block(&club.group, height).await)?;
+        let block = node.explain(node.client.ledger_block(&target.group, height).await)?;
         let proposer = public_key(&block.block.proposer);
         let proposer = proposer.map(|key| Signers::one(key).address());
         for call in block.calls {

@@ -1,4 +1,4 @@
-//! `aether ledger faucet`: coins for whoever asks.
+//! `aether ledger faucet`: an HTTP service that gives out coins on request.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use tokio::{net::TcpListener, sync::Mutex, time::Instant};
 
 use super::{
     Connected,
-    request::{Request, ask},
+    request::{Request, transact},
 };
 use crate::{
     cli::{self, Common, Output, TimedOut},
@@ -30,12 +30,12 @@ use crate::{
     wallet::Wallet,
 };
 
-/// Most that are remembered to have got some. Then nobody gets any until one is forgotten.
-const REMEMBERED: usize = 100_000;
+/// The maximum number of tracked recipients. At the limit, payouts pause until one expires.
+const MAX_RECIPIENTS: usize = 100_000;
 
-/// Who gets some once in a while.
+/// A key by which payouts are rate-limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Guest {
+enum Recipient {
     Account(Address),
     Host(IpAddr),
 }
@@ -43,12 +43,12 @@ enum Guest {
 struct Faucet {
     node: Connected,
     settings: cli::Faucet,
-    /// Payments go one after the other, by their nonces.
+    /// The signing key. The lock serializes payments, because nonces are sequential.
     key: Mutex<SecretKey>,
-    given: Mutex<BTreeMap<Guest, Instant>>,
+    paid_at: Mutex<BTreeMap<Recipient, Instant>>,
 }
 
-/// Gives until it is stopped.
+/// Runs the faucet until it is stopped.
 pub(super) async fn run(
     common: &Common,
     wallet: &Wallet,
@@ -60,8 +60,8 @@ pub(super) async fn run(
         "a faucet gives often, and --id is for what is done once"
     );
     ensure!(settings.give > 0, "a faucet gives something: use --give");
-    let node = Connected::new(common, &settings.asked.club.remote)?;
-    let ledger = &settings.asked.club.group;
+    let node = Connected::new(common, &settings.asked.target.remote)?;
+    let ledger = &settings.asked.target.group;
     node.explain(node.client.ledger(ledger).await)?;
     let key = Mutex::new(wallet.open(&settings.signed.from)?);
     let listener = TcpListener::bind(settings.listen).await;
@@ -74,15 +74,15 @@ pub(super) async fn run(
              try   curl --data ADDRESS {url}\n\
              stop  Ctrl-C",
             settings.give,
-            output::plain(ledger),
+            output::sanitize(ledger),
         ))?,
     }
-    let faucet = Arc::new(Faucet { node, settings, key, given: Mutex::default() });
-    let app = Router::new().route("/", get(page).post(give)).with_state(faucet);
+    let faucet = Arc::new(Faucet { node, settings, key, paid_at: Mutex::default() });
+    let app = Router::new().route("/", get(page).post(pay)).with_state(faucet);
     Ok(axum::serve(listener, app.into_make_service_with_connect_info::<SocketAddr>()).await?)
 }
 
-/// A page on which one asks for coins.
+/// Serves the form for requesting coins.
 async fn page() -> Html<&'static str> {
     Html(
         "<!doctype html><html lang=en><meta charset=utf-8>\
@@ -95,8 +95,8 @@ async fn page() -> Html<&'static str> {
     )
 }
 
-/// Pays the address in the body, by itself or behind `to=`.
-async fn give(
+/// Pays the address in the body, which may be prefixed with `to=`.
+async fn pay(
     State(faucet): State<Arc<Faucet>>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
     body: String,
@@ -106,17 +106,17 @@ async fn give(
         Ok(to) => to,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
     };
-    let guests = [Guest::Account(to), Guest::Host(network(from.ip()))];
-    if let Err(wait) = faucet.admit(guests).await {
+    let recipients = [Recipient::Account(to), Recipient::Host(network(from.ip()))];
+    if let Err(wait) = faucet.admit(recipients).await {
         let wait = humantime::format_duration(Duration::from_secs(wait.as_secs() + 1));
         let text = format!("you had some: come back in {wait}\n");
         return (StatusCode::TOO_MANY_REQUESTS, text);
     }
-    let cli::Faucet { asked, give, signed, .. } = &faucet.settings;
+    let cli::Faucet { asked: args, give, signed, .. } = &faucet.settings;
     let call = Call::Pay { token: None, to: vec![(to, *give)] };
     let mut key = faucet.key.lock().await;
     let request = Request { call: &call, id: &RequestId::random(), once: false, fee: signed.fee };
-    match ask(&faucet.node, asked, &mut *key, &request).await {
+    match transact(&faucet.node, args, &mut *key, &request).await {
         Ok(done) => (StatusCode::OK, format!("{give} coins are yours, by {}\n", done.id)),
         Err(error) if error.is::<TimedOut>() => {
             output::note(&format!("{to} may get something: {error}"));
@@ -125,14 +125,14 @@ async fn give(
         }
         Err(error) => {
             output::note(&format!("{to} got nothing: {error:#}"));
-            let mut given = faucet.given.lock().await;
-            given.retain(|guest, _| !guests.contains(guest));
+            let mut paid_at = faucet.paid_at.lock().await;
+            paid_at.retain(|recipient, _| !recipients.contains(recipient));
             (StatusCode::SERVICE_UNAVAILABLE, "it doesn't work just now: try again\n".to_owned())
         }
     }
 }
 
-/// What one guest has of the internet: with IPv6 that is 64 bits of addresses.
+/// Returns the network that counts as one client: the /64 for IPv6, otherwise the address.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -141,19 +141,21 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl Faucet {
-    /// Notes that these get some, unless one had some not long ago: then how long it has to wait.
-    async fn admit(&self, guests: [Guest; 2]) -> Result<(), Duration> {
+    /// Records a payout to both recipients, or returns the time to wait if either was paid
+    /// recently.
+    async fn admit(&self, recipients: [Recipient; 2]) -> Result<(), Duration> {
         #[expect(clippy::disallowed_methods, reason = "how long one waits is nobody else's matter")]
         let now = Instant::now();
-        let mut given = self.given.lock().await;
+        let mut paid_at = self.paid_at.lock().await;
         let every = self.settings.every;
-        given.retain(|_, at| now.duration_since(*at) < every);
-        let oldest = given.values().min().filter(|_| given.len() >= REMEMBERED);
-        let since = guests.iter().filter_map(|guest| given.get(guest)).max().or(oldest);
+        paid_at.retain(|_, at| now.duration_since(*at) < every);
+        let oldest = paid_at.values().min().filter(|_| paid_at.len() >= MAX_RECIPIENTS);
+        let since =
+            recipients.iter().filter_map(|recipient| paid_at.get(recipient)).max().or(oldest);
         if let Some(since) = since {
             return Err(every - now.duration_since(*since));
         }
-        given.extend(guests.map(|guest| (guest, now)));
+        paid_at.extend(recipients.map(|recipient| (recipient, now)));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What an account had, what has changed that, and what it has: in a month, or of late.
+//! Account statements: the opening balance and each change, for a month or the recent past.
 
 use std::{collections::BTreeMap, io, ops::Range, time::Duration};
 
@@ -11,47 +11,47 @@ use serde_json::Value;
 
 use crate::{
     api::{LedgerChange, LedgerPayment, Problem},
-    cli::{Club, Common, Output, Period},
+    cli::{Common, GroupArgs, Output, Period},
     client::{ClientError, GroupCall},
     commands::{
         Connected,
-        sheet::{Sheet, guarded},
+        csv_writer::{CsvWriter, escape},
     },
     output,
     wallet::Wallet,
 };
 
-/// Changes that are asked for at a time, and shown unless it is said otherwise.
+/// The number of changes per request, and the number shown by default.
 const PAGE: usize = 1000;
-const SHOWN: usize = 50;
+const DEFAULT_LIMIT: usize = 50;
 
-/// What an account has of each token, and under `None` in coins.
+/// An account's balance per token; the key `None` stands for coins.
 type Balances = BTreeMap<Option<Symbol>, i128>;
 
-/// A line of a history.
+/// A row of an account's history.
 struct Row {
     id: TransactionId,
     height: u64,
-    /// Milliseconds since 1970; nothing where the node hasn't the block any more.
+    /// Unix time in milliseconds; `None` if the node no longer has the block.
     time_ms: Option<u64>,
-    what: &'static str,
+    kind: &'static str,
     from: Address,
     to: Address,
     amount: u64,
     token: Option<Symbol>,
-    /// What the account had then; nothing where that can't be said.
+    /// The balance after this change, if known.
     balance: Option<i128>,
 }
 
-/// Shows the history of an account, newest first; as a table for spreadsheets oldest first.
+/// Prints an account's history: newest first, or oldest first as CSV.
 pub(super) async fn show(
     common: &Common,
-    club: &Club,
+    target: &GroupArgs,
     wallet: &Wallet,
     (who, period): (&Address, &Period),
 ) -> anyhow::Result<()> {
-    let node = Connected::new(common, &club.remote)?;
-    let rows = rows(&node, &club.group, who, period).await?;
+    let node = Connected::new(common, &target.remote)?;
+    let rows = rows(&node, &target.group, who, period).await?;
     if period.csv {
         return csv(&rows, wallet, who);
     }
@@ -63,9 +63,9 @@ pub(super) async fn show(
     for row in &rows {
         let of = row.token.as_ref().map(|token| format!(" {token}")).unwrap_or_default();
         let time = row.time_ms.map(|ms| Wall::from_secs(ms / 1000).to_string());
-        let amount = format!("{:+}{of}", row.signed(who));
+        let amount = format!("{:+}{of}", row.delta(who));
         let balance = row.balance.map(|balance| format!("{balance}{of}"));
-        let (way, other) = match row.other(who) {
+        let (way, other) = match row.counterparty(who) {
             Some(other) if row.from == *who => ("to", other.to_string()),
             Some(other) => ("from", other.to_string()),
             None => ("", String::new()),
@@ -76,7 +76,7 @@ pub(super) async fn show(
         let id = if row.is_opening() { String::new() } else { row.id.to_string() };
         table.add_row([
             Cell::new(time.unwrap_or_default()),
-            Cell::new(row.what),
+            Cell::new(row.kind),
             right(Some(amount)),
             Cell::new(way),
             Cell::new(other),
@@ -100,11 +100,11 @@ async fn rows(
         account.tokens.into_iter().map(|(token, has)| (Some(token), has.into())).collect();
     balances.insert(None, account.coins.into());
     let is_whole = period.month.is_some() || period.csv;
-    let most = period.limit.unwrap_or(if is_whole { usize::MAX } else { SHOWN });
+    let most = period.limit.unwrap_or(if is_whole { usize::MAX } else { DEFAULT_LIMIT });
     let times = period.month.clone().unwrap_or(0..u64::MAX);
     let (mut rows, mut before) = (Vec::new(), Some(account.height + 1));
-    // Where the history begins that is shown: a block, and its time.
-    let mut begin = (account.height, times.start);
+    // The height and time of the block at which the displayed history starts.
+    let mut start = (account.height, times.start);
     'all: while let Some(next) = before {
         let page = node.client.ledger_statement(ledger, who, Some(next), PAGE.min(most)).await;
         let page = match page {
@@ -117,32 +117,32 @@ async fn rows(
             if change.time_ms < times.start || rows.len() >= most {
                 break 'all;
             }
-            begin = (change.payment.height - 1, times.start.max(change.time_ms));
+            start = (change.payment.height - 1, times.start.max(change.time_ms));
             let row = Row::new(change);
             let balance = balances.entry(row.token.clone()).or_default();
             let after = *balance;
-            *balance -= row.signed(who);
+            *balance -= row.delta(who);
             if times.contains(&row.time_ms.unwrap_or_default()) {
                 rows.push(Row { balance: Some(after), ..row });
             }
         }
         before = page.next;
         if before.is_none() {
-            begin = (page.begins_after, times.start.max(page.time_ms));
+            start = (page.begins_after, times.start.max(page.time_ms));
         }
     }
     if times.start > 0 {
-        begin.1 = times.start;
+        start.1 = times.start;
     }
-    rows.extend(opened(node, ledger, who, (balances, begin)).await?);
-    if before.is_none() && begin.0 > 0 && times.start == 0 {
-        rows.extend(older(node, ledger, who, (begin.0, most.saturating_sub(rows.len()))).await?);
+    rows.extend(opening_rows(node, ledger, who, (balances, start)).await?);
+    if before.is_none() && start.0 > 0 && times.start == 0 {
+        rows.extend(older(node, ledger, who, (start.0, most.saturating_sub(rows.len()))).await?);
     }
     Ok(rows)
 }
 
-/// What the account had before all that is shown.
-async fn opened(
+/// Returns the rows for the balances before the first displayed change.
+async fn opening_rows(
     node: &Connected,
     ledger: &str,
     who: &Address,
@@ -155,7 +155,7 @@ async fn opened(
         id: TransactionId(id),
         height,
         time_ms: (time_ms > 0).then_some(time_ms),
-        what: OPENING,
+        kind: OPENING,
         from: *who,
         to: *who,
         amount: 0,
@@ -165,7 +165,7 @@ async fn opened(
     Ok(had.map(row).collect())
 }
 
-/// Payments of blocks that the node hasn't: it came late, and took the state of others.
+/// Returns payments from blocks that the node is missing because it joined late by state sync.
 async fn older(
     node: &Connected,
     ledger: &str,
@@ -193,30 +193,30 @@ fn csv(rows: &[Row], wallet: &Wallet, who: &Address) -> anyhow::Result<()> {
     let names: BTreeMap<Address, String> =
         wallet.list()?.into_iter().map(|(name, address)| (address, name)).collect();
     let header = ["date", "what", "amount", "of", "balance", "who", "name", "block", "transaction"];
-    let mut sheet = Sheet::new(Box::new(io::stdout()), &header)?;
+    let mut writer = CsvWriter::new(Box::new(io::stdout()), &header)?;
     for row in rows.iter().rev() {
-        let other = row.other(who);
+        let other = row.counterparty(who);
         let name = other.and_then(|other| names.get(other));
         let time = row.time_ms.map(|ms| {
             let time = Wall::from_secs(ms / 1000).to_string();
             time.trim_end_matches(" UTC").to_owned()
         });
-        sheet.write([
+        writer.write([
             time.unwrap_or_default(),
-            row.what.to_owned(),
-            row.signed(who).to_string(),
+            row.kind.to_owned(),
+            row.delta(who).to_string(),
             row.token.as_ref().map_or("coins".to_owned(), Symbol::to_string),
             row.balance.map(|balance| balance.to_string()).unwrap_or_default(),
             other.map(Address::to_string).unwrap_or_default(),
-            name.map(|name| guarded(name)).unwrap_or_default(),
+            name.map(|name| escape(name)).unwrap_or_default(),
             row.height.to_string(),
             if row.is_opening() { String::new() } else { row.id.to_string() },
         ])?;
     }
-    Ok(sheet.finish()?)
+    Ok(writer.finish()?)
 }
 
-/// What a history calls that with which it begins.
+/// The kind of an opening-balance row.
 const OPENING: &str = "opening";
 
 impl Row {
@@ -224,25 +224,25 @@ impl Row {
         Self::of(payment, Some(time_ms), kind.name())
     }
 
-    fn of(payment: LedgerPayment, time_ms: Option<u64>, what: &'static str) -> Self {
+    fn of(payment: LedgerPayment, time_ms: Option<u64>, kind: &'static str) -> Self {
         let LedgerPayment { id, height, from, to, amount, token } = payment;
-        Self { id, height, time_ms, what, from, to, amount, token, balance: None }
+        Self { id, height, time_ms, kind, from, to, amount, token, balance: None }
     }
 
     fn is_opening(&self) -> bool {
-        self.what == OPENING
+        self.kind == OPENING
     }
 
-    /// The other side; nobody if there is none.
-    fn other(&self, who: &Address) -> Option<&Address> {
+    /// Returns the counterparty, if any.
+    fn counterparty(&self, who: &Address) -> Option<&Address> {
         let other = if self.from == *who { &self.to } else { &self.from };
         (other != who).then_some(other)
     }
 
-    /// How much more the account has by it: all of them together are what it has.
-    fn signed(&self, who: &Address) -> i128 {
+    /// Returns the change to the account's balance. The changes of all rows sum to the balance.
+    fn delta(&self, who: &Address) -> i128 {
         let amount = i128::from(self.amount);
-        match self.what {
+        match self.kind {
             OPENING => self.balance.unwrap_or_default(),
             "issue" => amount,
             "burn" => -amount,
@@ -252,13 +252,13 @@ impl Row {
         }
     }
 
-    /// As a payment is told, and more beside.
+    /// Serializes the row as a payment with additional fields.
     fn json(&self) -> anyhow::Result<Value> {
         let Self { id, height, from, to, amount, .. } = *self;
         let token = self.token.clone();
         let payment = LedgerPayment { id, height, from, to, amount, token };
         let mut json = serde_json::to_value(payment)?;
-        json["kind"] = self.what.into();
+        json["kind"] = self.kind.into();
         if let Some(time_ms) = self.time_ms {
             json["time_ms"] = time_ms.into();
         }
@@ -270,19 +270,19 @@ impl Row {
     }
 }
 
-/// A month such as 2026-12, in milliseconds since 1970.
+/// Parses a month such as 2026-12 into a range of Unix times in milliseconds.
 pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
     let wrong = || "say which month as in 2026-12".to_owned();
     let (year, month) = text.split_once('-').ok_or_else(wrong)?;
     let (year, month): (u64, u64) =
         (year.parse().map_err(|_| wrong())?, month.parse().map_err(|_| wrong())?);
-    let begin = |year: u64, month: u64| {
+    let start = |year: u64, month: u64| {
         let time = humantime::parse_rfc3339(&format!("{year:04}-{month:02}-01T00:00:00Z")).ok()?;
         let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
         u64::try_from(since.as_millis()).ok()
     };
     let next = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
-    Ok(begin(year, month).ok_or_else(wrong)?..begin(next.0, next.1).ok_or_else(wrong)?)
+    Ok(start(year, month).ok_or_else(wrong)?..start(next.0, next.1).ok_or_else(wrong)?)
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
-//! Has an account ask for something, and finds out what became of it.
+//! Submits a transaction for an account and determines its outcome.
 //!
-//! Whoever asked is told one of three things, by the exit status, too:
+//! There are three outcomes, which the exit status also reports:
 //!
 //! | status | |
 //! |---|---|
-//! | 0 | it took effect |
-//! | 1, 2, 3 | it didn't, and won't: refused, mistyped, no node |
-//! | 4, 130 | it isn't known: no answer came in time, or the user has stopped it |
+//! | 0 | the transaction took effect |
+//! | 1, 2, 3 | it did not and never will: refused, invalid input, no node |
+//! | 4, 130 | unknown: the request timed out, or the user interrupted it |
 //!
-//! A transaction that may take effect yet is never signed again with another nonce: the very same
-//! one is submitted until it is final, or its nonce was used by another.
+//! A transaction that may still take effect is never re-signed with another nonce. The identical
+//! transaction is resubmitted until it is final or another transaction has used its nonce.
 
 use std::{mem, time::Duration};
 
@@ -20,42 +20,42 @@ use anyhow::{Context as _, anyhow, bail};
 use super::Connected;
 use crate::{
     api::{LedgerStanding, LedgerTransaction, Problem},
-    cli::{Asked, NoNode, TimedOut},
+    cli::{GroupCallArgs, NoNode, TimedOut},
     client::ClientError,
     output,
 };
 
-/// How often others of the account may come first before a request is given up.
-const TRIES: usize = 1000;
-/// How long to wait before something is submitted again.
-const PAUSE: Duration = Duration::from_millis(25);
-/// How much longer than the members an answer may take.
+/// How often a request may lose its nonce to the account's other transactions before it fails.
+const MAX_TRIES: usize = 1000;
+/// The delay before a transaction is resubmitted.
+const RETRY_DELAY: Duration = Duration::from_millis(25);
+/// Extra time allowed for the response, beyond the group's deadline.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// What is asked for.
+/// A call to submit, with its id and fee.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) call: &'a Call,
-    /// What tells it from others that look alike.
+    /// The id that distinguishes this request from otherwise identical ones.
     pub(super) id: &'a RequestId,
-    /// Whether it may have been made before, under the same id.
+    /// Whether the request may have been submitted before with the same id.
     pub(super) once: bool,
-    /// The least that it takes, unless another is said.
+    /// The fee; `None` pays the minimum.
     pub(super) fee: Option<u64>,
 }
 
-/// Has an account ask for something, and waits until it is final.
+/// Signs and submits a request, and waits until its transaction is final.
 ///
 /// # Errors
-/// It had no effect, and never will. If that isn't known, the error is a [`TimedOut`].
-pub(super) async fn ask(
+/// [`TimedOut`] if the outcome is unknown. Otherwise the request had no effect and never will.
+pub(super) async fn transact(
     node: &Connected,
-    asked: &Asked,
+    args: &GroupCallArgs,
     signer: &mut impl Signer,
     request: &Request<'_>,
 ) -> anyhow::Result<LedgerTransaction> {
-    let group = &asked.club.group;
-    let ledger = node.explain(node.client.ledger(group).await).map_err(undone)?;
+    let group = &args.target.group;
+    let ledger = node.explain(node.client.ledger(group).await).map_err(not_submitted)?;
     let chain = GroupId::from_hash(ledger.id.parse().context("the node told no ledger's id")?);
     let signers = Signers::one(signer.public());
     let own = signers.address();
@@ -63,32 +63,35 @@ pub(super) async fn ask(
     transaction.request(request.id);
     let least = ledger.least_fee(&transaction, request.call);
     transaction.fee = request.fee.unwrap_or(least);
-    for _ in 0..TRIES {
-        let account = node.client.ledger_account(group, &own, asked.call(false)).await;
-        transaction.nonce = node.explain(account).map_err(undone)?.nonce;
+    for _ in 0..MAX_TRIES {
+        let account = node.client.ledger_account(group, &own, args.call(false)).await;
+        transaction.nonce = node.explain(account).map_err(not_submitted)?.nonce;
         transaction.signatures.clear();
         transaction.sign_by(&chain, signer).await?;
-        match submit(node, asked, &transaction, request.once).await {
-            Fate::Done(done) => return Ok(done),
-            Fate::Overtaken => {}
-            Fate::Refused(why) => bail!("{why}"),
-            Fate::Open(why) => {
+        match submit(node, args, &transaction, request.once).await {
+            Outcome::Done(done) => return Ok(done),
+            Outcome::NonceUsed => {}
+            Outcome::Refused(why) => bail!("{why}"),
+            Outcome::Unknown(why) => {
                 let id = transaction.id(&chain);
                 let mut text = format!("it isn't known whether it was done: {why}; ");
                 text += &format!("`aether ledger tx {group} {id}` tells");
-                if let Some(next) = request.again() {
+                if let Some(next) = request.retry_hint() {
                     text += &format!(", and {next}");
                 }
                 return Err(TimedOut(text).into());
             }
         }
     }
-    bail!("nothing was done: others of the account came first {TRIES} times, so try again later")
+    bail!(
+        "nothing was done: others of the account came first {MAX_TRIES} times, so try again later"
+    )
 }
 
 impl Request<'_> {
-    /// How it is made again without doing it twice. With another fee it wouldn't be found.
-    pub(super) fn again(&self) -> Option<String> {
+    /// Returns advice on retrying safely. There is none with a custom fee: a retry with a different
+    /// fee would not be recognized as a duplicate.
+    pub(super) fn retry_hint(&self) -> Option<String> {
         match (self.once, self.fee) {
             (true, _) => Some("the same command does it now if it wasn't done".to_owned()),
             (false, None) => {
@@ -100,9 +103,9 @@ impl Request<'_> {
     }
 }
 
-/// What failed before anything was submitted. Only its text is kept: by its cause the program would
-/// end as if it weren't known what became of it.
-fn undone(error: anyhow::Error) -> anyhow::Error {
+/// Converts an error from before the submission. Retains only the message where the cause would map
+/// to the exit status for an unknown outcome.
+fn not_submitted(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Refused(problem)) if problem.status != 504 => error,
         Some(ClientError::Refused(_)) => anyhow!("nothing was done: {error:#}"),
@@ -113,36 +116,41 @@ fn undone(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// What became of a transaction.
-enum Fate {
+/// The outcome of submitting a transaction.
+enum Outcome {
     Done(LedgerTransaction),
-    /// Another has taken its nonce, so it will never take effect.
-    Overtaken,
-    /// It has had no effect, and won't: why.
+    /// Another transaction used the nonce, so this one will never take effect.
+    NonceUsed,
+    /// The transaction had no effect and never will, for the given reason.
     Refused(String),
-    /// It may take effect yet, or has: what was heard last.
-    Open(String),
+    /// The transaction may have taken effect, or still may. Holds the latest status.
+    Unknown(String),
 }
 
-/// Submits a transaction, again and again, until it is known what became of it.
-async fn submit(node: &Connected, asked: &Asked, transaction: &Transaction, once: bool) -> Fate {
-    let (client, group, deadline) = (&node.client, &asked.club.group, asked.deadline);
-    let mut fate = Fate::Refused("it wasn't submitted".to_owned());
+/// Resubmits a transaction until its outcome is known or the deadline passes.
+async fn submit(
+    node: &Connected,
+    args: &GroupCallArgs,
+    transaction: &Transaction,
+    once: bool,
+) -> Outcome {
+    let (client, group, deadline) = (&node.client, &args.target.group, args.deadline);
+    let mut outcome = Outcome::Refused("it wasn't submitted".to_owned());
     let submitting = async {
         loop {
-            let on_its_way = Fate::Open("no answer came".to_owned());
-            let was_open = matches!(mem::replace(&mut fate, on_its_way), Fate::Open(_));
+            let in_flight = Outcome::Unknown("no answer came".to_owned());
+            let was_unknown = matches!(mem::replace(&mut outcome, in_flight), Outcome::Unknown(_));
             let answer = match once {
                 true => client.submit_request(group, transaction, deadline).await,
                 false => client.submit_transaction(group, transaction, deadline).await,
             };
             let error = match answer {
                 Ok(LedgerTransaction { standing: LedgerStanding::Waiting, .. }) => {
-                    fate = Fate::Open(format!("it isn't final after {deadline:?}"));
+                    outcome = Outcome::Unknown(format!("it isn't final after {deadline:?}"));
                     return;
                 }
                 Ok(done) => {
-                    fate = Fate::Done(done);
+                    outcome = Outcome::Done(done);
                     return;
                 }
                 Err(error) => error,
@@ -151,29 +159,29 @@ async fn submit(node: &Connected, asked: &Asked, transaction: &Transaction, once
                 ClientError::Refused(Problem { status: 400, detail, .. }) if once => {
                     format!("--id takes a node of this release, so restart yours with it: {detail}")
                 }
-                error => output::told(error),
+                error => output::error_chain(error),
             };
-            // What was on its way before may take effect though it isn't taken now.
-            let untaken = if was_open { Fate::Open } else { Fate::Refused };
-            fate = match error {
+            // An earlier attempt may still take effect, even though this one was rejected.
+            let rejected = if was_unknown { Outcome::Unknown } else { Outcome::Refused };
+            outcome = match error {
                 ClientError::Refused(Problem { status: 412, .. }) => {
-                    fate = Fate::Overtaken;
+                    outcome = Outcome::NonceUsed;
                     return;
                 }
                 ClientError::Refused(Problem { status: 503, .. })
-                | ClientError::Unreachable { .. } => untaken(why),
+                | ClientError::Unreachable { .. } => rejected(why),
                 ClientError::Refused(Problem { status: 409 | 500.., .. })
                 | ClientError::Broken { .. }
-                | ClientError::Foreign { .. } => Fate::Open(why),
+                | ClientError::Foreign { .. } => Outcome::Unknown(why),
                 _ => {
-                    fate = untaken(why);
+                    outcome = rejected(why);
                     return;
                 }
             };
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     };
-    // What is known by then counts.
+    // On timeout, return the latest known outcome.
     let _ = tokio::time::timeout(deadline + GRACE, submitting).await;
-    fate
+    outcome
 }

@@ -1,56 +1,56 @@
-//! What the cells of a table's column are: all of them numbers, or all text. One that isn't like
-//! the others would be of another kind than they are, such as 123 among 007 and 12a.
+//! Type inference for a table's columns: the cells of a column are all numbers or all text.
+//! Inferring per cell would mix types, such as the number 123 among the strings 007 and 12a.
 
 use serde_json::{Value, json};
 
-use super::text::Wrong;
-use crate::{cli::Decimal, exact};
+use super::text::Diagnostic;
+use crate::{cli::Decimal, exact_json};
 
-/// A cell, and where its row begins.
+/// The byte offset of a cell's row, and the cell's text.
 type Cell = (u64, String);
 
-/// What the cells of a column are.
+/// The type of a column's cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Numbers as people write them, with this before the fraction.
+    /// Human-formatted numbers with this decimal separator.
     Number(Decimal),
     /// JSON, as `map export` writes it.
     Json,
-    /// `TRUE` or `FALSE`, however they are written.
-    Truth,
+    /// `TRUE` or `FALSE`, case-insensitive.
+    Bool,
     Text,
 }
 
 impl Kind {
-    /// The value of a cell that is of this kind.
+    /// Parses a cell as this type.
     pub(super) fn read(self, cell: &str) -> Option<Value> {
         match self {
             Self::Number(decimal) => number(cell, decimal),
-            Self::Json => exact::value(cell.as_bytes()).ok(),
-            Self::Truth => truth(cell),
+            Self::Json => exact_json::value(cell.as_bytes()).ok(),
+            Self::Bool => boolean(cell),
             Self::Text => Some(Value::String(cell.to_owned())),
         }
     }
 }
 
-/// The first cells of a column that say what it is, or isn't.
+/// Evidence for a column's type: the first cell that suggests or rules out each type.
 #[derive(Debug, Default)]
 pub(super) struct Column {
     no_number: [Option<Cell>; 2],
     no_json: Option<Cell>,
-    no_truth: Option<Cell>,
+    no_bool: Option<Cell>,
     number: Option<Cell>,
-    /// JSON that is more than one word or number, and so meant as JSON.
+    /// A JSON string, array or object, which shows that JSON is intended.
     json: Option<Cell>,
-    /// A number that a decimal comma makes another one.
-    unclear: Option<Cell>,
-    /// A number that may have been longer, or no number at all.
-    short: Option<(Cell, Value)>,
+    /// A number whose value depends on the decimal separator.
+    ambiguous: Option<Cell>,
+    /// A number with an exponent, which may have been rounded or may not be meant as a number.
+    scientific: Option<(Cell, Value)>,
 }
 
 impl Column {
-    /// Looks at a cell. An empty one can be of any kind.
-    pub(super) fn see(&mut self, at: u64, cell: &str) {
+    /// Records a cell's evidence. Empty cells fit any type.
+    pub(super) fn observe(&mut self, at: u64, cell: &str) {
         if cell.trim().is_empty() {
             return;
         }
@@ -64,23 +64,23 @@ impl Column {
             }
         }
         match &numbers {
-            [Some(one), Some(other)] if one != other => keep(&mut self.unclear),
+            [Some(one), Some(other)] if one != other => keep(&mut self.ambiguous),
             _ => {}
         }
         if let Some(number) = numbers.into_iter().flatten().next() {
             keep(&mut self.number);
             let printed = number.to_string();
             if cell.contains(['e', 'E']) && printed != cell.trim() {
-                self.short.get_or_insert_with(|| ((at, cell.to_owned()), number));
+                self.scientific.get_or_insert_with(|| ((at, cell.to_owned()), number));
             }
         }
-        match exact::value(cell.as_bytes()) {
+        match exact_json::value(cell.as_bytes()) {
             Ok(Value::String(_) | Value::Array(_) | Value::Object(_)) => keep(&mut self.json),
             Ok(_) => {}
             Err(_) => keep(&mut self.no_json),
         }
-        if truth(cell).is_none() {
-            keep(&mut self.no_truth);
+        if boolean(cell).is_none() {
+            keep(&mut self.no_bool);
         }
     }
 
@@ -89,8 +89,8 @@ impl Column {
         self.no_json.is_none()
     }
 
-    /// The decimal mark that some number proves, if there are only numbers.
-    pub(super) fn proves(&self) -> Option<Decimal> {
+    /// Returns the decimal separator, if all cells are numbers under exactly one separator.
+    pub(super) fn inferred_decimal(&self) -> Option<Decimal> {
         match &self.no_number {
             [None, Some(_)] => Some(Decimal::Point),
             [Some(_), None] => Some(Decimal::Comma),
@@ -98,60 +98,60 @@ impl Column {
         }
     }
 
-    /// What the cells are, if numbers that can be read in two ways have this decimal mark.
-    pub(super) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Wrong> {
+    /// Infers the column's type, using `decimal` for ambiguous numbers.
+    pub(super) fn kind(&self, decimal: Option<Decimal>) -> Result<Kind, Diagnostic> {
         if let [None, None] = &self.no_number {
-            return match (&self.unclear, decimal) {
+            return match (&self.ambiguous, decimal) {
                 (None, _) => Ok(Kind::Number(Decimal::Point)),
                 (Some(_), Some(decimal)) => Ok(Kind::Number(decimal)),
-                (Some((at, cell)), None) => Err(Wrong::new(
+                (Some((at, cell)), None) => Err(Diagnostic::new(
                     *at,
                     format!("is {cell} more than a thousand? say --decimal comma or point"),
                 )),
             };
         }
-        Ok(match (self.proves(), &self.no_json, &self.json, &self.no_truth) {
+        Ok(match (self.inferred_decimal(), &self.no_json, &self.json, &self.no_bool) {
             (Some(decimal), ..) => Kind::Number(decimal),
             (None, None, ..) => Kind::Json,
             (None, Some((at, cell)), Some((_, json)), _) => {
                 let why =
                     format!("{cell:?} is no JSON, though {json} is; --text takes all as text");
-                return Err(Wrong::new(*at, why));
+                return Err(Diagnostic::new(*at, why));
             }
-            (.., None) => Kind::Truth,
+            (.., None) => Kind::Bool,
             _ => Kind::Text,
         })
     }
 
-    /// What somebody should know who takes the cells for this kind.
-    pub(super) fn doubt(&self, kind: Kind) -> Option<Wrong> {
-        match (kind, &self.number, &self.short) {
+    /// Returns a warning if reading the cells as `kind` may surprise the user.
+    pub(super) fn warning(&self, kind: Kind) -> Option<Diagnostic> {
+        match (kind, &self.number, &self.scientific) {
             (Kind::Text, Some((_, number)), _) => {
-                // What was no number whichever mark it has.
+                // The cell that ruled out numbers for the last remaining separator.
                 let (at, cell) = self.no_number.iter().flatten().max_by_key(|(at, _)| *at)?;
                 let why = format!("{cell:?} is no number, so {number} and all others are text too");
-                Some(Wrong::new(*at, why))
+                Some(Diagnostic::new(*at, why))
             }
             (Kind::Number(_) | Kind::Json, _, Some(((at, cell), number))) => {
                 let why = format!(
                     "{cell} is taken for {number}: check that no spreadsheet has shortened it; \
                      --text keeps what isn't meant as a number"
                 );
-                Some(Wrong::new(*at, why))
+                Some(Diagnostic::new(*at, why))
             }
             _ => None,
         }
     }
 }
 
-fn truth(cell: &str) -> Option<Value> {
+fn boolean(cell: &str) -> Option<Value> {
     let cell = cell.trim();
     let is = |word: &str| cell.eq_ignore_ascii_case(word);
     (is("true") || is("false")).then(|| Value::Bool(is("true")))
 }
 
-/// A number as spreadsheets and people write it: `1234.5`, `1,234.50`, `1'234.5`, `1.2345E+03`.
-/// What begins with further zeros is none, nor is what can't be kept as it is.
+/// Parses a human-formatted number: `1234.5`, `1,234.50`, `1'234.5`, `1.2345E+03`. Rejects extra
+/// leading zeros and numbers that can't be stored exactly.
 fn number(cell: &str, decimal: Decimal) -> Option<Value> {
     let cell = cell.trim().replace('\u{2212}', "-");
     let (sign, cell) = cell.strip_prefix('-').map_or(("", &cell[..]), |cell| ("-", cell));
@@ -166,15 +166,15 @@ fn number(cell: &str, decimal: Decimal) -> Option<Value> {
     };
     let whole = ungrouped(whole, other)?;
     let json = format!("{sign}{whole}{fraction}{exponent}");
-    let number = exact::value(json.as_bytes()).ok().filter(Value::is_number)?;
-    // A spreadsheet that has no room writes 36 so: 3.6E+01.
+    let number = exact_json::value(json.as_bytes()).ok().filter(Value::is_number)?;
+    // In a narrow column, a spreadsheet writes 36 as 3.6E+01.
     let short = exponent.starts_with('E').then(|| number.as_f64()).flatten();
     let short = short.filter(|number| number.fract() == 0.0 && number.abs() < 1e15);
     Some(short.map_or(number, |number| json!(number as i64)))
 }
 
-/// The digits of a whole number whose thousands may stand apart. By an ordinary blank they don't:
-/// so are parts of phone numbers and postcodes.
+/// Strips the thousands separators from an integer. An ordinary space doesn't count as one, because
+/// it also separates the parts of phone numbers and postcodes.
 fn ungrouped(whole: &str, mark: char) -> Option<String> {
     let Some(apart) = whole.chars().find(|c| !c.is_ascii_digit()) else {
         return Some(whole.to_owned());

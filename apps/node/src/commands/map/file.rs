@@ -1,4 +1,4 @@
-//! Maps from files, and to files: JSON lines, or tables.
+//! Import and export of maps as JSON lines or CSV tables.
 
 use std::{
     collections::BTreeMap,
@@ -18,32 +18,32 @@ use tempfile::NamedTempFile;
 use super::{
     Connected, PAGE, page,
     table::Table,
-    text::{Text, Wrong},
-    warn_of,
+    text::{Diagnostic, Text},
+    warn_unreadable,
 };
 use crate::{
     api::{MapBatch, MapEntry},
-    cli::{Columns, Common, Exported, Format, Imported, Output, Place, Table as Form},
-    commands::sheet::{Sheet, guarded},
-    exact, output,
+    cli::{Columns, Common, ExportArgs, Format, FormatArgs, ImportArgs, MapArgs, Output},
+    commands::csv_writer::{CsvWriter, escape},
+    exact_json, output,
 };
 
-/// Keys that are put at once.
+/// The maximum number of keys per batch.
 const BATCH: usize = 1000;
-/// Bytes of JSON that are put at once, about; the interface takes 4 MiB.
+/// The approximate size limit of a batch, in bytes of JSON; the API accepts 4 MiB.
 const BATCH_BYTES: usize = 1 << 20;
 
-pub(super) async fn import(common: &Common, imported: &Imported) -> anyhow::Result<()> {
-    let node = Connected::new(common, &imported.place.remote)?;
-    let unread = || format!("nothing of {} is put", imported.file.display());
-    let Imported { place, file, table: form, columns } = imported;
-    let found = Source::find(open(file)?, form.known(file), form.text, columns);
-    let (source, doubts) = found.with_context(unread)?;
+pub(super) async fn import(common: &Common, args: &ImportArgs) -> anyhow::Result<()> {
+    let node = Connected::new(common, &args.place.remote)?;
+    let unread = || format!("nothing of {} is put", args.file.display());
+    let ImportArgs { place, file, table: form, columns } = args;
+    let found = Source::detect(open(file)?, form.format_of(file), form.text, columns);
+    let (source, warnings) = found.with_context(unread)?;
     let keys = match source.check() {
         Ok(keys) => keys,
-        Err(wrong) => return Err(source.told(&wrong)).with_context(unread),
+        Err(problem) => return Err(source.to_error(&problem)).with_context(unread),
     };
-    doubts.iter().for_each(|doubt| output::note(doubt));
+    warnings.iter().for_each(|warning| output::note(warning));
     put(&node, place, &source, keys).await?;
     match common.output {
         Output::Json => Ok(output::json(&serde_json::json!({ "put": keys }))?),
@@ -62,18 +62,24 @@ fn open(file: &Path) -> anyhow::Result<Box<dyn Read>> {
 }
 
 /// Puts all entries, batch by batch.
-async fn put(node: &Connected, place: &Place, source: &Source, keys: usize) -> anyhow::Result<()> {
+async fn put(
+    node: &Connected,
+    place: &MapArgs,
+    source: &Source,
+    keys: usize,
+) -> anyhow::Result<()> {
     let bar = bar(source.text().size()?);
-    let mut entries = source.entries().map_err(|wrong| source.told(&wrong))?;
+    let mut entries = source.entries().map_err(|problem| source.to_error(&problem))?;
     let mut done = 0;
     loop {
         let (mut batch, mut bytes) = (MapBatch::default(), 0);
         while batch.put.len() < BATCH && bytes < BATCH_BYTES {
             let Some(entry) = entries.next() else { break };
-            let (at, MapEntry { key, value }) = entry.map_err(|wrong| source.told(&wrong))?;
+            let (at, MapEntry { key, value }) =
+                entry.map_err(|problem| source.to_error(&problem))?;
             bar.set_position(at);
             bytes += key.len() + value.to_string().len();
-            // Of several values of a key the last counts, as if they were put one by one.
+            // The last value of a key wins, as if the entries were written one by one.
             batch.put.insert(key, value);
         }
         if batch.put.is_empty() {
@@ -90,7 +96,7 @@ async fn put(node: &Connected, place: &Place, source: &Source, keys: usize) -> a
     }
 }
 
-/// A bar on a terminal, and nothing elsewhere.
+/// Returns a progress bar, which is hidden unless stderr is a terminal.
 fn bar(size: u64) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -101,17 +107,17 @@ fn bar(size: u64) -> ProgressBar {
     ProgressBar::new(size).with_style(style)
 }
 
-type Entries<'a> = Box<dyn Iterator<Item = Result<(u64, MapEntry), Wrong>> + 'a>;
+type Entries<'a> = Box<dyn Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + 'a>;
 
-/// What a file holds.
+/// An input file, by format.
 enum Source {
     Lines(Text),
     Table(Table),
 }
 
 impl Source {
-    /// Finds out what a file holds, unless its format is known, and what is doubtful about it.
-    fn find(
+    /// Reads a file, detecting its format unless one is given. Also returns any warnings.
+    fn detect(
         from: impl Read,
         format: Option<Format>,
         is_text: bool,
@@ -121,8 +127,8 @@ impl Source {
         if format == Some(Format::Jsonl) || (format.is_none() && is_json(&text)?) {
             return Ok((Self::Lines(text), Vec::new()));
         }
-        let (table, doubts) = Table::find(text, columns, is_text)?;
-        Ok((Self::Table(table), doubts))
+        let (table, warnings) = Table::find(text, columns, is_text)?;
+        Ok((Self::Table(table), warnings))
     }
 
     const fn text(&self) -> &Text {
@@ -132,45 +138,45 @@ impl Source {
         }
     }
 
-    fn told(&self, wrong: &Wrong) -> anyhow::Error {
-        self.text().tell(wrong).map_or_else(Into::into, |told| anyhow!(told))
+    fn to_error(&self, problem: &Diagnostic) -> anyhow::Error {
+        self.text().render(problem).map_or_else(Into::into, |message| anyhow!(message))
     }
 
-    /// What there is from the begin, with where it is.
-    fn entries(&self) -> Result<Entries<'_>, Wrong> {
+    /// Iterates over all entries from the start, with their byte offsets.
+    fn entries(&self) -> Result<Entries<'_>, Diagnostic> {
         Ok(match self {
             Self::Lines(text) => Box::new(lines(text)?),
             Self::Table(table) => Box::new(table.entries()?),
         })
     }
 
-    /// Looks at all entries before any is put, and counts the keys.
-    fn check(&self) -> Result<usize, Wrong> {
+    /// Validates all entries before any is written, and returns the number of keys.
+    fn check(&self) -> Result<usize, Diagnostic> {
         let mut keys = BTreeMap::new();
         for entry in self.entries()? {
             let (at, MapEntry { key, value }) = entry?;
             if key.len() > MAX_KEY {
                 let why = format!("a key has at most {MAX_KEY} bytes, not {}", key.len());
-                return Err(Wrong::new(at, why));
+                return Err(Diagnostic::new(at, why));
             }
             let json = value.to_string();
-            // No value is shorter in JSON than a third of what is stored of it.
-            if json.len() > MAX_VALUE / 3 && stored(&value) > MAX_VALUE {
-                return Err(Wrong::new(at, format!("a value has at most {MAX_VALUE} bytes")));
+            // A value's JSON is never shorter than a third of its stored size.
+            if json.len() > MAX_VALUE / 3 && stored_size(&value) > MAX_VALUE {
+                return Err(Diagnostic::new(at, format!("a value has at most {MAX_VALUE} bytes")));
             }
             let before = keys.insert(hash(&key), hash(&json));
-            // Lines may tell how a map has changed; a table that says two things is a mistake.
+            // JSON lines may be a change log, but conflicting rows in a table are a mistake.
             let is_table = matches!(self, Self::Table(_));
             if is_table && before.is_some_and(|before| before != hash(&json)) {
                 let why = format!("{key:?} is there before, with another value: leave one");
-                return Err(Wrong::new(at, why));
+                return Err(Diagnostic::new(at, why));
             }
         }
         Ok(keys.len())
     }
 }
 
-fn stored(value: &Value) -> usize {
+fn stored_size(value: &Value) -> usize {
     let mut bytes = Vec::new();
     ciborium::into_writer(value, &mut bytes).map_or(usize::MAX, |()| bytes.len())
 }
@@ -181,9 +187,9 @@ fn hash(text: &str) -> u64 {
     hasher.finish()
 }
 
-/// Whether a text begins as JSON lines do, or is empty.
+/// Whether a text starts like JSON lines, or is empty.
 fn is_json(text: &Text) -> io::Result<bool> {
-    for byte in text.begin()?.bytes() {
+    for byte in text.reader()?.bytes() {
         match byte? {
             byte if byte.is_ascii_whitespace() => {}
             byte => return Ok(byte == b'{'),
@@ -192,33 +198,35 @@ fn is_json(text: &Text) -> io::Result<bool> {
     Ok(true)
 }
 
-fn lines(text: &Text) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Wrong>> + '_, Wrong> {
-    let wrong = |error: io::Error| Wrong::new(0, error.to_string());
-    let (mut from, mut next) = (text.begin().map_err(wrong)?, 0);
+fn lines(
+    text: &Text,
+) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + '_, Diagnostic> {
+    let problem = |error: io::Error| Diagnostic::new(0, error.to_string());
+    let (mut from, mut next) = (text.reader().map_err(problem)?, 0);
     Ok(std::iter::from_fn(move || {
         loop {
             let (mut line, at) = (String::new(), next);
             match from.read_line(&mut line) {
                 Ok(0) => return None,
                 Ok(length) => next += length as u64,
-                Err(error) => return Some(Err(wrong(error))),
+                Err(error) => return Some(Err(problem(error))),
             }
             if !line.trim().is_empty() {
-                let entry = exact::read(line.as_bytes()).map(|entry| (at, entry));
+                let entry = exact_json::read(line.as_bytes()).map(|entry| (at, entry));
                 return Some(entry.map_err(|error| {
                     let why = error.to_string().replace(" at line 1 column ", " at column ");
                     let why = format!("that is no {{\"key\": \"...\", \"value\": ...}}: {why}");
-                    Wrong::new(at, why)
+                    Diagnostic::new(at, why)
                 }));
             }
         }
     }))
 }
 
-pub(super) async fn export(common: &Common, exported: &Exported) -> anyhow::Result<()> {
-    let Exported { place, file, table } = exported;
+pub(super) async fn export(common: &Common, args: &ExportArgs) -> anyhow::Result<()> {
+    let ExportArgs { place, file, table } = args;
     let node = Connected::new(common, &place.remote)?;
-    let format = table.known(file).unwrap_or(Format::Jsonl);
+    let format = table.format_of(file).unwrap_or(Format::Jsonl);
     if file == Path::new("-") {
         return write(&node, place, Box::new(io::stdout()), format, *table).await.map(drop);
     }
@@ -226,30 +234,29 @@ pub(super) async fn export(common: &Common, exported: &Exported) -> anyhow::Resu
     if fs::symlink_metadata(file).is_ok() {
         bail!(there());
     }
-    // It gets its name when it is whole.
-    let beside =
-        tempfile::Builder::new().make_in(files::parent(file), |path| File::create_new(path));
-    let beside = beside.with_context(there)?;
-    let out = Box::new(BufWriter::new(beside.reopen()?));
+    // Write to a temporary file, and rename it once it is complete.
+    let temp = tempfile::Builder::new().make_in(files::parent(file), |path| File::create_new(path));
+    let temp = temp.with_context(there)?;
+    let out = Box::new(BufWriter::new(temp.reopen()?));
     let done = write(&node, place, out, format, *table).await?;
-    keep(beside, file).with_context(there)?;
+    persist(temp, file).with_context(there)?;
     output::note(&format!("{done} keys written to {}", file.display()));
     Ok(())
 }
 
-fn keep(beside: NamedTempFile, name: &Path) -> io::Result<()> {
-    beside.as_file().sync_all()?;
-    beside.persist_noclobber(name)?;
+fn persist(temp: NamedTempFile, name: &Path) -> io::Result<()> {
+    temp.as_file().sync_all()?;
+    temp.persist_noclobber(name)?;
     files::sync_dir(files::parent(name))
 }
 
-/// Writes a whole map, and counts its keys.
+/// Writes a whole map and returns the number of keys.
 async fn write(
     node: &Connected,
-    place: &Place,
+    place: &MapArgs,
     out: Box<dyn Write + Send>,
     format: Format,
-    form: Form,
+    form: FormatArgs,
 ) -> anyhow::Result<usize> {
     let mut sink = Sink::new(out, format, form)?;
     let (mut after, mut done, mut unreadable) = (None::<String>, 0, 0);
@@ -264,22 +271,22 @@ async fn write(
         }
     }
     sink.finish()?;
-    warn_of(unreadable);
+    warn_unreadable(unreadable);
     Ok(done)
 }
 
-/// A file that is written.
+/// An output file, by format.
 enum Sink {
     Jsonl(Box<dyn Write + Send>),
-    Csv(Sheet, Form),
+    Csv(CsvWriter, FormatArgs),
 }
 
 impl Sink {
-    fn new(out: Box<dyn Write + Send>, format: Format, form: Form) -> anyhow::Result<Self> {
+    fn new(out: Box<dyn Write + Send>, format: Format, form: FormatArgs) -> anyhow::Result<Self> {
         if format == Format::Jsonl {
             return Ok(Self::Jsonl(out));
         }
-        Ok(Self::Csv(Sheet::new(out, &["key", "value"])?, form))
+        Ok(Self::Csv(CsvWriter::new(out, &["key", "value"])?, form))
     }
 
     fn write(&mut self, entry: &MapEntry) -> anyhow::Result<()> {
@@ -288,13 +295,13 @@ impl Sink {
             Self::Csv(out, form) => {
                 let value = match (&entry.value, form.text) {
                     (Value::String(text), true) if text.is_empty() => String::new(),
-                    (Value::String(text), true) => guarded(text),
+                    (Value::String(text), true) => escape(text),
                     (_, true) => {
                         bail!("the value of {:?} is no text: leave --text out", entry.key)
                     }
                     (value, false) => value.to_string(),
                 };
-                Ok(out.write([guarded(&entry.key), value])?)
+                Ok(out.write([escape(&entry.key), value])?)
             }
         }
     }

@@ -1,7 +1,7 @@
-//! Tables as spreadsheets and people save them.
+//! Parsing of CSV tables, as saved by spreadsheets or written by hand.
 //!
-//! Nobody has to say what stands between the cells, nor where the header is: it is the first row
-//! that has the columns which are asked for, whatever is above it.
+//! The separator and the header are detected automatically. The header is the first row that has
+//! the requested columns, regardless of the rows above it.
 
 use std::io::{self, Read as _};
 
@@ -11,52 +11,52 @@ use serde_json::{Map, Value};
 
 use super::{
     column::{Column, Kind},
-    text::{Text, Wrong},
+    text::{Diagnostic, Text},
 };
 use crate::{
     api::MapEntry,
     cli::{Columns, Decimal},
-    commands::sheet::needs_guard,
+    commands::csv_writer::needs_escape,
     output,
 };
 
-/// How many rows may be above the header, and the header.
-const ABOVE: usize = 20;
-/// What may stand between cells.
+/// The number of leading rows that are searched for the header.
+const HEADER_SEARCH_ROWS: usize = 20;
+/// The candidate cell separators.
 const SEPARATORS: [u8; 4] = *b",;\t|";
-/// What people call the last row that adds up the others.
+/// Common labels of a final totals row.
 const TOTALS: [&str; 8] =
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "totale"];
 
-/// A table, and what is to be taken of it.
+/// A table, with the columns to import and their types.
 #[derive(Debug)]
 pub(super) struct Table {
     text: Text,
     header: Header,
-    /// What the cells of each column are.
+    /// The type of each column.
     kinds: Vec<Kind>,
     is_text: bool,
 }
 
-/// Where a header is, and what it says.
+/// The position and contents of a table's header.
 #[derive(Debug)]
 struct Header {
     at: u64,
     separator: u8,
     names: Vec<String>,
     key: usize,
-    /// The column that is the value, if not the row is.
+    /// The value column; `None` if the value is the whole row.
     value: Option<usize>,
     /// Whether the columns are those that `map export` writes.
     is_exported: bool,
-    /// Whether something is above it that is left out.
+    /// Whether rows above the header are skipped.
     has_title: bool,
 }
 
-type Row = Result<(u64, StringRecord), Wrong>;
+type Row = Result<(u64, StringRecord), Diagnostic>;
 
 impl Table {
-    /// Finds the table in a text, and what its columns are. Says what is doubtful about it.
+    /// Locates the table in a text and infers its column types. Also returns any warnings.
     pub(super) fn find(
         text: Text,
         columns: &Columns,
@@ -65,104 +65,106 @@ impl Table {
         let header = Header::find(&text, columns)?;
         let kinds = vec![Kind::Text; header.names.len()];
         let mut table = Self { text, header, kinds, is_text };
-        let doubts = match table.look(columns.decimal) {
-            Ok(doubts) => doubts,
-            Err(wrong) => bail!(table.text.tell(&wrong)?),
+        let warnings = match table.infer_kinds(columns.decimal) {
+            Ok(warnings) => warnings,
+            Err(problem) => bail!(table.text.render(&problem)?),
         };
-        let doubts = doubts.iter().map(|doubt| table.text.tell(doubt)).collect::<Result<_, _>>()?;
-        Ok((table, doubts))
+        let warnings =
+            warnings.iter().map(|warning| table.text.render(warning)).collect::<Result<_, _>>()?;
+        Ok((table, warnings))
     }
 
     pub(super) const fn text(&self) -> &Text {
         &self.text
     }
 
-    /// Looks at all cells, to know what each column is.
-    fn look(&mut self, given: Option<Decimal>) -> Result<Vec<Wrong>, Wrong> {
-        let (mut columns, mut doubts, mut last) = (Vec::new(), Vec::new(), None);
+    /// Scans all cells to infer each column's type, and returns any warnings.
+    fn infer_kinds(&mut self, given: Option<Decimal>) -> Result<Vec<Diagnostic>, Diagnostic> {
+        let (mut columns, mut warnings, mut last) = (Vec::new(), Vec::new(), None);
         columns.resize_with(self.header.names.len(), Column::default);
         if self.header.has_title {
             let why = "the header is here, and what is above it is left out";
-            doubts.push(Wrong::new(self.header.at, why));
+            warnings.push(Diagnostic::new(self.header.at, why));
         }
         check_quotes(&self.text, &self.header)?;
         let mut padded = None;
         for row in self.rows()? {
             let (at, row) = row?;
             let key = &row[self.header.key];
-            if key != key.trim() && self.header.unguarded(key).is_none() {
+            if key != key.trim() && self.header.unescape(key).is_none() {
                 padded.get_or_insert(at);
             }
             last = Some((at, key.trim().to_owned()));
             for (column, cell) in columns.iter_mut().zip(&row) {
-                column.see(at, cell);
+                column.observe(at, cell);
             }
         }
-        doubts.extend(padded.map(|at| Wrong::new(at, "blanks around keys are left out")));
+        warnings.extend(padded.map(|at| Diagnostic::new(at, "blanks around keys are left out")));
         let is_total = |(_, key): &(u64, String)| TOTALS.contains(&&*key.to_lowercase());
         if let Some((at, key)) = last.filter(is_total) {
             let why = format!("{key:?} is put as a key: is it the sum of others?");
-            doubts.push(Wrong::new(at, why));
+            warnings.push(Diagnostic::new(at, why));
         }
         if self.is_text {
-            return Ok(doubts);
+            return Ok(warnings);
         }
-        // A key is text, so it proves nothing.
-        let others = columns.iter().enumerate().filter(|(place, _)| *place != self.header.key);
-        let proved: Vec<Decimal> = others.filter_map(|(_, column)| column.proves()).collect();
+        // Keys are text, so they are no evidence for the decimal separator.
+        let others = columns.iter().enumerate().filter(|(index, _)| *index != self.header.key);
+        let proved: Vec<Decimal> =
+            others.filter_map(|(_, column)| column.inferred_decimal()).collect();
         let proved = proved.first().copied().filter(|one| proved.iter().all(|it| it == one));
-        for (place, column) in columns.iter().enumerate() {
-            if self.header.value.is_some_and(|value| value != place) {
+        for (index, column) in columns.iter().enumerate() {
+            if self.header.value.is_some_and(|value| value != index) {
                 continue;
             }
-            // A comma between cells leaves the point to numbers.
+            // If commas separate the cells, assume a decimal point.
             let usual =
                 (self.header.separator == b',' && column.is_json()).then_some(Decimal::Point);
-            self.kinds[place] = column.kind(given.or(proved).or(usual))?;
-            doubts.extend(column.doubt(self.kinds[place]));
+            self.kinds[index] = column.kind(given.or(proved).or(usual))?;
+            warnings.extend(column.warning(self.kinds[index]));
         }
-        Ok(doubts)
+        Ok(warnings)
     }
 
-    /// The rows below the header that have anything in them, each as long as the header.
-    fn rows(&self) -> Result<impl Iterator<Item = Row> + '_, Wrong> {
+    /// Iterates over the non-empty rows below the header, each resized to the header's length.
+    fn rows(&self) -> Result<impl Iterator<Item = Row> + '_, Diagnostic> {
         let header = &self.header;
         let rows = rows(&self.text, header.separator)?;
         let rows = rows.skip_while(|row| matches!(row, Ok((at, _)) if *at <= header.at));
         Ok(rows.map(|row| row.and_then(|(at, row)| header.fit(at, row))))
     }
 
-    /// What the table says, and where.
+    /// Iterates over the table's entries, with their byte offsets.
     pub(super) fn entries(
         &self,
-    ) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Wrong>> + '_, Wrong> {
+    ) -> Result<impl Iterator<Item = Result<(u64, MapEntry), Diagnostic>> + '_, Diagnostic> {
         Ok(self.rows()?.map(|row| {
             let (at, row) = row?;
             Ok((at, self.entry(at, &row)?))
         }))
     }
 
-    fn entry(&self, at: u64, row: &StringRecord) -> Result<MapEntry, Wrong> {
+    fn entry(&self, at: u64, row: &StringRecord) -> Result<MapEntry, Diagnostic> {
         let header = &self.header;
-        let key = match (header.unguarded(&row[header.key]), row[header.key].trim()) {
+        let key = match (header.unescape(&row[header.key]), row[header.key].trim()) {
             (Some(key), _) => key,
             (None, "") => {
                 let why = "there is no key; if it is meant to be the empty text, write ' for it";
-                return Err(Wrong::new(at, why));
+                return Err(Diagnostic::new(at, why));
             }
             (None, key) => key,
         };
         let value = match header.value {
-            Some(place) if !self.is_text && row[place].trim().is_empty() => {
+            Some(index) if !self.is_text && row[index].trim().is_empty() => {
                 let why = format!("{key:?} has no value: write null, or say --text for empty text");
-                return Err(Wrong::new(at, why));
+                return Err(Diagnostic::new(at, why));
             }
-            Some(place) => self.read(at, place, &row[place])?,
+            Some(index) => self.read(at, index, &row[index])?,
             None => {
                 let mut value = Map::new();
-                for (place, name) in header.names.iter().enumerate() {
+                for (index, name) in header.names.iter().enumerate() {
                     if !name.is_empty() {
-                        value.insert(name.clone(), self.read(at, place, &row[place])?);
+                        value.insert(name.clone(), self.read(at, index, &row[index])?);
                     }
                 }
                 Value::Object(value)
@@ -171,9 +173,9 @@ impl Table {
         Ok(MapEntry { key: key.to_owned(), value })
     }
 
-    fn read(&self, at: u64, place: usize, cell: &str) -> Result<Value, Wrong> {
-        let kind = self.kinds[place];
-        let cell = match self.header.unguarded(cell) {
+    fn read(&self, at: u64, index: usize, cell: &str) -> Result<Value, Diagnostic> {
+        let kind = self.kinds[index];
+        let cell = match self.header.unescape(cell) {
             Some(text) if kind == Kind::Text => text,
             _ if self.is_text => cell,
             _ => cell.trim(),
@@ -182,7 +184,9 @@ impl Table {
             return Ok(Value::Null);
         }
         let value = kind.read(cell);
-        value.ok_or_else(|| Wrong::new(at, format!("{cell:?} isn't as the others of its column")))
+        value.ok_or_else(|| {
+            Diagnostic::new(at, format!("{cell:?} isn't as the others of its column"))
+        })
     }
 }
 
@@ -191,15 +195,17 @@ impl Header {
         let (mut found, mut widest) = (None::<Self>, StringRecord::new());
         let separators = separators(text)?;
         for &separator in &separators {
-            let rows = rows(text, separator).map_err(|wrong| said(text, &wrong))?.take(ABOVE);
+            let rows = rows(text, separator)
+                .map_err(|problem| to_error(text, &problem))?
+                .take(HEADER_SEARCH_ROWS);
             for (above, row) in rows.enumerate() {
                 let Ok((at, row)) = row else { break };
-                let header =
-                    Self::of(at, separator, &row, columns).map_err(|it| said(text, &it))?;
-                // A line that names the separator is no title.
+                let header = Self::from_row(at, separator, &row, columns)
+                    .map_err(|it| to_error(text, &it))?;
+                // A `sep=` line doesn't count as a title.
                 let has_title = above > usize::from(separators.len() == 1);
                 let header = header.map(|header| Self { has_title, ..header });
-                // A wrong separator may leave a column whole, but it finds fewer.
+                // A wrong separator may still match a column, but yields fewer columns.
                 let best = found.as_ref().map_or(0, |found| found.names.len());
                 if let Some(header) = header {
                     found = if header.names.len() > best { Some(header) } else { found };
@@ -211,39 +217,42 @@ impl Header {
         found.ok_or_else(|| missing(&widest, columns))
     }
 
-    /// The header that a row is, if it has the columns.
-    fn of(
+    /// Parses a row as the header, if it has the requested columns.
+    fn from_row(
         at: u64,
         separator: u8,
         row: &StringRecord,
         columns: &Columns,
-    ) -> Result<Option<Self>, Wrong> {
+    ) -> Result<Option<Self>, Diagnostic> {
         let wanted = (columns.key_column.as_deref(), columns.value_column.as_deref());
         let is_exported = wanted == (None, None);
-        let Some(key) = place(at, row, wanted.0.unwrap_or("key"))? else { return Ok(None) };
+        let Some(key) = column_index(at, row, wanted.0.unwrap_or("key"))? else { return Ok(None) };
         let value = match wanted {
             (Some(_), None) => None,
-            (_, value) => match place(at, row, value.unwrap_or("value"))? {
+            (_, value) => match column_index(at, row, value.unwrap_or("value"))? {
                 Some(value) => Some(value),
                 None => return Ok(None),
             },
         };
         let names: Vec<String> = row.iter().map(|name| name.trim().to_owned()).collect();
-        let twice = names.iter().enumerate().find(|(place, name)| {
-            value.is_none() && !name.is_empty() && names[..*place].contains(name)
+        let twice = names.iter().enumerate().find(|(index, name)| {
+            value.is_none() && !name.is_empty() && names[..*index].contains(name)
         });
         if let Some((_, name)) = twice {
-            return Err(Wrong::new(at, format!("two columns are called {name:?}: rename one")));
+            return Err(Diagnostic::new(
+                at,
+                format!("two columns are called {name:?}: rename one"),
+            ));
         }
         Ok(Some(Self { at, separator, names, key, value, is_exported, has_title: false }))
     }
 
-    /// The text of a cell that `map export` has [guarded](crate::commands::sheet::guarded).
-    fn unguarded<'a>(&self, cell: &'a str) -> Option<&'a str> {
-        cell.strip_prefix('\'').filter(|text| self.is_exported && needs_guard(text))
+    /// Unescapes a cell that `map export` has [escaped](crate::commands::csv_writer::escape).
+    fn unescape<'a>(&self, cell: &'a str) -> Option<&'a str> {
+        cell.strip_prefix('\'').filter(|text| self.is_exported && needs_escape(text))
     }
 
-    /// A row as long as the header, unless it lacks something or has more than there are names for.
+    /// Resizes a row to the header's length. Fails if cells are missing or have no named column.
     fn fit(&self, at: u64, mut row: StringRecord) -> Row {
         let named = self.names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         if row.len() < named {
@@ -252,22 +261,22 @@ impl Header {
                  separators too",
                 row.len()
             );
-            return Err(Wrong::new(at, why));
+            return Err(Diagnostic::new(at, why));
         }
-        let is_nameless = |place: usize| match self.names.get(place) {
+        let is_nameless = |index: usize| match self.names.get(index) {
             Some(name) => name.is_empty() && self.value.is_none(),
             None => true,
         };
         let more = row
             .iter()
             .enumerate()
-            .find(|(place, cell)| !cell.trim().is_empty() && is_nameless(*place));
+            .find(|(index, cell)| !cell.trim().is_empty() && is_nameless(*index));
         if let Some((_, cell)) = more {
             let why = format!(
                 "{cell:?} is in no column of the header; a cell with {:?} in it needs quotes",
                 char::from(self.separator)
             );
-            return Err(Wrong::new(at, why));
+            return Err(Diagnostic::new(at, why));
         }
         row.truncate(self.names.len());
         while row.len() < self.names.len() {
@@ -277,37 +286,37 @@ impl Header {
     }
 }
 
-/// Where a column is. Its name may be written in another case, if that leaves no doubt.
-fn place(at: u64, row: &StringRecord, wanted: &str) -> Result<Option<usize>, Wrong> {
+/// Returns a column's index. Falls back to a case-insensitive match if that is unambiguous.
+fn column_index(at: u64, row: &StringRecord, wanted: &str) -> Result<Option<usize>, Diagnostic> {
     let wanted = wanted.trim();
     let all = |is: &dyn Fn(&str) -> bool| -> Vec<usize> {
-        let places = row.iter().enumerate().filter(|(_, name)| is(name.trim()));
-        places.map(|(place, _)| place).collect()
+        let indices = row.iter().enumerate().filter(|(_, name)| is(name.trim()));
+        indices.map(|(index, _)| index).collect()
     };
     let exact = all(&|name| name == wanted);
-    let places = match exact.is_empty() {
+    let indices = match exact.is_empty() {
         true => all(&|name| name.to_lowercase() == wanted.to_lowercase()),
         false => exact,
     };
-    match places[..] {
+    match indices[..] {
         [] => Ok(None),
-        [place] => Ok(Some(place)),
-        _ => Err(Wrong::new(at, format!("two columns are called {wanted:?}: rename one"))),
+        [index] => Ok(Some(index)),
+        _ => Err(Diagnostic::new(at, format!("two columns are called {wanted:?}: rename one"))),
     }
 }
 
-/// Says which columns there are, and what to type.
+/// Returns an error that lists the available columns and suggests flags.
 fn missing(widest: &StringRecord, columns: &Columns) -> anyhow::Error {
     let names: Vec<&str> = widest.iter().map(str::trim).filter(|name| !name.is_empty()).collect();
     let Some(first) = names.first() else { return anyhow!("the table is empty") };
-    let listed = output::plain(&names.join(", "));
+    let listed = output::sanitize(&names.join(", "));
     if columns.key_column.is_some() || columns.value_column.is_some() {
         let wanted = [columns.key_column.as_deref(), columns.value_column.as_deref()];
         let wanted: Vec<&str> = wanted.into_iter().flatten().collect();
         return anyhow!("there is no column {}; there are: {listed}", wanted.join(" or "));
     }
     let first = match first.contains(|c: char| !c.is_alphanumeric() && !"_-.".contains(c)) {
-        true => format!("'{}'", output::plain(first)),
+        true => format!("'{}'", output::sanitize(first)),
         false => (*first).to_owned(),
     };
     anyhow!(
@@ -317,24 +326,24 @@ fn missing(widest: &StringRecord, columns: &Columns) -> anyhow::Error {
     )
 }
 
-/// What may stand between the cells of a text. Some spreadsheets write it into the first line.
+/// Returns the candidate separators. Some spreadsheets declare theirs in the first line.
 fn separators(text: &Text) -> io::Result<Vec<u8>> {
-    let mut begin = Vec::new();
-    text.begin()?.take(6).read_to_end(&mut begin)?;
-    let begin = begin.strip_prefix(b"\"").unwrap_or(&begin);
-    let named = begin.split_at_checked(4).filter(|(sep, _)| sep.eq_ignore_ascii_case(b"sep="));
+    let mut start = Vec::new();
+    text.reader()?.take(6).read_to_end(&mut start)?;
+    let start = start.strip_prefix(b"\"").unwrap_or(&start);
+    let named = start.split_at_checked(4).filter(|(sep, _)| sep.eq_ignore_ascii_case(b"sep="));
     let named =
         named.and_then(|(_, rest)| rest.first()).filter(|it| matches!(it, b'\t' | b' '..=b'~'));
     Ok(named.map_or(SEPARATORS.to_vec(), |separator| vec![*separator]))
 }
 
-/// The rows of a text that have anything in them, and where they begin.
-fn rows(text: &Text, separator: u8) -> Result<impl Iterator<Item = Row> + '_, Wrong> {
-    let from = text.begin().map_err(|error| Wrong::new(0, error.to_string()))?;
+/// Iterates over the non-empty rows of a text, with their byte offsets.
+fn rows(text: &Text, separator: u8) -> Result<impl Iterator<Item = Row> + '_, Diagnostic> {
+    let from = text.reader().map_err(|error| Diagnostic::new(0, error.to_string()))?;
     let mut reader = csv::ReaderBuilder::new();
     let reader = reader.has_headers(false).flexible(true).delimiter(separator).from_reader(from);
     let rows = reader.into_records().map(|row| {
-        let row = row.map_err(|error| Wrong::new(0, error.to_string()))?;
+        let row = row.map_err(|error| Diagnostic::new(0, error.to_string()))?;
         Ok((row.position().map_or(0, csv::Position::byte), row))
     });
     Ok(rows.filter(|row| match row {
@@ -343,44 +352,46 @@ fn rows(text: &Text, separator: u8) -> Result<impl Iterator<Item = Row> + '_, Wr
     }))
 }
 
-/// Checks that quotes are around whole cells. The reader of CSV takes them as they come, and would
-/// change a text in which a quote is written as `\"`, or swallow the rows behind one that is open.
-fn check_quotes(text: &Text, header: &Header) -> Result<(), Wrong> {
+/// Checks that quotes enclose whole cells. The CSV reader is lenient: it would corrupt text that
+/// escapes a quote as `\"`, and swallow the rows after an unclosed quote.
+fn check_quotes(text: &Text, header: &Header) -> Result<(), Diagnostic> {
     enum Cell {
-        Begins,
+        Start,
         Plain,
         Quoted,
         Closed,
     }
-    let unread = |error: io::Error| Wrong::new(header.at, error.to_string());
-    let (mut cell, mut begin) = (Cell::Begins, header.at);
-    let bytes = (0..).zip(text.begin().map_err(unread)?.bytes());
+    let unread = |error: io::Error| Diagnostic::new(header.at, error.to_string());
+    let (mut cell, mut start) = (Cell::Start, header.at);
+    let bytes = (0..).zip(text.reader().map_err(unread)?.bytes());
     for (at, byte) in bytes.skip_while(|(at, _)| *at < header.at) {
         let byte = byte.map_err(unread)?;
         let is_end = byte == header.separator || matches!(byte, b'\r' | b'\n');
         cell = match cell {
-            Cell::Begins if byte == b'"' => {
-                begin = at;
+            Cell::Start if byte == b'"' => {
+                start = at;
                 Cell::Quoted
             }
             Cell::Quoted if byte == b'"' => Cell::Closed,
             Cell::Closed if byte == b'"' => Cell::Quoted,
             Cell::Quoted => Cell::Quoted,
-            Cell::Begins | Cell::Plain | Cell::Closed if is_end => Cell::Begins,
-            Cell::Begins | Cell::Plain => Cell::Plain,
+            Cell::Start | Cell::Plain | Cell::Closed if is_end => Cell::Start,
+            Cell::Start | Cell::Plain => Cell::Plain,
             Cell::Closed => {
                 let why =
                     "something is behind a cell's quotes; within them a quote is written \"\"";
-                return Err(Wrong::new(begin, why));
+                return Err(Diagnostic::new(start, why));
             }
         };
     }
     match cell {
-        Cell::Quoted => Err(Wrong::new(begin, "a cell begins with a quote that is never closed")),
+        Cell::Quoted => {
+            Err(Diagnostic::new(start, "a cell begins with a quote that is never closed"))
+        }
         _ => Ok(()),
     }
 }
 
-fn said(text: &Text, wrong: &Wrong) -> anyhow::Error {
-    text.tell(wrong).map_or_else(Into::into, |said| anyhow!(said))
+fn to_error(text: &Text, problem: &Diagnostic) -> anyhow::Error {
+    text.render(problem).map_or_else(Into::into, |message| anyhow!(message))
 }

@@ -1,4 +1,4 @@
-//! The text of a file, whichever program has saved it.
+//! Decoding of text files, whichever program saved them.
 
 use std::{
     fs::File,
@@ -10,48 +10,48 @@ use anyhow::{Context as _, bail};
 
 use crate::{cli::Encoding, output};
 
-/// Bytes that are read at once.
+/// The number of bytes per read.
 const CHUNK: u64 = 64 << 10;
 
-/// What is wrong, or doubtful, and where in a text: at or behind this byte.
+/// An error or warning about a text, at or after the byte offset `at`.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct Diagnostic {
     at: u64,
     why: String,
 }
 
-impl Wrong {
+impl Diagnostic {
     pub(super) fn new(at: u64, why: impl Into<String>) -> Self {
         Self { at, why: why.into() }
     }
 }
 
-/// A copy of a text, in UTF-8 and without a byte-order mark. It is read several times, and all of
-/// it is looked at before any of it counts, so that it mustn't change meanwhile.
+/// A temporary copy of a text, in UTF-8 without a byte-order mark. The text is read several times
+/// and fully validated before the import, so it must not change in between.
 #[derive(Debug)]
 pub(super) struct Text(File);
 
 impl Text {
-    /// Copies a text, in the encoding that it says it has, or this one.
+    /// Copies a text, decoding it with the detected encoding or else the `given` one.
     pub(super) fn copy(mut from: impl Read, given: Option<Encoding>) -> anyhow::Result<Self> {
         let file = tempfile::tempfile().context("there must be room for a copy of it")?;
         let mut to = BufWriter::new(&file);
-        let (mut bytes, mut line, mut form, mut has_only_cr) = (Vec::new(), 1, None, false);
+        let (mut bytes, mut line, mut charset, mut has_only_cr) = (Vec::new(), 1, None, false);
         loop {
             let is_last = from.by_ref().take(CHUNK).read_to_end(&mut bytes)? == 0;
-            let form = match form {
-                Some(form) => form,
-                None => *form.insert(Form::of(&mut bytes, given)?),
+            let charset = match charset {
+                Some(charset) => charset,
+                None => *charset.insert(Charset::detect(&mut bytes, given)?),
             };
             let mut text = String::new();
-            let Some(used) = form.read(&bytes, is_last, &mut text) else {
+            let Some(used) = charset.decode(&bytes, is_last, &mut text) else {
                 let line = line + newlines(text.as_bytes());
-                if let Form::Utf16 { .. } = form {
+                if let Charset::Utf16 { .. } = charset {
                     bail!("behind line {line} something is no UTF-16: is the file whole?");
                 }
                 bail!(no_utf8(&bytes, line, text.len()));
             };
-            // Old programs of the Mac end lines so; in others it is a part of a line's end.
+            // Old Mac programs end lines with a lone CR; elsewhere CR is part of CRLF.
             has_only_cr |= line == 1 && text.contains('\r') && !text.contains('\n');
             if has_only_cr {
                 text = text.replace('\r', "\n");
@@ -72,21 +72,21 @@ impl Text {
         Ok(self.0.metadata()?.len())
     }
 
-    /// The text from its begin. Only one reader at a time gets all of it.
-    pub(super) fn begin(&self) -> io::Result<BufReader<&File>> {
+    /// Returns a reader from the start. Readers share the file position, so use one at a time.
+    pub(super) fn reader(&self) -> io::Result<BufReader<&File>> {
         (&self.0).rewind()?;
         Ok(BufReader::new(&self.0))
     }
 
-    /// Says what is wrong, and in which line.
-    pub(super) fn tell(&self, Wrong { at, why }: &Wrong) -> io::Result<String> {
-        Ok(format!("line {}: {}", self.line(*at)?, output::plain(why)))
+    /// Formats a diagnostic with its line number.
+    pub(super) fn render(&self, Diagnostic { at, why }: &Diagnostic) -> io::Result<String> {
+        Ok(format!("line {}: {}", self.line(*at)?, output::sanitize(why)))
     }
 
-    /// The number of the line that begins at a byte, or behind the empty lines there.
+    /// Returns the number of the line at a byte offset, skipping any empty lines there.
     fn line(&self, at: u64) -> io::Result<u64> {
         let mut line = 1;
-        for (place, byte) in (0_u64..).zip(self.begin()?.bytes()) {
+        for (place, byte) in (0_u64..).zip(self.reader()?.bytes()) {
             match byte? {
                 b'\n' => line += 1,
                 b'\r' => {}
@@ -102,22 +102,22 @@ fn newlines(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// How characters are written.
+/// A character encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum Charset {
     Utf8,
     Utf16 { is_big: bool },
     Windows1252,
 }
 
-impl Form {
-    /// What a text says by its first bytes, which go if they say nothing else.
-    fn of(bytes: &mut Vec<u8>, given: Option<Encoding>) -> anyhow::Result<Self> {
-        let (form, mark) = match bytes[..] {
+impl Charset {
+    /// Detects the encoding from the first bytes, and strips the byte-order mark, if any.
+    fn detect(bytes: &mut Vec<u8>, given: Option<Encoding>) -> anyhow::Result<Self> {
+        let (charset, mark) = match bytes[..] {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
             [0xff, 0xfe, ..] => (Self::Utf16 { is_big: false }, 2),
             [0xfe, 0xff, ..] => (Self::Utf16 { is_big: true }, 2),
-            // No text of keys and values begins with NUL, and most begin with a letter of ASCII.
+            // Key-value text never starts with NUL, and usually starts with an ASCII letter.
             [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
             [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
@@ -127,12 +127,12 @@ impl Form {
             _ => (Self::Utf8, 0),
         };
         bytes.drain(..mark);
-        Ok(form)
+        Ok(charset)
     }
 
-    /// Adds what the bytes say, and tells how many that takes: the last character may not be whole
-    /// yet. None if they say nothing in this form.
-    fn read(self, bytes: &[u8], is_last: bool, text: &mut String) -> Option<usize> {
+    /// Decodes `bytes` into `text` and returns the number consumed: the last character may be
+    /// incomplete. Returns `None` if the bytes are invalid in this encoding.
+    fn decode(self, bytes: &[u8], is_last: bool, text: &mut String) -> Option<usize> {
         match self {
             Self::Utf8 => {
                 let (used, is_whole) = match from_utf8(bytes) {
@@ -160,7 +160,7 @@ impl Form {
     }
 }
 
-/// A character of Windows-1252, which is Latin-1 but for these.
+/// Decodes a byte of Windows-1252, which equals Latin-1 except for 0x80 to 0x9f.
 fn windows_1252(byte: u8) -> char {
     const OTHERS: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
@@ -173,7 +173,7 @@ fn windows_1252(byte: u8) -> char {
     }
 }
 
-/// Says where a text can't be read, and how it could be.
+/// Returns a message that locates invalid UTF-8 and suggests a fix.
 fn no_utf8(bytes: &[u8], line: u64, at: usize) -> String {
     let (before, after) = bytes.split_at(at.min(bytes.len()));
     let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r' | 0);
@@ -183,7 +183,7 @@ fn no_utf8(bytes: &[u8], line: u64, at: usize) -> String {
     format!(
         "line {line}: that is no UTF-8: save the file as \"CSV UTF-8\", or say --encoding \
          windows-1252 if {} is right there",
-        output::plain(&shown)
+        output::sanitize(&shown)
     )
 }
 
@@ -194,7 +194,7 @@ mod tests {
     fn copied(bytes: &[u8], given: Option<Encoding>) -> Result<String, String> {
         let text = Text::copy(bytes, given).map_err(|error| error.to_string())?;
         let mut found = String::new();
-        text.begin().unwrap().read_to_string(&mut found).unwrap();
+        text.reader().unwrap().read_to_string(&mut found).unwrap();
         Ok(found)
     }
 

@@ -1,4 +1,4 @@
-//! Who is in a closed mesh.
+//! Listing of a closed mesh's members.
 
 use aether_mesh::{PeerId, access::Wall};
 use serde::Serialize;
@@ -21,7 +21,7 @@ struct MemberRow {
     last_seen: Option<u64>,
 }
 
-/// With `--all`.
+/// The JSON output with `--all`.
 #[derive(Serialize)]
 struct All<'a> {
     members: Vec<MemberRow>,
@@ -30,16 +30,16 @@ struct All<'a> {
 
 pub(super) async fn members(common: &Common, remote: &Remote, all: bool) -> anyhow::Result<()> {
     let connected = Connected::new(common, remote)?;
-    let node = connected.explain(Node::ask(&connected.client).await)?;
+    let node = connected.explain(Node::fetch(&connected.client).await)?;
     if node.status.access.is_none() {
         anyhow::bail!(
             "the mesh {} is open: everybody is in it; see `aether peers`",
-            output::plain(&node.status.mesh.name)
+            output::sanitize(&node.status.mesh.name)
         );
     }
-    let mut rows = here(&node);
+    let mut rows = connected_rows(&node);
     if all {
-        rows.extend(away(&node));
+        rows.extend(offline_rows(&node));
     }
     let revoked = &node.roll.revoked;
     if common.output == Output::Json {
@@ -57,7 +57,7 @@ pub(super) async fn members(common: &Common, remote: &Remote, all: bool) -> anyh
             (false, Some(at)) => Wall::from_secs(at).to_string(),
             (false, None) => "-".to_owned(),
         };
-        let (role, agent) = (output::plain(&row.role), output::plain(&row.agent));
+        let (role, agent) = (output::sanitize(&row.role), output::sanitize(&row.agent));
         table.add_row([row.peer, role, until, seen, agent]);
     }
     for one in revoked.iter().filter(|_| all) {
@@ -67,8 +67,8 @@ pub(super) async fn members(common: &Common, remote: &Remote, all: bool) -> anyh
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// The node itself, and whom it is connected to.
-fn here(node: &Node) -> Vec<MemberRow> {
+/// Returns rows for the node itself and its connected members.
+fn connected_rows(node: &Node) -> Vec<MemberRow> {
     let row = |peer: &PeerId, role: &str, expires, agent: &str| MemberRow {
         peer: peer.to_string(),
         role: role.to_owned(),
@@ -87,8 +87,8 @@ fn here(node: &Node) -> Vec<MemberRow> {
     own.chain(peers).collect()
 }
 
-/// Whom it has met, and isn't connected to. What was revoked since is no member.
-fn away(node: &Node) -> impl Iterator<Item = MemberRow> {
+/// Returns rows for previously seen members that are neither connected nor revoked.
+fn offline_rows(node: &Node) -> impl Iterator<Item = MemberRow> {
     let is_here = |id: &PeerId| node.peers.iter().any(|p| p.peer == *id && p.access.is_some());
     let is_revoked = |id: &PeerId| node.roll.revoked.iter().any(|revoked| revoked.id == *id);
     let away = node.roll.members.iter().filter(move |member| {

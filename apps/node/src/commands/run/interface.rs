@@ -1,5 +1,5 @@
-//! What `aether run` does for its interface: sockets, certificates, and the file that tells the
-//! same user's commands how to reach it.
+//! HTTP API setup for `aether run`: the socket, certificates, and the file through which the same
+//! user's commands find the API.
 
 use std::{
     collections::BTreeSet,
@@ -18,17 +18,17 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
+    api_tokens,
     client::ApiFile,
     config::{Settings, TlsFiles},
-    interface,
-    tls::{self, Identity, Shown, TlsFileError},
+    tls::{self, CertResolver, Identity, TlsFileError},
 };
 
-/// How often it is looked whether there is another certificate, or the token of `api.json` is to be
-/// replaced.
-const LOOK: Duration = Duration::from_secs(60);
+/// The interval for checking for a new certificate, and whether the token in `api.json` needs
+/// renewal.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The socket of the interface.
+/// Binds the API's listening socket.
 pub(super) async fn bind(settings: &Settings) -> anyhow::Result<TcpListener> {
     let address = settings.api.listen;
     let listener = TcpListener::bind(address).await.with_context(|| {
@@ -47,40 +47,40 @@ pub(super) async fn bind(settings: &Settings) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Where the interface's certificate comes from.
+/// The source of the API's certificate.
 #[derive(Clone, Debug)]
 enum Source {
-    /// These files, which somebody renews.
+    /// Files that are renewed externally.
     Files { certificate: PathBuf, key: PathBuf },
-    /// The node itself, in its data folder.
-    Own { data: PathBuf, peer: PeerId, names: BTreeSet<String> },
+    /// A certificate that the node generates in its data folder.
+    SelfSigned { data: PathBuf, peer: PeerId, names: BTreeSet<String> },
 }
 
 impl Source {
     fn read(&self, now: Wall) -> Result<Identity, TlsFileError> {
         match self {
             Self::Files { certificate, key } => Identity::read(certificate, key),
-            Self::Own { data, peer, names } => Identity::own(data, peer, names, now),
+            Self::SelfSigned { data, peer, names } => Identity::self_signed(data, peer, names, now),
         }
     }
 }
 
-/// The certificate that the interface shows.
+/// The certificate that the API presents.
 #[derive(Clone, Debug)]
 pub(super) struct Certificate {
     source: Source,
-    shown: Arc<Shown>,
+    current: Arc<CertResolver>,
 }
 
 impl Certificate {
-    /// Shows what has taken its place, if something has; blocks on the disk.
+    /// Reloads the certificate and returns whether it changed. Blocks on disk I/O.
     fn renew(&self, now: Wall) -> anyhow::Result<bool> {
-        Ok(self.shown.replace(self.source.read(now)?)?)
+        Ok(self.current.replace(self.source.read(now)?)?)
     }
 }
 
-/// The interface's TLS, and the certificate that it shows.
-pub(super) fn secure(
+/// Returns the API's TLS acceptor and certificate, if TLS is enabled.
+pub(super) fn setup_tls(
     settings: &Settings,
     files: TlsFiles,
     peer: &PeerId,
@@ -93,26 +93,27 @@ pub(super) fn secure(
         (Some(certificate), Some(key)) => {
             Source::Files { certificate: certificate.clone(), key: key.clone() }
         }
-        _ => Source::Own { data: settings.data.clone(), peer: *peer, names: api.names() },
+        _ => Source::SelfSigned { data: settings.data.clone(), peer: *peer, names: api.names() },
     };
     let identity = match files.identity {
         Some(identity) => identity,
         None => source.read(wall_now()).context("the interface has no certificate")?,
     };
-    let shown = Shown::new(identity).context("the interface can't show its certificate")?;
-    let shown = Arc::new(shown);
-    let server = tls::server_of(shown.clone(), files.clients);
+    let current =
+        CertResolver::new(identity).context("the interface can't show its certificate")?;
+    let current = Arc::new(current);
+    let server = tls::server_with(current.clone(), files.clients);
     let server = server.context("the interface can't speak TLS")?;
-    Ok(Some((TlsAcceptor::from(Arc::new(server)), Certificate { source, shown })))
+    Ok(Some((TlsAcceptor::from(Arc::new(server)), Certificate { source, current })))
 }
 
-/// The URL that this machine reaches the interface at.
+/// Returns the URL at which this machine can reach the API.
 pub(super) fn url(bound: SocketAddr, is_tls: bool) -> String {
     let scheme = if is_tls { "https" } else { "http" };
     format!("{scheme}://{}", reachable(bound))
 }
 
-/// An address that this machine reaches the interface at.
+/// Returns an address at which this machine can reach the API.
 fn reachable(mut bound: SocketAddr) -> SocketAddr {
     if bound.ip().is_unspecified() {
         bound.set_ip(match bound.ip() {
@@ -123,18 +124,18 @@ fn reachable(mut bound: SocketAddr) -> SocketAddr {
     bound
 }
 
-/// `api.json`, while the node runs.
-pub(super) struct Told {
+/// The writer that keeps `api.json` up to date while the node runs.
+pub(super) struct ApiFileWriter {
     file: ApiFile,
     data: PathBuf,
-    /// What signs the token, if the interface asks for one.
+    /// The key that signs the token, if the API requires one.
     key: Option<SecretKey>,
     issued: Wall,
-    /// What the interface shows, if it speaks TLS.
+    /// The API's certificate, if TLS is enabled.
     certificate: Option<Certificate>,
 }
 
-impl Told {
+impl ApiFileWriter {
     /// Writes the file, with a fresh token if a key is given.
     pub(super) fn write(
         file: ApiFile,
@@ -142,40 +143,40 @@ impl Told {
         key: Option<SecretKey>,
         certificate: Option<Certificate>,
     ) -> anyhow::Result<Self> {
-        let mut told = Self { file, data, key, issued: Wall::default(), certificate };
-        told.rewrite(wall_now()).context("can't write api.json into the data folder")?;
-        Ok(told)
+        let mut writer = Self { file, data, key, issued: Wall::default(), certificate };
+        writer.rewrite(wall_now()).context("can't write api.json into the data folder")?;
+        Ok(writer)
     }
 
     fn rewrite(&mut self, now: Wall) -> anyhow::Result<()> {
         let mut file = self.file.clone();
         if let Some(key) = &self.key {
-            let token = interface::token(key, Role::Admin, now, now + MAX_TERM)?;
+            let token = api_tokens::token(key, Role::Admin, now, now + MAX_TERM)?;
             file.token = Some(token.to_text());
         }
-        file.certificate = self.certificate.as_ref().map(|it| it.shown.certificate());
+        file.certificate = self.certificate.as_ref().map(|it| it.current.certificate());
         file.write(&self.data)?;
         (self.file, self.issued) = (file, now);
         Ok(())
     }
 
-    /// Whether half of the token's time is over, or the clock was put back behind its beginning.
+    /// Whether half the token's lifetime has passed, or the clock was set to before its issue.
     fn is_due(&self, now: Wall) -> bool {
         self.key.is_some() && (now < self.issued || now.since(self.issued) > MAX_TERM / 2)
     }
 
-    /// Shows new certificates and replaces the token in time, for ever.
-    pub(super) async fn keep(&mut self) {
+    /// Periodically reloads the certificate and renews the token when due. Never returns.
+    pub(super) async fn run(&mut self) {
         loop {
-            tokio::time::sleep(LOOK).await;
-            self.look(wall_now()).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+            self.refresh(wall_now()).await;
         }
     }
 
-    async fn look(&mut self, now: Wall) {
+    async fn refresh(&mut self, now: Wall) {
         self.renew(now).await;
-        let shown = self.certificate.as_ref().map(|it| it.shown.certificate());
-        if shown == self.file.certificate && !self.is_due(now) {
+        let current = self.certificate.as_ref().map(|it| it.current.certificate());
+        if current == self.file.certificate && !self.is_due(now) {
             return;
         }
         match self.rewrite(now) {
@@ -191,7 +192,7 @@ impl Told {
             Ok(Err(error)) => {
                 tracing::warn!(error = %format!("{error:#}"), "the old certificate stays")
             }
-            // Nothing is new, or the program ends.
+            // The certificate is unchanged, or the program is exiting.
             Ok(Ok(false)) | Err(_) => {}
         }
     }
@@ -224,49 +225,51 @@ mod tests {
         let (api, peer) = ("http://a".to_owned(), "p".to_owned());
         let file = ApiFile { api, pid: 1, peer, token: None, certificate: None };
         let key = SecretKey::from_bytes([1; 32]);
-        let mut told = Told::write(file.clone(), data.path().into(), Some(key), None).unwrap();
+        let mut writer =
+            ApiFileWriter::write(file.clone(), data.path().into(), Some(key), None).unwrap();
         let first = ApiFile::read(data.path()).unwrap().unwrap().token.unwrap();
-        let now = told.issued;
-        assert!(!told.is_due(now) && !told.is_due(now + MAX_TERM / 3));
-        assert!(told.is_due(now - Duration::from_secs(1)) && told.is_due(now + MAX_TERM));
+        let now = writer.issued;
+        assert!(!writer.is_due(now) && !writer.is_due(now + MAX_TERM / 3));
+        assert!(writer.is_due(now - Duration::from_secs(1)) && writer.is_due(now + MAX_TERM));
         let late = now + (MAX_TERM / 2 + Duration::from_secs(1));
-        assert!(told.is_due(late));
-        told.rewrite(late).unwrap();
-        assert!(!told.is_due(late));
+        assert!(writer.is_due(late));
+        writer.rewrite(late).unwrap();
+        assert!(!writer.is_due(late));
         assert_ne!(ApiFile::read(data.path()).unwrap().unwrap().token.unwrap(), first);
-        told.remove();
+        writer.remove();
         assert_eq!(ApiFile::read(data.path()).unwrap(), None);
-        let open = Told::write(file, data.path().into(), None, None).unwrap();
+        let open = ApiFileWriter::write(file, data.path().into(), None, None).unwrap();
         assert!(!open.is_due(late) && open.file().token.is_none());
     }
 
     #[tokio::test]
-    async fn a_certificate_that_is_renewed_in_place_is_shown_and_told() {
+    async fn a_certificate_that_is_renewed_in_place_is_shown_and_reported() {
         let [data, one, two] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let peer = PeerId::random();
         let made = |folder: &tempfile::TempDir| {
             let names = BTreeSet::from(["localhost".to_owned()]);
-            Identity::own(folder.path(), &peer, &names, wall_now()).unwrap()
+            Identity::self_signed(folder.path(), &peer, &names, wall_now()).unwrap()
         };
         let (first, second) = (made(&one), tls::to_pem(&made(&two).chain[0]));
         let at = |folder: &tempfile::TempDir, name| folder.path().join(name);
         let (certificate, key) = (at(&one, "api-tls.pem"), at(&one, "api-tls.key"));
-        let shown = Arc::new(Shown::new(first).unwrap());
+        let current = Arc::new(CertResolver::new(first).unwrap());
         let source = Source::Files { certificate: certificate.clone(), key: key.clone() };
         let file =
             ApiFile { api: "a".into(), pid: 1, peer: "p".into(), token: None, certificate: None };
-        let interface = Certificate { source, shown: shown.clone() };
-        let mut told = Told::write(file, data.path().into(), None, Some(interface)).unwrap();
+        let interface = Certificate { source, current: current.clone() };
+        let mut writer =
+            ApiFileWriter::write(file, data.path().into(), None, Some(interface)).unwrap();
         let in_file = || ApiFile::read(data.path()).unwrap().unwrap().certificate.unwrap();
         let before = in_file();
-        assert_eq!(before, shown.certificate());
+        assert_eq!(before, current.certificate());
 
-        // Half of a renewal is none.
+        // A half-finished renewal is ignored.
         std::fs::copy(at(&two, "api-tls.pem"), &certificate).unwrap();
-        told.look(wall_now()).await;
-        assert_eq!((shown.certificate(), in_file()), (before.clone(), before));
+        writer.refresh(wall_now()).await;
+        assert_eq!((current.certificate(), in_file()), (before.clone(), before));
         std::fs::copy(at(&two, "api-tls.key"), &key).unwrap();
-        told.look(wall_now()).await;
-        assert_eq!((shown.certificate(), in_file()), (second.clone(), second));
+        writer.refresh(wall_now()).await;
+        assert_eq!((current.certificate(), in_file()), (second.clone(), second));
     }
 }

@@ -1,4 +1,4 @@
-//! Archives of spaces: to a file, and from one.
+//! Export and import of space archives.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -21,8 +21,8 @@ use crate::{
     output,
 };
 
-/// Bytes of a file that are read at a time.
-const PIECE: usize = 64 * 1024;
+/// The number of bytes per file read.
+const CHUNK: usize = 64 * 1024;
 
 pub(super) async fn export(
     common: &Common,
@@ -31,28 +31,28 @@ pub(super) async fn export(
     file: &Path,
     force: bool,
 ) -> anyhow::Result<()> {
-    // Said before the work, not after it.
+    // Reject a bad path before the export rather than after it.
     if !force && fs::symlink_metadata(file).is_ok() {
         bail!("{} is there already; choose a new name, or say --force", file.display());
     }
     let node = Connected::new(common, remote)?;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
-    let mut beside = Beside::new(file)?;
+    let mut partial = PartialFile::new(file)?;
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
     let mut check = Check::default();
-    while let Some(piece) = bytes.next().await {
-        let piece = piece.context("the archive broke off, and nothing of it is kept")?;
-        check.push(&piece)?;
-        beside.file.write_all(&piece).with_context(|| beside.failed())?;
-        bar.inc(piece.len() as u64);
+    while let Some(chunk) = bytes.next().await {
+        let chunk = chunk.context("the archive broke off, and nothing of it is kept")?;
+        check.push(&chunk)?;
+        partial.file.write_all(&chunk).with_context(|| partial.failed())?;
+        bar.inc(chunk.len() as u64);
     }
     let contents = check.0.end()?;
-    beside.finish(force)?;
+    partial.finish(force)?;
     bar.finish_and_clear();
-    told(common, file, &contents)
+    print_summary(common, file, &contents)
 }
 
-fn told(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()> {
+fn print_summary(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()> {
     let Contents { entries, evidence, bytes, .. } = *contents;
     if common.output == Output::Json {
         let value = serde_json::json!({
@@ -65,27 +65,27 @@ fn told(common: &Common, file: &Path, contents: &Contents) -> anyhow::Result<()>
     Ok(())
 }
 
-/// What is looked at as it passes: whether it is whole.
+/// A streaming check that an archive is intact.
 #[derive(Default)]
 struct Check(Decoder);
 
 impl Check {
-    fn push(&mut self, piece: &[u8]) -> Result<(), ArchiveError> {
-        self.0.push(piece);
+    fn push(&mut self, chunk: &[u8]) -> Result<(), ArchiveError> {
+        self.0.push(chunk);
         while self.0.poll()?.is_some() {}
         Ok(())
     }
 }
 
-/// A file that gets its name when it is whole and synced, and goes if it doesn't come to that.
-struct Beside {
+/// A temporary file that is renamed once complete and synced, and otherwise deleted on drop.
+struct PartialFile {
     file: File,
     path: PathBuf,
     name: PathBuf,
     is_done: bool,
 }
 
-impl Beside {
+impl PartialFile {
     fn new(name: &Path) -> anyhow::Result<Self> {
         let mut path = name.as_os_str().to_owned();
         path.push(format!(".part-{}", std::process::id()));
@@ -111,7 +111,7 @@ impl Beside {
     }
 }
 
-impl Drop for Beside {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.is_done {
             let _ = fs::remove_file(&self.path);
@@ -131,14 +131,14 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
         }
         None => spinner("importing {bytes}, {bytes_per_sec}"),
     };
-    let wrong = Arc::new(Mutex::new(None));
-    let pieces = pieces(bar.wrap_read(from), wrong.clone());
+    let damage = Arc::new(Mutex::new(None));
+    let pieces = chunks(bar.wrap_read(from), damage.clone());
     let imported = node.client.import_space(pieces).await;
     bar.finish_and_clear();
-    let imported = match (imported, wrong.lock().unwrap_or_else(PoisonError::into_inner).take()) {
-        (Err(crate::client::ClientError::Broken { .. }), Some(wrong)) => {
+    let imported = match (imported, damage.lock().unwrap_or_else(PoisonError::into_inner).take()) {
+        (Err(crate::client::ClientError::Broken { .. }), Some(damage)) => {
             return Err(
-                anyhow::Error::from(wrong).context("what stands before the damage is taken in")
+                anyhow::Error::from(damage).context("what stands before the damage is taken in")
             );
         }
         (imported, _) => node.explain(imported)?,
@@ -159,7 +159,7 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
     Ok(())
 }
 
-/// The file, and its size if it has one.
+/// Opens a file or stdin, and returns it with its size, if known.
 fn open(file: &Path) -> anyhow::Result<(Box<dyn Read + Send>, Option<u64>)> {
     if file == Path::new("-") {
         return Ok((Box::new(io::stdin()), None));
@@ -169,35 +169,35 @@ fn open(file: &Path) -> anyhow::Result<(Box<dyn Read + Send>, Option<u64>)> {
     Ok((Box::new(opened), size))
 }
 
-/// A file as it is sent. The node may hang up when it comes to what is wrong, so that is looked for
-/// here too.
-fn pieces(
+/// Streams a file for upload. Also validates it locally, because the node may simply close the
+/// connection when it reaches corrupt data.
+fn chunks(
     from: impl Read + Send + 'static,
-    wrong: Arc<Mutex<Option<ArchiveError>>>,
+    damage: Arc<Mutex<Option<ArchiveError>>>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     stream::try_unfold((from, Check::default()), move |(mut from, mut check)| {
-        let wrong = wrong.clone();
+        let damage = damage.clone();
         async move {
             let read = move || {
-                let mut piece = vec![0; PIECE];
-                let len = from.read(&mut piece)?;
-                piece.truncate(len);
-                Ok::<_, io::Error>((from, piece))
+                let mut chunk = vec![0; CHUNK];
+                let len = from.read(&mut chunk)?;
+                chunk.truncate(len);
+                Ok::<_, io::Error>((from, chunk))
             };
-            let (from, piece) = tokio::task::spawn_blocking(read).await??;
-            let found = match piece.is_empty() {
+            let (from, chunk) = tokio::task::spawn_blocking(read).await??;
+            let found = match chunk.is_empty() {
                 true => check.0.end().map(drop),
-                false => check.push(&piece),
+                false => check.push(&chunk),
             };
             if let Err(error) = found {
-                *wrong.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *damage.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
             }
-            Ok((!piece.is_empty()).then(|| (Bytes::from(piece), (from, check))))
+            Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), (from, check))))
         }
     })
 }
 
-/// What shows on a terminal that something goes on, and nothing elsewhere.
+/// Returns a spinner, which is hidden unless stderr is a terminal.
 pub(super) fn spinner(style: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -215,19 +215,19 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let name = folder.path().join("archive");
         let files = || fs::read_dir(folder.path()).unwrap().count();
-        let mut beside = Beside::new(&name).unwrap();
-        beside.file.write_all(b"half").unwrap();
+        let mut partial = PartialFile::new(&name).unwrap();
+        partial.file.write_all(b"half").unwrap();
         assert!(!name.exists() && files() == 1);
-        drop(beside);
+        drop(partial);
         assert_eq!(files(), 0);
-        let mut beside = Beside::new(&name).unwrap();
-        beside.file.write_all(b"whole").unwrap();
-        beside.finish(false).unwrap();
+        let mut partial = PartialFile::new(&name).unwrap();
+        partial.file.write_all(b"whole").unwrap();
+        partial.finish(false).unwrap();
         assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
-        // What has come meanwhile stays, unless it was said that it needn't.
-        assert!(Beside::new(&name).unwrap().finish(false).is_err());
+        // A file that appeared in the meantime is overwritten only with `force`.
+        assert!(PartialFile::new(&name).unwrap().finish(false).is_err());
         assert_eq!((fs::read(&name).unwrap(), files()), (b"whole".to_vec(), 1));
-        Beside::new(&name).unwrap().finish(true).unwrap();
+        PartialFile::new(&name).unwrap().finish(true).unwrap();
         assert_eq!((fs::read(&name).unwrap(), files()), (Vec::new(), 1));
     }
 }

@@ -1,4 +1,4 @@
-//! What is known of a founding, as it is stored and told.
+//! The founding transcript, and its encoding on disk and on the wire.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,73 +8,73 @@ use aether_core::{
 };
 use aether_light::{Genesis, GenesisError, Validators};
 
-use super::{Draft, Stance};
+use super::{Draft, Intent};
 
-/// Most words that are kept: twice as many as can vote.
-const MAX_WORDS: usize = 2 * Validators::MAX;
+/// The maximum number of statements stored: twice the maximum number of validators.
+const MAX_STATEMENTS: usize = 2 * Validators::MAX;
 const VERSION: u8 = 1;
 
-/// What somebody said, signed.
+/// A node's signed statement that it joins or leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Word {
+pub(crate) struct Statement {
     pub(crate) key: PublicKey,
-    pub(crate) stance: Stance,
+    pub(crate) intent: Intent,
     pub(crate) signature: Signature,
 }
 
-/// What members tell each other. It only grows.
+/// The signed messages of a founding, which members exchange. It only grows.
 ///
 /// | bytes | field |
 /// |---|---|
 /// | 1 | version, 1 |
-/// | 2 | how many words, at most 512 |
+/// | 2 | number of statements, at most 512 |
 /// | 97 each | key, 1 for joined or 2 for left, signature |
-/// | 1, or 67 + n | 0; or 1, length of the proposed genesis (2), and that, the founder's signature |
-/// | 2 | how many have signed, at most 256 |
+/// | 1, or 67 + n | 0; or 1, length (2), the proposed genesis, the founder's signature |
+/// | 2 | number of consents, at most 256 |
 /// | 96 each | key, signature |
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
-    /// In the order in which they came.
-    pub(super) words: Vec<Word>,
+pub(crate) struct Transcript {
+    /// The statements, in arrival order.
+    pub(super) statements: Vec<Statement>,
     pub(super) proposal: Option<(Genesis, Signature)>,
     pub(super) consents: BTreeMap<PublicKey, Signature>,
 }
 
-impl Known {
-    /// How much was said.
+impl Transcript {
+    /// Returns the number of signed messages.
     pub(super) fn len(&self) -> usize {
-        self.words.len() + usize::from(self.proposal.is_some()) + self.consents.len()
+        self.statements.len() + usize::from(self.proposal.is_some()) + self.consents.len()
     }
 
-    pub(super) fn word(&self, key: &PublicKey) -> Option<&Word> {
-        self.words.iter().find(|word| word.key == *key)
+    pub(super) fn statement(&self, key: &PublicKey) -> Option<&Statement> {
+        self.statements.iter().find(|statement| statement.key == *key)
     }
 
-    /// Whether a word says more than is known of its speaker, and has room.
-    pub(super) fn is_news(&self, said: &Word) -> bool {
-        match self.word(&said.key) {
-            Some(known) => known.stance < said.stance,
-            None => self.words.len() < MAX_WORDS,
+    /// Whether a statement supersedes its signer's last one, or is their first and fits.
+    pub(super) fn is_new(&self, new: &Statement) -> bool {
+        match self.statement(&new.key) {
+            Some(known) => known.intent < new.intent,
+            None => self.statements.len() < MAX_STATEMENTS,
         }
     }
 
-    /// Takes a word in that was checked.
-    pub(super) fn take_word(&mut self, said: Word) {
-        if self.is_news(&said) {
-            self.words.retain(|word| word.key != said.key);
-            self.words.push(said);
+    /// Inserts a verified statement, if it is new.
+    pub(super) fn insert(&mut self, new: Statement) {
+        if self.is_new(&new) {
+            self.statements.retain(|statement| statement.key != new.key);
+            self.statements.push(new);
         }
     }
 
-    /// The bytes of the table above.
+    /// Returns the encoding described in the table above.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let len = |len: usize| u16::try_from(len).expect("it is bounded");
         let mut writer = Writer::default();
-        writer.u8(VERSION).u16(len(self.words.len()));
-        for Word { key, stance, signature } in &self.words {
-            writer.array(key.as_bytes()).u8(mark(*stance)).array(signature.as_bytes());
+        writer.u8(VERSION).u16(len(self.statements.len()));
+        for Statement { key, intent, signature } in &self.statements {
+            writer.array(key.as_bytes()).u8(intent_tag(*intent)).array(signature.as_bytes());
         }
         match &self.proposal {
             None => writer.u8(0),
@@ -90,29 +90,30 @@ impl Known {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else. No signature is checked.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KnownError> {
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else. Does not verify
+    /// signatures.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
             VERSION => {}
-            version => return Err(KnownError::Version { version }),
+            version => return Err(TranscriptError::Version { version }),
         }
         let mut known = Self::default();
-        for _ in 0..bounded(&mut reader, MAX_WORDS)? {
+        for _ in 0..read_count(&mut reader, MAX_STATEMENTS)? {
             let key = PublicKey::from_bytes(reader.array()?);
-            let stance = match reader.u8()? {
-                1 => Stance::Joined,
-                2 => Stance::Left,
-                mark => return Err(KnownError::Mark { mark }),
+            let intent = match reader.u8()? {
+                1 => Intent::Joined,
+                2 => Intent::Left,
+                mark => return Err(TranscriptError::Mark { mark }),
             };
             let signature = Signature::from_bytes(reader.array()?);
-            known.words.push(Word { key, stance, signature });
+            known.statements.push(Statement { key, intent, signature });
         }
         if reader.u8()? != 0 {
             let genesis = Genesis::decode(reader.bytes16(usize::from(u16::MAX))?)?;
             known.proposal = Some((genesis, Signature::from_bytes(reader.array()?)));
         }
-        for _ in 0..bounded(&mut reader, Validators::MAX)? {
+        for _ in 0..read_count(&mut reader, Validators::MAX)? {
             let key = PublicKey::from_bytes(reader.array()?);
             known.consents.insert(key, Signature::from_bytes(reader.array()?));
         }
@@ -121,32 +122,32 @@ impl Known {
     }
 }
 
-fn bounded(reader: &mut Reader<'_>, max: usize) -> Result<usize, WireError> {
+fn read_count(reader: &mut Reader<'_>, max: usize) -> Result<usize, WireError> {
     let len = usize::from(reader.u16()?);
     if len > max { Err(WireError::TooLong { len, max }) } else { Ok(len) }
 }
 
-pub(super) const fn mark(stance: Stance) -> u8 {
-    match stance {
-        Stance::Joined => 1,
-        Stance::Left => 2,
+pub(super) const fn intent_tag(intent: Intent) -> u8 {
+    match intent {
+        Intent::Joined => 1,
+        Intent::Left => 2,
     }
 }
 
 impl Draft {
-    /// The draft's bytes:
+    /// Encodes the draft:
     ///
     /// | bytes | field | rule |
     /// |---|---|---|
     /// | 1 | version | 1 |
     /// | 32 | mesh | |
     /// | 2 + n | length of the name, and the name | 1 to 64 bytes of UTF-8 |
-    /// | 2 | how many are to vote | 1 to 256 |
+    /// | 2 | number of validators | 1 to 256 |
     /// | 32 | the founder's key | |
-    /// | 2 | how many others may vote | at most 256; 0 if all may |
+    /// | 2 | number of other eligible keys | at most 256; 0 if any key is eligible |
     /// | 32 each | their keys | |
     /// | 16 | nonce | |
-    /// | 2 + n | length of what the application begins with, and that | at most 16,384 bytes |
+    /// | 2 + n | application data, length-prefixed | at most 16,384 bytes |
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(VERSION).array(self.mesh.as_hash().as_bytes()).bytes16(self.name.as_bytes());
@@ -159,23 +160,23 @@ impl Draft {
         writer.finish()
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and nothing else.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KnownError> {
+    /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
             VERSION => {}
-            version => return Err(KnownError::Version { version }),
+            version => return Err(TranscriptError::Version { version }),
         }
         let mesh = MeshId::from_hash(Hash::from_bytes(reader.array()?));
         let name = std::str::from_utf8(reader.bytes16(Genesis::MAX_NAME)?).unwrap_or_default();
         let validators = reader.u16()?;
         let is_counted = (1..=Validators::MAX).contains(&usize::from(validators));
         if name.is_empty() || !is_counted {
-            return Err(KnownError::Draft);
+            return Err(TranscriptError::Draft);
         }
         let founder = PublicKey::from_bytes(reader.array()?);
         let mut allowed = BTreeSet::new();
-        for _ in 0..bounded(&mut reader, Validators::MAX)? {
+        for _ in 0..read_count(&mut reader, Validators::MAX)? {
             allowed.insert(PublicKey::from_bytes(reader.array()?));
         }
         let (name, nonce) = (name.to_owned(), reader.array()?);
@@ -185,9 +186,9 @@ impl Draft {
     }
 }
 
-/// Why bytes say nothing of a founding.
+/// An error decoding a transcript or a draft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum KnownError {
+pub(crate) enum TranscriptError {
     #[error("what is told of a founding has format {version}, this release reads 1: upgrade")]
     Version { version: u8 },
     #[error("somebody who takes part is marked with 1 or 2, not {mark}")]
@@ -197,5 +198,5 @@ pub(crate) enum KnownError {
     #[error("the proposed genesis can't be read")]
     Genesis(#[from] GenesisError),
     #[error("what is told of a founding is torn")]
-    Torn(#[from] WireError),
+    Malformed(#[from] WireError),
 }

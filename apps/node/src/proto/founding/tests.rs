@@ -1,6 +1,6 @@
 use aether_core::SecretKey;
 
-use super::{known::KnownError, *};
+use super::{known::TranscriptError, *};
 
 /// Members of one founding, the founder first.
 struct Members {
@@ -39,25 +39,25 @@ impl Members {
 
     fn speak(&mut self, at: usize) -> bool {
         let Self { keys, all } = self;
-        all[at].speak(NOW, |hash| keys[at].sign(hash))
+        all[at].advance(NOW, |hash| keys[at].sign(hash))
     }
 
-    /// One tells another what it knows, as bytes.
-    fn tell(&mut self, from: usize, to: usize) -> Result<bool, Fault> {
-        let known = Known::decode(&self.all[from].known().encode()).unwrap();
-        let heard = self.all[to].hear(&self.keys[from].public(), known);
+    /// Sends one member's encoded transcript to another.
+    fn send(&mut self, from: usize, to: usize) -> Result<bool, Fault> {
+        let known = Transcript::decode(&self.all[from].transcript().encode()).unwrap();
+        let heard = self.all[to].merge(&self.keys[from].public(), known);
         self.speak(to);
         heard
     }
 
-    /// All talk to the founder, one after the other, so many times.
+    /// Runs `rounds` rounds in which each member in turn syncs with the founder.
     fn rounds(&mut self, rounds: usize) {
         for _ in 0..rounds {
             for at in 0..self.all.len() {
                 self.speak(at);
                 if at > 0 {
-                    self.tell(at, 0).unwrap();
-                    self.tell(0, at).unwrap();
+                    self.send(at, 0).unwrap();
+                    self.send(0, at).unwrap();
                 }
             }
         }
@@ -90,10 +90,10 @@ fn it_is_known_who_is_missing() {
     assert_eq!(members.all[0].stage(), Stage::Gathering { missing: 3 });
     for at in 1..4 {
         members.speak(at);
-        members.tell(at, 0).unwrap();
+        members.send(at, 0).unwrap();
     }
-    members.tell(0, 1).unwrap();
-    members.tell(1, 0).unwrap();
+    members.send(0, 1).unwrap();
+    members.send(1, 0).unwrap();
     let missing = members.all[0].stage();
     let Stage::Signing { missing } = missing else { panic!("{missing:?}") };
     assert_eq!(missing.len(), 3, "two others, and the founder, who is last: {missing:?}");
@@ -107,24 +107,24 @@ fn who_comes_too_late_to_vote_follows() {
     let genesis = members.all[0].sealed().unwrap().clone();
     assert_eq!(genesis.validators.len(), 2);
     assert!(members.all.iter().all(|one| one.sealed() == Some(&genesis)));
-    // Somebody who only follows says nothing, and hears all of it from anyone.
+    // A follower signs nothing, and can learn the whole transcript from any member.
     let mut follower = Founding::new(draft(2), key(9).public(), false);
-    assert!(!follower.speak(NOW, |hash| key(9).sign(hash)));
-    let known = members.all[3].known().clone();
-    assert_eq!(follower.hear(&members.keys[3].public(), known), Ok(true));
+    assert!(!follower.advance(NOW, |hash| key(9).sign(hash)));
+    let known = members.all[3].transcript().clone();
+    assert_eq!(follower.merge(&members.keys[3].public(), known), Ok(true));
     assert_eq!(follower.sealed(), Some(&genesis));
 }
 
 #[test]
 fn only_those_whom_the_founder_allows_take_a_place() {
     let draft = Draft { allowed: [key(3).public()].into(), ..draft(2) };
-    assert_eq!((draft.able(), Draft::decode(&draft.encode())), (2, Ok(draft.clone())));
+    assert_eq!((draft.eligible(), Draft::decode(&draft.encode())), (2, Ok(draft.clone())));
     let mut members = Members::of(&draft, 4);
-    // One that takes a place all the same isn't heard.
+    // A node that joins although it is not allowed to is ignored.
     let mut rude = Founding { draft: self::draft(2), ..members.all[1].clone() };
-    rude.speak(NOW, |hash| key(2).sign(hash));
-    assert_eq!(rude.known().len(), 1);
-    assert_eq!(members.all[0].hear(&key(2).public(), rude.known().clone()), Ok(false));
+    rude.advance(NOW, |hash| key(2).sign(hash));
+    assert_eq!(rude.transcript().len(), 1);
+    assert_eq!(members.all[0].merge(&key(2).public(), rude.transcript().clone()), Ok(false));
     members.rounds(3);
     let genesis = members.all[0].sealed().unwrap();
     assert!([1, 3].iter().all(|seed| genesis.validators.index(&key(*seed).public()).is_some()));
@@ -138,21 +138,21 @@ fn nothing_begins_once_the_founder_or_who_has_to_sign_gave_up() {
         members.speak(0);
         for at in 1..3 {
             members.speak(at);
-            members.tell(at, 0).unwrap();
+            members.send(at, 0).unwrap();
         }
-        members.tell(0, 1).unwrap();
+        members.send(0, 1).unwrap();
         let key = members.keys[leaver].clone();
         members.all[leaver].leave(|hash| key.sign(hash)).unwrap();
         members.rounds(3);
         for one in &members.all {
-            assert_eq!(one.stage(), Stage::Over { left: key.public() });
+            assert_eq!(one.stage(), Stage::Aborted { left: key.public() });
         }
     }
-    // Before there is a list somebody else takes the place.
+    // Until the list is proposed, another node can take the slot.
     let mut members = Members::new(3, 4);
     members.speak(0);
     members.speak(1);
-    members.tell(1, 0).unwrap();
+    members.send(1, 0).unwrap();
     let key = members.keys[1].clone();
     members.all[1].leave(|hash| key.sign(hash)).unwrap();
     members.rounds(4);
@@ -165,22 +165,22 @@ fn who_has_signed_can_not_take_it_back() {
     let mut members = Members::new(2, 2);
     members.rounds(2);
     let key = members.keys[1].clone();
-    assert_eq!(members.all[1].leave(|hash| key.sign(hash)), Err(Signed));
+    assert_eq!(members.all[1].leave(|hash| key.sign(hash)), Err(AlreadySigned));
 }
 
 #[test]
 fn nobody_is_listed_without_having_asked() {
     let mut members = Members::new(2, 2);
     members.speak(0);
-    // The founder lists somebody who never joined.
+    // The founder lists a node that never joined.
     let validators = [1, 7].map(|seed| Validator { key: key(seed).public(), stake: 1 });
     let Draft { mesh, name, application, .. } = draft(2);
     let validators = Validators::new(validators).unwrap();
     let genesis = Genesis { mesh, name, time: NOW, validators, application };
     let digest = digest(PROPOSAL, members.all[0].id(), &genesis).unwrap();
     let signature = members.keys[0].sign(&digest);
-    members.all[0].known.proposal = Some((genesis, signature));
-    assert_eq!(members.tell(0, 1), Err(Fault::Unasked));
+    members.all[0].transcript.proposal = Some((genesis, signature));
+    assert_eq!(members.send(0, 1), Err(Fault::NotJoined));
 }
 
 #[test]
@@ -190,14 +190,14 @@ fn a_founder_with_two_lists_is_found_out_and_only_one_can_begin() {
         members.speak(at);
     }
     let mut other = members.all[0].clone();
-    members.tell(1, 0).unwrap();
-    members.tell(0, 1).unwrap();
-    // The same founder, with another validator beside itself and the first.
-    let third = members.all[2].known().clone();
-    other.hear(&members.keys[2].public(), third).unwrap();
-    other.speak(NOW + 1, |hash| members.keys[0].sign(hash));
-    assert_eq!(members.all[1].hear(&members.keys[0].public(), other.known().clone()), {
-        Err(Fault::Two)
+    members.send(1, 0).unwrap();
+    members.send(0, 1).unwrap();
+    // The same founder proposes a second list, with a different validator.
+    let third = members.all[2].transcript().clone();
+    other.merge(&members.keys[2].public(), third).unwrap();
+    other.advance(NOW + 1, |hash| members.keys[0].sign(hash));
+    assert_eq!(members.all[1].merge(&members.keys[0].public(), other.transcript().clone()), {
+        Err(Fault::Equivocation)
     });
 }
 
@@ -205,37 +205,37 @@ fn a_founder_with_two_lists_is_found_out_and_only_one_can_begin() {
 fn what_is_not_announced_or_not_signed_is_refused() {
     let mut members = Members::new(2, 2);
     members.rounds(1);
-    let sealed = members.all[0].known().clone();
+    let sealed = members.all[0].transcript().clone();
     let fresh = || Founding::new(draft(2), key(9).public(), false);
     let from = key(1).public();
     let (genesis, signature) = sealed.proposal.clone().unwrap();
     let other = Genesis { name: "other".into(), ..genesis.clone() };
-    let changed = Known { proposal: Some((other, signature)), ..sealed.clone() };
-    assert_eq!(fresh().hear(&from, changed), Err(Fault::Proposal));
+    let changed = Transcript { proposal: Some((other, signature)), ..sealed.clone() };
+    assert_eq!(fresh().merge(&from, changed), Err(Fault::Proposal));
     let later = Genesis { time: NOW + 1, ..genesis };
-    let changed = Known { proposal: Some((later, signature)), ..sealed.clone() };
-    assert_eq!(fresh().hear(&from, changed), Err(Fault::Signature));
+    let changed = Transcript { proposal: Some((later, signature)), ..sealed.clone() };
+    assert_eq!(fresh().merge(&from, changed), Err(Fault::Signature));
     let mut changed = sealed.clone();
-    changed.words[0].stance = Stance::Left;
-    assert_eq!(fresh().hear(&from, changed), Err(Fault::Signature));
+    changed.statements[0].intent = Intent::Left;
+    assert_eq!(fresh().merge(&from, changed), Err(Fault::Signature));
     let mut changed = sealed.clone();
     changed.consents.insert(key(7).public(), signature);
-    assert_eq!(fresh().hear(&from, changed), Err(Fault::Signature));
-    assert_eq!(fresh().hear(&from, sealed), Ok(true));
+    assert_eq!(fresh().merge(&from, changed), Err(Fault::Signature));
+    assert_eq!(fresh().merge(&from, sealed), Ok(true));
 }
 
 #[test]
 fn what_is_known_and_drafts_read_back() {
     let mut members = Members::new(2, 2);
-    let empty = members.all[0].known().encode();
-    assert_eq!(Known::decode(&empty), Ok(Known::default()));
+    let empty = members.all[0].transcript().encode();
+    assert_eq!(Transcript::decode(&empty), Ok(Transcript::default()));
     members.rounds(2);
-    let bytes = members.all[1].known().encode();
-    assert_eq!(Known::decode(&bytes).as_ref(), Ok(members.all[1].known()));
-    assert!((0..bytes.len()).all(|len| Known::decode(&bytes[..len]).is_err()));
+    let bytes = members.all[1].transcript().encode();
+    assert_eq!(Transcript::decode(&bytes).as_ref(), Ok(members.all[1].transcript()));
+    assert!((0..bytes.len()).all(|len| Transcript::decode(&bytes[..len]).is_err()));
     let bytes = draft(3).encode();
     assert_eq!(Draft::decode(&bytes), Ok(draft(3)));
     assert!((0..bytes.len()).all(|len| Draft::decode(&bytes[..len]).is_err()));
     let nobody = Draft { validators: 0, ..draft(3) };
-    assert_eq!(Draft::decode(&nobody.encode()), Err(KnownError::Draft));
+    assert_eq!(Draft::decode(&nobody.encode()), Err(TranscriptError::Draft));
 }

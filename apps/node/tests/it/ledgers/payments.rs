@@ -1,7 +1,8 @@
-//! Payments that many programs make at once from one account, while nodes are killed and answers
-//! are lost: each is made once, or its program was told that it wasn't made.
+//! Concurrent payments from one account, while nodes are killed and responses are lost. Each
+//! payment takes effect exactly once, or its client is told that it failed.
 //!
-//! `AETHER_PAYMENTS=5000` makes more, and `AETHER_PAYMENTS_SEED=7` has others fail.
+//! `AETHER_PAYMENTS=5000` makes more payments, and `AETHER_PAYMENTS_SEED=7` changes which ones
+//! fail.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -17,7 +18,7 @@ use std::{
 };
 
 use aether_core::{Domain, SecretKey};
-use aether_ledger::{Address, Effort, KeyFile, Signers};
+use aether_ledger::{Address, KdfParams, KeyFile, Signers};
 use aether_node::api::LedgerPayment;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -30,13 +31,13 @@ use crate::support::{Node, aether, data, output, stderr, stdout};
 const PROGRAMS: usize = 10;
 const DICE: Domain = Domain::new("aether test payments v1");
 
-/// Numbers that follow from a seed, and from whose turn it is.
+/// Deterministic random numbers, derived from a seed and a turn number.
 #[derive(Clone, Copy)]
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
-    /// Whether something happens that does once in so many times.
-    fn falls(self, what: &str, turn: usize, once_in: u64) -> bool {
+impl SeededRng {
+    /// Returns `true` with a probability of one in `once_in`.
+    fn chance(self, what: &str, turn: usize, once_in: u64) -> bool {
         self.number(what, turn).is_multiple_of(once_in)
     }
 
@@ -47,18 +48,18 @@ impl Dice {
     }
 }
 
-/// What programs take for the interface of a node: it is elsewhere after each restart, and some
-/// answers to what they submit get lost.
+/// A proxy for a node's API. It follows the node's address across restarts, and drops some
+/// responses to submissions.
 #[derive(Clone)]
-struct Line {
+struct LossyProxy {
     url: String,
     node: Arc<Mutex<String>>,
     lost: Arc<AtomicUsize>,
 }
 
-impl Line {
+impl LossyProxy {
     #[expect(clippy::disallowed_methods, reason = "what is carried ends with the test")]
-    async fn to(node: &Node, dice: Dice) -> Self {
+    async fn to(node: &Node, rng: SeededRng) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let (node, lost) = (Arc::new(Mutex::new(node.address().to_owned())), Arc::default());
@@ -70,7 +71,7 @@ impl Line {
                 let (node, lost) = (carrier.node.lock().unwrap().clone(), carrier.lost.clone());
                 tokio::spawn(async move {
                     if let Ok(node) = TcpStream::connect(node).await
-                        && carry(program, node, dice.falls("answer", turn, 4)).await.is_err()
+                        && forward(program, node, rng.chance("answer", turn, 4)).await.is_err()
                     {
                         lost.fetch_add(1, Ordering::Relaxed);
                     }
@@ -81,8 +82,8 @@ impl Line {
     }
 }
 
-/// Carries bytes both ways, until the answer to what was submitted is lost.
-async fn carry(mut program: TcpStream, mut node: TcpStream, loses: bool) -> Result<(), ()> {
+/// Forwards bytes in both directions, until it drops the response to a submission.
+async fn forward(mut program: TcpStream, mut node: TcpStream, loses: bool) -> Result<(), ()> {
     let (mut asked, mut answered) = (vec![0; 1 << 16], vec![0; 1 << 16]);
     let mut is_submitted = false;
     loop {
@@ -102,20 +103,20 @@ async fn carry(mut program: TcpStream, mut node: TcpStream, loses: bool) -> Resu
     }
 }
 
-/// Writes down a key that opens at once, and gives its address.
+/// Writes a key file that is cheap to unlock, and returns its address.
 fn key(home: &Path, name: &str) -> Address {
     let key = SecretKey::from_bytes(*DICE.hash(name.as_bytes()).as_bytes());
-    let file = KeyFile::seal(&key, "tea", Effort { memory: 8, passes: 1 }).unwrap();
+    let file = KeyFile::seal(&key, "tea", KdfParams { memory: 8, passes: 1 }).unwrap();
     let wallet = data(home).join("wallet");
     std::fs::create_dir_all(&wallet).unwrap();
     std::fs::write(wallet.join(format!("{name}.key")), file.encode()).unwrap();
     Signers::one(key.public()).address()
 }
 
-/// Pays as a careful script does: what isn't known is asked for again, as the program says. Gives
-/// the transaction's name, or nothing if the payment wasn't made.
-fn pay(home: &Path, url: &str, (dice, turn): (Dice, usize)) -> Option<String> {
-    let mut id = dice.falls("named", turn, 2).then(|| format!("PAYMENT-{turn}"));
+/// Pays like a careful script: retries an unknown outcome as the error message advises. Returns the
+/// transaction id, or `None` if the payment wasn't made.
+fn pay(home: &Path, url: &str, (rng, turn): (SeededRng, usize)) -> Option<String> {
+    let mut id = rng.chance("named", turn, 2).then(|| format!("PAYMENT-{turn}"));
     loop {
         let mut command = aether(home);
         command.args(["ledger", "send", "coins", "ada", "1", "--deadline", "5s", "--api", url]);
@@ -137,13 +138,13 @@ fn pay(home: &Path, url: &str, (dice, turn): (Dice, usize)) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
+async fn each_payment_is_made_once_or_reported_as_failed() {
     let number = |name, usual| match std::env::var(name) {
         Ok(text) => text.parse().expect("a number"),
         Err(_) => usual,
     };
-    let (payments, dice) =
-        (number("AETHER_PAYMENTS", 100), Dice(number("AETHER_PAYMENTS_SEED", 1)));
+    let (payments, rng) =
+        (number("AETHER_PAYMENTS", 100), SeededRng(number("AETHER_PAYMENTS_SEED", 1)));
     let payments = usize::try_from(payments).unwrap();
     let votes = Node::start("payments", &[]).await;
     let seed = votes.client.status().await.unwrap().addresses[0].to_string();
@@ -156,7 +157,7 @@ async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
     assert!(joined.status.success(), "{}", stderr(&joined));
 
     let mut nodes = [votes, follows];
-    let lines = [Line::to(&nodes[0], dice).await, Line::to(&nodes[1], dice).await];
+    let lines = [LossyProxy::to(&nodes[0], rng).await, LossyProxy::to(&nodes[1], rng).await];
     let turns = Arc::new(AtomicUsize::new(0));
     let programs = (0..PROGRAMS).map(|_| {
         let (home, lines, turns) = (home.path().to_owned(), lines.clone(), turns.clone());
@@ -167,8 +168,8 @@ async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
                 if turn >= payments {
                     return made;
                 }
-                let line = &lines[usize::from(dice.falls("follower", turn, 3))];
-                made.extend(pay(&home, &line.url, (dice, turn)));
+                let line = &lines[usize::from(rng.chance("follower", turn, 3))];
+                made.extend(pay(&home, &line.url, (rng, turn)));
             }
         })
     });
@@ -182,7 +183,7 @@ async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
         if due >= payments || !are_paying() {
             break;
         }
-        let at = usize::from(dice.falls("kill", kill, 2));
+        let at = usize::from(rng.chance("kill", kill, 2));
         nodes = restarted(nodes, at).await;
         nodes[at].address().clone_into(&mut lines[at].node.lock().unwrap());
     }
@@ -192,10 +193,10 @@ async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
     let names: BTreeSet<&str> = made.iter().map(String::as_str).collect();
     assert_eq!(names.len(), made.len(), "two programs were told of one payment");
     let coins = done(&nodes[0], &["balance", "coins", &ada.to_string(), "--deadline", "60s"]);
-    let told =
+    let printed =
         run(&nodes[0], &["history", "coins", &ada.to_string(), "--limit", "1000000", "-o", "json"]);
     let history: Vec<LedgerPayment> =
-        stdout(&told).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        stdout(&printed).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let history: Vec<String> = history.iter().map(|payment| payment.id.to_string()).collect();
     assert_eq!(history.iter().map(String::as_str).collect::<BTreeSet<_>>(), names);
     assert_eq!((history.len(), coins), (made.len(), made.len().to_string()));
@@ -203,7 +204,7 @@ async fn each_payment_is_made_once_or_its_program_is_told_that_it_was_not() {
     assert!(lost > 0 && made.len() * 2 > payments, "{lost} answers lost, {} made", made.len());
 }
 
-/// Kills a node, and starts it again.
+/// Kills and restarts a node.
 async fn restarted([one, two]: [Node; 2], at: usize) -> [Node; 2] {
     let (mut killed, other) = if at == 0 { (one, two) } else { (two, one) };
     killed.program.signal("KILL");

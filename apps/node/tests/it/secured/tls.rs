@@ -1,4 +1,4 @@
-//! TLS: the node's own certificate, given ones, and clients that must show theirs.
+//! TLS: self-signed certificates, configured certificates, and client authentication.
 
 use std::{
     fs,
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::{elsewhere, own_certificate, token};
 use crate::support::{DEADLINE, Node, aether, failure, http, output, stderr, within};
 
-/// Somebody who vouches for others, and a folder of what they made.
+/// A certificate authority, with a folder for the files that it issues.
 struct Authority {
     certificate: Certificate,
     key: KeyPair,
@@ -36,7 +36,7 @@ impl Authority {
         self.folder.path().join("ca.pem")
     }
 
-    /// Files with a certificate for this name, and its key.
+    /// Issues a certificate for `name`, and returns the paths of the certificate and its key.
     fn issue(&self, name: &str) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().expect("there is randomness");
         let mut params = CertificateParams::new([name.to_owned()]).expect("it is a name");
@@ -69,7 +69,7 @@ async fn the_nodes_own_certificate_is_trusted_through_its_files() {
     let named = ["status", "--api", &localhost, "--token", &reader, "--ca", text(&certificate)];
     let shown = elsewhere(&named);
     assert!(shown.status.success(), "{}", stderr(&shown));
-    // Neither the system nor another authority vouches for it.
+    // Neither the system's roots nor another CA validate the certificate.
     let message = failure(&elsewhere(&["status", "--api", &url, "--token", &reader]), 3);
     assert!(message.contains("--ca"), "{message}");
     let other = Authority::new("other");
@@ -87,7 +87,7 @@ async fn the_nodes_own_certificate_is_trusted_through_its_files() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_speaks_with_the_wrong_scheme_is_told_so() {
+async fn the_wrong_scheme_is_reported() {
     let (open, secret) = (Node::start("a", &[]).await, Node::start("b", &["--api-tls"]).await);
     let clear = secret.client.url().replace("https://", "http://");
     let message = failure(&elsewhere(&["status", "--api", &clear]), 1);
@@ -98,7 +98,7 @@ async fn who_speaks_with_the_wrong_scheme_is_told_so() {
     let ca = own_certificate(secret.home.path());
     let message = failure(&elsewhere(&["status", "--api", &wrapped, "--ca", text(&ca)]), 3);
     assert!(message.contains("begin with http://"), "{message}");
-    // Whoever says nothing at all keeps nobody else waiting, and is put off in the end.
+    // Silent connections don't block other clients, and are eventually closed.
     let address = secret.client.url().strip_prefix("https://").unwrap();
     let silent: Vec<_> = (0..8).map(|_| std::net::TcpStream::connect(address).unwrap()).collect();
     within("an answer", secret.client.status()).await.unwrap();
@@ -121,7 +121,7 @@ async fn a_given_certificate_is_shown_whatever_its_name() {
     let flags = ["--api-certificate", text(&certificate), "--api-key", text(&key)];
     let node = Node::start("given", &flags).await;
     assert!(!own_certificate(node.home.path()).exists());
-    // The file says which certificate it is, so its names don't matter here; elsewhere they do.
+    // `api.json` pins the certificate, so its names matter only to clients without that file.
     assert!(node.client.url().starts_with("https://127.0.0.1:"));
     node.client.status().await.unwrap();
     let ca = authority.ca();
@@ -152,7 +152,7 @@ async fn clients_show_certificates_where_they_must() {
     let mixed = ["status", "--cert", text(&certificate), "--key", text(&other_key)];
     let message = failure(&output(&mut node.aether(&mixed)), 2);
     assert!(message.contains("isn't the key of"), "{message}");
-    // The same from Rust, many times: that the answer is read is no luck.
+    // The same through the Rust client, repeated to show that reading the response isn't racy.
     let trusting = ClientOptions::default().ca(own_certificate(node.home.path()));
     let known = trusting.clone().identity(&certificate, &key);
     Client::with(node.client.url(), &known).unwrap().status().await.unwrap();

@@ -1,4 +1,4 @@
-//! Tokens: which are good for what, and for how long.
+//! API tokens: their permissions and lifetimes.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Stdio};
 
@@ -13,7 +13,7 @@ use crate::support::{
 
 const ROLES: [&str; 3] = ["reader", "writer", "admin"];
 
-/// What a denied request is answered.
+/// Checks the response to a denied request, and returns its challenge and problem document.
 async fn denied(response: Response, status: u16) -> (String, Problem) {
     assert_eq!(response.status().as_u16(), status);
     assert_eq!(response.headers()[header::CONTENT_TYPE], "application/problem+json");
@@ -25,7 +25,7 @@ async fn denied(response: Response, status: u16) -> (String, Problem) {
     (challenge, problem)
 }
 
-/// What the OpenAPI document says of each route: method, path, and the role that it needs.
+/// Returns each route's method, path and required role, from the OpenAPI document.
 async fn routes(node: &Node) -> Vec<(Method, String, Option<&'static str>)> {
     let document = http().get(format!("{}/v1/openapi.json", node.client.url())).send().await;
     let document: Value = document.expect("it runs").json().await.expect("it is JSON");
@@ -88,7 +88,7 @@ async fn each_route_needs_its_role() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_token_is_told_from_none_and_never_repeated() {
+async fn a_wrong_token_is_distinguished_from_none_and_never_repeated() {
     let node = Node::start("wrong tokens", &["--api-auth", "token"]).await;
     let status = format!("{}/v1/status", node.client.url());
     let other = tempfile::tempdir().unwrap();
@@ -140,7 +140,7 @@ async fn commands_of_the_same_user_need_no_flag_and_others_a_token() {
     let remove = ["blob", "remove", "0", "--api", url, "--token", &reader];
     let message = failure(&elsewhere(&remove), 1);
     assert!(message.contains("the role admin") && message.contains("403"), "{message}");
-    // A flag wins over the file.
+    // A flag overrides the file.
     let message =
         failure(&output(&mut node.aether(&["topic", "publish", "t", "--token", &reader])), 1);
     assert!(message.contains("the role writer"), "{message}");
@@ -192,7 +192,7 @@ async fn a_revoked_token_is_no_good_and_stays_so() {
     let message = failure(&output(&mut node.aether(&["api", "revoke", "x"])), 1);
     assert!(message.contains("a token, or its id"), "{message}");
 
-    // One revoked while no node runs, in order or not, is so too.
+    // Revocation also works while the node is down, whether or not it stopped cleanly.
     let Node { mut program, home, .. } = node;
     program.signal("KILL");
     program.ended().await;
@@ -246,7 +246,7 @@ async fn an_invite_to_the_mesh_is_good_at_its_nodes_until_it_is_revoked() {
     let foreign = stdout(&output(aether(other.path()).args(["mesh", "invite"])));
     let problem = refusal(&client(foreign.trim())).await;
     assert!(problem.status == 401 && problem.detail.contains("another mesh"), "{problem:?}");
-    // The interface's own tokens are good here too, and are none of the mesh.
+    // The API's own tokens are valid here too, and are distinct from the mesh's.
     let own = token(node.home.path(), "admin");
     client(&own).dial("/ip4/127.0.0.1/tcp/1").await.unwrap();
     let message = failure(&output(&mut node.aether(&["api", "revoke", &writer])), 1);
@@ -306,7 +306,7 @@ async fn secrets_are_not_logged_nor_shown() {
     let key = key.lines().nth(1).unwrap();
     for text in texts {
         for secret in [&admin, &reader] {
-            // All tokens of this node begin alike; what is secret comes late.
+            // All tokens of this node share a prefix; the secret part is at the end.
             assert!(!text.contains(&secret[secret.len() - 60..]), "{text}");
         }
         assert!(!text.contains(key));

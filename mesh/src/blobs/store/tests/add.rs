@@ -66,7 +66,7 @@ fn it_is_there_after_a_restart() {
     }
 }
 
-/// Gives some bytes, then fails.
+/// A reader that yields some bytes, then fails.
 struct Broken(usize);
 
 impl Read for Broken {
@@ -86,7 +86,7 @@ fn of_what_fails_in_the_middle_nothing_is_left() {
     assert_eq!(names(&folder.path().join("tmp")), [""; 0]);
 }
 
-/// Looks at the store while it's read from.
+/// A reader that inspects the store on each read.
 struct Watching<'a>(&'a BlobStore, &'a [u8]);
 
 impl Read for Watching<'_> {
@@ -101,7 +101,7 @@ fn nothing_is_visible_before_it_is_whole() {
     let (folder, store) = fresh();
     let content = content(40 * GROUP, 5);
     store.add_reader(&mut Watching(&store, &content), &mut |_| {}).unwrap();
-    // A crash in the middle leaves a file in `tmp` at most.
+    // A crash midway leaves at most a file in `tmp`.
     drop(store);
     fs::write(folder.path().join("tmp/0"), b"half").unwrap();
     let store = open(folder.path());
@@ -110,17 +110,17 @@ fn nothing_is_visible_before_it_is_whole() {
 }
 
 #[test]
-fn progress_is_told() {
+fn progress_is_reported() {
     let (folder, store) = fresh();
     let content = content(50 * GROUP + 7, 6);
-    let mut told = Vec::new();
-    let added = store.add_reader(&mut &content[..], &mut |done| told.push(done)).unwrap();
-    assert!(told.is_sorted() && told.len() > 2, "{told:?}");
-    assert_eq!(told.last(), Some(&(content.len() as u64)));
-    told.clear();
+    let mut reported = Vec::new();
+    let added = store.add_reader(&mut &content[..], &mut |done| reported.push(done)).unwrap();
+    assert!(reported.is_sorted() && reported.len() > 2, "{reported:?}");
+    assert_eq!(reported.last(), Some(&(content.len() as u64)));
+    reported.clear();
     let target = folder.path().join("out");
-    store.export(&added.id(), &target, &mut |done| told.push(done)).unwrap();
-    assert_eq!(told.last(), Some(&(content.len() as u64)));
+    store.export(&added.id(), &target, &mut |done| reported.push(done)).unwrap();
+    assert_eq!(reported.last(), Some(&(content.len() as u64)));
     assert_eq!(fs::read(target).unwrap(), content);
 }
 
@@ -128,7 +128,7 @@ fn progress_is_told() {
 fn an_outboard_that_is_spilled_is_the_same() {
     let mut builder = tree::Builder::new(0, &std::env::temp_dir());
     let groups = 20_000_u64;
-    // Groups of one byte hash as well, and are quicker.
+    // One-byte groups work just as well, and are faster.
     for group in 0..groups {
         builder.push(&[group as u8], false).unwrap();
     }
@@ -144,10 +144,10 @@ fn what_is_read_may_begin_and_end_anywhere() {
     let (_folder, store) = fresh();
     let content = content(7 * GROUP + 300, 7);
     let id = store.add_bytes(&content).unwrap().id();
-    let mut dice = Dice(7);
+    let mut rng = TestRng(7);
     for _ in 0..200 {
-        let offset = dice.below(content.len() as u64 + 1);
-        let mut buffer = vec![0; dice.below(3 * GROUP) as usize];
+        let offset = rng.below(content.len() as u64 + 1);
+        let mut buffer = vec![0; rng.below(3 * GROUP) as usize];
         let read = store.read_at(&id, offset, &mut buffer).unwrap();
         let offset = offset as usize;
         assert_eq!(read, buffer.len().min(content.len() - offset));
@@ -157,7 +157,7 @@ fn what_is_read_may_begin_and_end_anywhere() {
     assert!(matches!(beyond, Err(ReadError::OutOfRange { .. })));
     let mut reader = store.reader(&id).unwrap();
     for _ in 0..50 {
-        let at = dice.below(content.len() as u64);
+        let at = rng.below(content.len() as u64);
         io::Seek::seek(&mut reader, io::SeekFrom::Start(at)).unwrap();
         let mut byte = [0];
         reader.read_exact(&mut byte).unwrap();

@@ -40,7 +40,7 @@ fn decoding_accepts_its_own_bytes_only() {
     assert_eq!(Collection::decode(&long), Err(CollectionError::TooLong));
 }
 
-/// Bytes of a collection that these names are in, as they are.
+/// Encodes a collection with these names, without validating them.
 fn forged(names: &[&[u8]]) -> Vec<u8> {
     let mut bytes = b"aether collection\x01".to_vec();
     bytes.extend_from_slice(&u32::try_from(names.len()).unwrap().to_be_bytes());
@@ -123,7 +123,7 @@ proptest! {
     }
 }
 
-/// A folder with files, one of them empty, two alike.
+/// Creates a folder of files, one empty and two identical.
 fn make_folder(path: &Path) -> Vec<(&'static str, Vec<u8>)> {
     let files = vec![
         ("a.txt", b"hello".to_vec()),
@@ -144,28 +144,28 @@ fn a_folder_goes_in_and_comes_out() {
     let (place, store) = (tempfile::tempdir().unwrap(), fresh());
     let store = &store.1;
     let files = make_folder(&place.path().join("in"));
-    let mut told = 0;
-    let added = store.add_path(&place.path().join("in"), &mut |done| told = done).unwrap();
+    let mut reported = 0;
+    let added = store.add_path(&place.path().join("in"), &mut |done| reported = done).unwrap();
     let total: usize = files.iter().map(|(_, content)| content.len()).sum();
-    assert_eq!((added.is_collection(), added.files(), told), (true, 4, total as u64));
+    assert_eq!((added.is_collection(), added.files(), reported), (true, 4, total as u64));
     let again = store.add_path(&place.path().join("in"), &mut |_| {}).unwrap();
     assert_eq!(again.id(), added.id(), "the same files are the same collection");
     let out = place.path().join("out");
-    told = 0;
-    store.export_folder(&added.id(), &out, &mut |done| told = done).unwrap();
-    assert_eq!(told, total as u64);
+    reported = 0;
+    store.export_folder(&added.id(), &out, &mut |done| reported = done).unwrap();
+    assert_eq!(reported, total as u64);
     for (name, content) in &files {
         assert_eq!(fs::read(out.join(name)).unwrap(), *content, "{name}");
     }
     assert_eq!(names(place.path()), ["in", "out"], "nothing else was made");
-    // Never over something else.
+    // An export never overwrites existing content.
     let error = store.export_folder(&added.id(), &out, &mut |_| {}).unwrap_err();
     assert!(matches!(error, ExportError::Exists { .. }), "{error}");
     let error = store.export_folder(&added.id(), &out.join("a.txt"), &mut |_| {}).unwrap_err();
     assert!(matches!(error, ExportError::Exists { .. }), "{error}");
     fs::create_dir(place.path().join("empty")).unwrap();
     store.export_folder(&added.id(), &place.path().join("empty"), &mut |_| {}).unwrap();
-    // A file alone, from a path and to one.
+    // Add and export a single file.
     let file = store.add_path(&out.join("a.txt"), &mut |_| {}).unwrap();
     assert_eq!((file.id(), file.is_collection()), (BlobId::of(b"hello"), false));
     assert!(matches!(
@@ -226,10 +226,10 @@ fn a_pinned_collection_keeps_what_it_lists() {
         let id = BlobStore::temporary(Options::default()).unwrap();
         let id = id.add_path(&place.path().join("in"), &mut |_| {}).unwrap().id();
         if when == "before" {
-            store.pin(id, "folder", Reach::Collection).unwrap();
+            store.pin(id, "folder", PinScope::Collection).unwrap();
         }
         let added = store.add_path(&place.path().join("in"), &mut |_| {}).unwrap();
-        store.pin(id, "folder", Reach::Collection).unwrap();
+        store.pin(id, "folder", PinScope::Collection).unwrap();
         drop(added);
         if when == "restart" {
             drop(store);
@@ -243,8 +243,8 @@ fn a_pinned_collection_keeps_what_it_lists() {
             assert_eq!(read_all(&store, &BlobId::of(content)), *content, "{name} {when}");
             assert!(matches!(store.remove(&BlobId::of(content)), Err(RemoveError::Pinned)));
         }
-        // As a blob, it doesn't reach further than itself.
-        store.pin(id, "folder", Reach::Blob).unwrap();
+        // A blob pin doesn't protect the children.
+        store.pin(id, "folder", PinScope::Blob).unwrap();
         fill(&store, 20..40);
         assert_eq!(store.status(&BlobId::of(&files[2].1)), BlobStatus::Absent, "{when}");
         assert_ne!(store.status(&id), BlobStatus::Absent);
@@ -255,7 +255,7 @@ fn a_pinned_collection_keeps_what_it_lists() {
 fn only_a_collection_is_pinned_as_one() {
     let (_folder, store) = fresh();
     let id = store.add_bytes(b"x").unwrap().id();
-    let refused = store.pin(id, "x", Reach::Collection);
+    let refused = store.pin(id, "x", PinScope::Collection);
     assert!(matches!(refused, Err(PinError::NotACollection(CollectionError::NotOne))));
     assert_eq!(store.pins(), []);
 }

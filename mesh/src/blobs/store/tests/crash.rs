@@ -8,7 +8,7 @@ use super::*;
 
 const SUFFIXES: [&str; 3] = [".part", ".tree", ".held"];
 
-/// A copy of a store's folder, as it is now: what a kill at this moment leaves.
+/// Copies a store's folder, giving the state that a kill at this moment would leave.
 fn snapshot(folder: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     copy_folder(folder, copy.path());
@@ -23,19 +23,19 @@ fn a_kill_between_any_two_pieces_loses_at_most_one_group() {
     let (folder, store) = fresh();
     let download = store.begin(id, size).unwrap();
     let mut writer = download.writer(0..12).unwrap();
-    let mut dice = Dice(1);
+    let mut rng = TestRng(1);
     let mut pushed = 0;
     while pushed < encoded.len() {
-        let end = encoded.len().min(pushed + 1 + dice.below(20_000) as usize);
+        let end = encoded.len().min(pushed + 1 + rng.below(20_000) as usize);
         writer.push(&encoded[pushed..end]).unwrap();
         pushed = end;
         let crashed = snapshot(folder.path());
         let store = open(crashed.path());
         let count: u64 = held(&store, &id).iter().map(|run| run.end - run.start).sum();
-        // Pairs come in between, so this is a bit more than what has arrived.
+        // Pairs are interleaved, so this slightly overestimates the groups received.
         let arrived = pushed as u64 / (GROUP + 64);
         assert!(count + 1 >= arrived, "{count} of {arrived} at {pushed}");
-        only_right_bytes(&store, &id, &content);
+        check_held(&store, &id, &content);
         let after: u64 = held(&store, &id).iter().map(|run| run.end - run.start).sum();
         assert_eq!(after, count, "what is marked is right");
     }
@@ -47,18 +47,18 @@ fn a_kill_in_the_middle_of_a_group_loses_that_group_alone() {
     let (from, id, content) = provider(size, 2);
     let (folder, store) = fresh();
     let download = store.begin(id, size).unwrap();
-    let mut dice = Dice(2);
+    let mut rng = TestRng(2);
     for group in 0..8 {
         let before = snapshot(folder.path());
         let run = group..group + 1;
         receive(&download, run.clone(), &encode(&from, &id, run)).unwrap();
         let after = snapshot(folder.path());
         if group == 0 {
-            // Before the first one there were no files.
+            // No files existed before the first group.
             continue;
         }
         let place = |of: &TempDir, suffix| blob_file(of.path(), &id, suffix);
-        // In this order: pairs, content, bit. Each may be torn; the next isn't begun then.
+        // The write order is pairs, content, bit. If one is torn, the next hasn't started.
         for step in 0..3 {
             let torn = snapshot(before.path());
             for suffix in &SUFFIXES[..step.min(2)] {
@@ -69,7 +69,7 @@ fn a_kill_in_the_middle_of_a_group_loses_that_group_alone() {
                 let suffix = [".tree", ".part"][step];
                 let (old, new) =
                     [&before, &after].map(|of| fs::read(place(of, suffix)).unwrap()).into();
-                let cut = dice.below(new.len() as u64) as usize;
+                let cut = rng.below(new.len() as u64) as usize;
                 let mixed = [&new[..cut], old.get(cut..).unwrap_or_default()].concat();
                 fs::write(place(&torn, suffix), mixed).unwrap();
             }
@@ -87,16 +87,16 @@ fn read_range(store: &BlobStore, id: &BlobId, groups: Range<u64>) -> Vec<u8> {
     bytes
 }
 
-/// Damages a file as a power loss does: cut, grown, blocks of zeros, or of another time.
-fn damage(path: &Path, older: Option<&Path>, dice: &mut Dice) {
+/// Damages a file as a power loss would: truncated, extended, or with zeroed or stale blocks.
+fn damage(path: &Path, older: Option<&Path>, rng: &mut TestRng) {
     let file = fs::File::options().read(true).write(true).open(path).unwrap();
     let len = file.metadata().unwrap().len();
-    match dice.below(4) {
-        0 => file.set_len(dice.below(len + 1)).unwrap(),
-        1 => file.set_len(len + dice.below(100_000)).unwrap(),
+    match rng.below(4) {
+        0 => file.set_len(rng.below(len + 1)).unwrap(),
+        1 => file.set_len(len + rng.below(100_000)).unwrap(),
         2 => {
             for _ in 0..3 {
-                let block = dice.below(len.div_ceil(512) + 1) * 512;
+                let block = rng.below(len.div_ceil(512) + 1) * 512;
                 let zeros = vec![0; len.saturating_sub(block).min(512) as usize];
                 file.write_all_at(&zeros, block).unwrap();
             }
@@ -120,14 +120,14 @@ fn after_a_power_loss_nothing_wrong_comes_out_and_the_download_goes_on() {
         receive(&download, run.clone(), &encode(&from, &id, run)).unwrap();
         snapshots.push(snapshot(folder.path()));
     }
-    let mut dice = Dice(3);
+    let mut rng = TestRng(3);
     for round in 0..24 {
         let crashed = snapshot(folder.path());
-        let older = snapshots[dice.below(5) as usize].path();
+        let older = snapshots[rng.below(5) as usize].path();
         for suffix in SUFFIXES {
-            if dice.below(2) == 0 {
+            if rng.below(2) == 0 {
                 let path = blob_file(crashed.path(), &id, suffix);
-                damage(&path, Some(&blob_file(older, &id, suffix)), &mut dice);
+                damage(&path, Some(&blob_file(older, &id, suffix)), &mut rng);
             }
         }
         let has_rebooted = round % 2 == 0;
@@ -136,23 +136,23 @@ fn after_a_power_loss_nothing_wrong_comes_out_and_the_download_goes_on() {
         }
         let store = open(crashed.path());
         if has_rebooted {
-            // The check finds all that is wrong, so nothing is found by reading.
+            // The check finds all damage, so reading finds no more.
             drop(store.begin(id, size).unwrap());
             let before = held(&store, &id);
-            only_right_bytes(&store, &id, &content);
+            check_held(&store, &id, &content);
             assert_eq!(held(&store, &id), before, "round {round}");
         } else {
-            only_right_bytes(&store, &id, &content);
+            check_held(&store, &id, &content);
         }
         complete(&store, &from, &id, &content);
     }
 }
 
-/// Makes the header one of an earlier boot, if there is a header still.
+/// Makes the header, if it survived, appear to be from an earlier boot.
 fn forget_boot(path: &Path, size: u64) {
     let file = fs::File::options().read(true).write(true).open(path).unwrap();
-    if held::read(&file).unwrap().is_some() {
-        held::Header { size, is_checked: false }.write(&file).unwrap();
+    if bitmap::read(&file).unwrap().is_some() {
+        bitmap::Header { size, is_checked: false }.write(&file).unwrap();
     }
 }
 
@@ -166,7 +166,7 @@ fn a_crash_while_a_download_is_completed_is_mended() {
     let before = snapshot(folder.path());
     receive(&download, 9..10, &encode(&from, &id, 9..10)).unwrap();
     let after = snapshot(folder.path());
-    // All groups are there, and the name isn't changed yet; the outboard is half behind.
+    // All groups are stored, the outboard is half appended, and the rename is pending.
     let whole = fs::read(blob_file(after.path(), &id, "")).unwrap();
     let last = &whole[(9 * GROUP) as usize..size as usize];
     let outboard = &whole[size as usize..];
@@ -181,7 +181,7 @@ fn a_crash_while_a_download_is_completed_is_mended() {
         fs::File::options().write(true).open(bits).unwrap().write_all_at(&[0xff, 3], 48).unwrap();
         complete(&open(crashed.path()), &from, &id, &content);
     }
-    // The name is changed, and the rest isn't removed yet.
+    // The rename is done, but the other files haven't been removed.
     for suffix in [".tree", ".held"] {
         fs::copy(blob_file(before.path(), &id, suffix), blob_file(after.path(), &id, suffix))
             .unwrap();
@@ -208,7 +208,7 @@ fn files_without_their_fellows_are_leftovers() {
     }
 }
 
-/// Where the child of the next test works; it does nothing without.
+/// The variable naming the folder of the next test's child, which does nothing without it.
 const CHILD: &str = "AETHER_BLOBS_KILLED";
 
 #[test]
@@ -233,7 +233,7 @@ fn killing_the_process_loses_at_most_one_group() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let mut dice = Dice(6);
+    let mut rng = TestRng(6);
     for _ in 0..6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -248,13 +248,13 @@ fn killing_the_process_loses_at_most_one_group() {
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let counts =
             lines.map_while(Result::ok).filter_map(|line| line.strip_prefix("held ")?.parse().ok());
-        let said: u64 = counts.take(20 + dice.below(200) as usize).last().unwrap_or(0);
+        let reported: u64 = counts.take(20 + rng.below(200) as usize).last().unwrap_or(0);
         child.kill().unwrap();
         child.wait().unwrap();
         let store = open(folder.path());
         let count: u64 = held(&store, &id).iter().map(|run| run.end - run.start).sum();
-        assert!(count >= said, "{count} groups are held, {said} were");
-        only_right_bytes(&store, &id, &content);
+        assert!(count >= reported, "{count} groups are held, {reported} were");
+        check_held(&store, &id, &content);
         let after: u64 = held(&store, &id).iter().map(|run| run.end - run.start).sum();
         assert_eq!(after, count);
     }

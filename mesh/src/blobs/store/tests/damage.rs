@@ -13,11 +13,11 @@ fn flip(path: &Path, at: u64) {
 fn rot_in_content_is_found_dropped_and_fetched_again() {
     let size = 21 * GROUP + 300;
     let (from, id, content) = provider(size, 1);
-    let mut dice = Dice(1);
+    let mut rng = TestRng(1);
     for _ in 0..15 {
         let (folder, store) = fresh();
         store.add_bytes(&content).unwrap();
-        let at = dice.below(size);
+        let at = rng.below(size);
         flip(&blob_file(folder.path(), &id, ""), at);
         let mut sink = Vec::new();
         let error = store.encode(&id, 0..22).unwrap().write_to(&mut sink).unwrap_err();
@@ -25,7 +25,7 @@ fn rot_in_content_is_found_dropped_and_fetched_again() {
         let ReadError::Damaged { groups } = error else { panic!("{error}") };
         assert_eq!(groups, at / GROUP..at / GROUP + 1);
         assert_eq!(sink, encode(&from, &id, 0..22)[..sink.len()], "what came before is right");
-        only_right_bytes(&store, &id, &content);
+        check_held(&store, &id, &content);
         drop(store);
         let store = open(folder.path());
         assert_eq!(store.begin(id, size).unwrap().missing(), one(groups));
@@ -42,18 +42,18 @@ fn rot_in_the_hashes_of_a_whole_blob_is_mended_from_its_content() {
         store.add_bytes(&content).unwrap();
         let path = blob_file(folder.path(), &id, "");
         let right = fs::read(&path).unwrap();
-        let mut dice = Dice(7);
+        let mut rng = TestRng(7);
         for _ in 0..30 {
-            flip(&path, size + dice.below(right.len() as u64 - size));
+            flip(&path, size + rng.below(right.len() as u64 - size));
             assert_eq!(encode(&store, &id, 0..groups(size)), encode(&from, &id, 0..groups(size)));
             assert_eq!(fs::read(&path).unwrap(), right);
         }
-        // Where the content is damaged too, it's as bad as it looks.
+        // If the content is damaged too, the hashes can't be repaired.
         flip(&path, right.len() as u64 - 1);
         flip(&path, 5);
         let error = store.read_at(&id, size - 1, &mut [0]).unwrap_err();
         assert!(matches!(error, ReadError::Damaged { .. }));
-        only_right_bytes(&store, &id, &content);
+        check_held(&store, &id, &content);
         complete(&store, &from, &id, &content);
     }
 }
@@ -100,7 +100,7 @@ fn a_torn_whole_file_is_not_served() {
         let len = fs::metadata(&path).unwrap().len();
         fs::File::options().write(true).open(&path).unwrap().set_len(len - cut).unwrap();
         let store = open(folder.path());
-        only_right_bytes(&store, &id, &content);
+        check_held(&store, &id, &content);
         assert!(store.reader(&id).and_then(|mut reader| reader.read_up_to(1 << 30)).is_err());
         if let BlobStatus::Partial { .. } = store.status(&id) {
             store.remove(&id).unwrap();
@@ -110,7 +110,7 @@ fn a_torn_whole_file_is_not_served() {
 }
 
 #[test]
-fn a_file_that_was_taken_away_is_told() {
+fn a_file_that_was_taken_away_is_reported() {
     let (from, id, content) = provider(3 * GROUP, 5);
     let (folder, store) = fresh();
     store.add_bytes(&content).unwrap();
@@ -128,7 +128,7 @@ fn a_full_disk_loses_nothing() {
     let (_folder, store) = fresh();
     let download = store.begin(id, size).unwrap();
     receive(&download, 0..4, &encode(&from, &id, 0..4)).unwrap();
-    let in_use = InUse::existing(&store.inner, &id).unwrap();
+    let in_use = BlobGuard::existing(&store.inner, &id).unwrap();
     let files = in_use.blob.lock().files.take().unwrap();
     let (tree, bits) = files.part.as_ref().unwrap();
     let full = || fs::File::options().read(true).write(true).open("/dev/full").unwrap();
@@ -137,7 +137,7 @@ fn a_full_disk_loses_nothing() {
         three[which] = Ok(full());
         let [data, tree, bits] = three.map(Result::unwrap);
         let (part, path) = (Some((tree, bits)), files.path.clone());
-        let files = blob::Files { data, part, path, behind: Default::default() };
+        let files = blob::Files { data, part, path, writeback: Default::default() };
         in_use.blob.lock().files = Some(Arc::new(files));
         let error = receive(&download, 4..6, &encode(&from, &id, 4..6)).unwrap_err();
         let WriteError::File(error) = error else { panic!("{error}") };

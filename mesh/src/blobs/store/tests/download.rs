@@ -7,13 +7,13 @@ use super::*;
 
 #[test]
 fn an_encoding_is_baos() {
-    let mut dice = Dice(1);
+    let mut rng = TestRng(1);
     for size in SIZES {
         let (store, id, content) = provider(size, 1);
         let outboard = PostOrderMemOutboard::create(&content, BlockSize::from_chunk_log(4));
         for _ in 0..8 {
-            let start = dice.below(groups(size));
-            let range = start..start + 1 + dice.below(groups(size) - start);
+            let start = rng.below(groups(size));
+            let range = start..start + 1 + rng.below(groups(size) - start);
             let to_end = range.end == groups(size);
             let chunks = ChunkNum(range.start * 16);
             let chunks = if to_end {
@@ -44,7 +44,7 @@ fn an_encoding_comes_in_pieces_of_bounded_size() {
 
 #[test]
 fn a_download_of_any_size_cut_anywhere_arrives() {
-    let mut dice = Dice(3);
+    let mut rng = TestRng(3);
     for size in SIZES {
         let (from, id, content) = provider(size, 3);
         let (folder, store) = fresh();
@@ -55,7 +55,7 @@ fn a_download_of_any_size_cut_anywhere_arrives() {
         let encoded = encode(&from, &id, all);
         let mut rest = &encoded[..];
         while !rest.is_empty() {
-            let (head, tail) = rest.split_at(rest.len().min(1 + dice.below(50_000) as usize));
+            let (head, tail) = rest.split_at(rest.len().min(1 + rng.below(50_000) as usize));
             writer.push(head).unwrap();
             rest = tail;
         }
@@ -88,7 +88,7 @@ fn what_is_held_is_resumed_and_served() {
         let refused = store.encode(&id, range.clone()).unwrap_err();
         assert!(matches!(refused, ReadError::Missing { .. }), "{range:?}: {refused}");
     }
-    only_right_bytes(&store, &id, &content);
+    check_held(&store, &id, &content);
     complete(&store, &from, &id, &content);
 }
 
@@ -102,7 +102,7 @@ fn several_senders_at_once_make_one_blob() {
         for sender in 0..4 {
             let (download, from) = (download.clone(), from.clone());
             scope.spawn(move || {
-                // Neighbouring spans, and some of them twice.
+                // Adjacent spans, some of them sent twice.
                 for span in 0..26 {
                     if span % 3 == sender % 3 || span % 4 == sender {
                         let run = span * 8..(span * 8 + 8).min(groups(size));
@@ -114,7 +114,7 @@ fn several_senders_at_once_make_one_blob() {
             });
         }
         for _ in 0..20 {
-            only_right_bytes(&store, &id, &content);
+            check_held(&store, &id, &content);
         }
     });
     assert!(download.is_complete());
@@ -127,22 +127,22 @@ fn a_thousand_tampered_encodings_store_nothing_wrong() {
     let (from, id, content) = provider(size, 6);
     let encoded = encode(&from, &id, 0..7);
     let (_folder, store) = fresh();
-    let mut dice = Dice(6);
+    let mut rng = TestRng(6);
     for round in 0..1000 {
         let mut tampered = encoded.clone();
-        // Every other one in the pairs of hashes, which are few.
+        // Every other round targets the pairs of hashes, which are few.
         let at = match round % 2 {
-            0 => dice.below(tampered.len() as u64) as usize,
-            _ => dice.below(3 * 64) as usize,
+            0 => rng.below(tampered.len() as u64) as usize,
+            _ => rng.below(3 * 64) as usize,
         };
-        tampered[at] ^= 1 << dice.below(8);
+        tampered[at] ^= 1 << rng.below(8);
         let download = store.begin(id, size).unwrap();
         let error = receive(&download, 0..7, &tampered).unwrap_err();
         let WriteError::Wrong { groups } = error else { panic!("{error}") };
         let before: Vec<_> = (groups.start > 0).then_some(0..groups.start).into_iter().collect();
         assert_eq!(held(&store, &id), before, "what came before the flipped bit");
         if round % 50 == 0 {
-            only_right_bytes(&store, &id, &content);
+            check_held(&store, &id, &content);
         }
         drop(download);
         if groups.start > 0 {
@@ -153,7 +153,7 @@ fn a_thousand_tampered_encodings_store_nothing_wrong() {
 }
 
 #[test]
-fn an_encoding_too_short_or_too_long_is_told() {
+fn an_encoding_too_short_or_too_long_is_reported() {
     let (from, id, _) = provider(3 * GROUP, 7);
     let encoded = encode(&from, &id, 0..3);
     let (_folder, store) = fresh();
@@ -217,7 +217,7 @@ fn a_proved_size_replaces_a_claimed_one_and_keeps_what_is_right() {
         let expected = vec![0..16, last..last + 1];
         assert_eq!(super::held(&store, &id), expected, "claimed {claim}");
         assert!(matches!(store.begin(id, claim), Err(BeginError::OtherSize { proved: true, .. })));
-        only_right_bytes(&store, &id, &content);
+        check_held(&store, &id, &content);
         drop((claimed, store));
         complete(&open(folder.path()), &from, &id, &content);
     }
@@ -250,7 +250,7 @@ fn adding_what_is_being_fetched_completes_it() {
 }
 
 #[test]
-fn who_brings_the_last_group_is_told_so_once_the_blob_is_whole_whoever_makes_it_that() {
+fn who_brings_the_last_group_is_notified_once_the_blob_is_whole_whoever_makes_it_that() {
     let size = 16 * GROUP;
     let (from, id, _) = provider(size, 3);
     let (rest, last) = (encode(&from, &id, 0..15), encode(&from, &id, 15..16));

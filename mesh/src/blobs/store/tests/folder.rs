@@ -31,7 +31,7 @@ fn one_store_has_a_folder() {
     let (folder, store) = fresh();
     let refused = BlobStore::open(folder.path(), Options::default()).unwrap_err();
     assert!(matches!(refused, OpenError::Locked { .. }), "{refused}");
-    // What was given out has it still.
+    // Outstanding handles keep the folder locked.
     let added = store.add_bytes(b"x").unwrap();
     drop(store);
     assert!(BlobStore::open(folder.path(), Options::default()).is_err());

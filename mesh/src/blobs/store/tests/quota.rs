@@ -4,7 +4,7 @@ use super::*;
 
 const BOTH: [Eviction; 2] = [Eviction::S3Fifo, Eviction::Lru];
 
-/// Bytes on disk of a blob of ten groups.
+/// Disk usage of a blob of ten groups.
 const TEN: u64 = 41 * 4096;
 
 fn add(store: &BlobStore, seed: u64) -> BlobId {
@@ -42,7 +42,7 @@ fn what_can_never_fit_evicts_nothing() {
     for eviction in BOTH {
         let (_folder, store) = with_quota(5 * TEN, eviction);
         let ids: Vec<_> = (0..3).map(|seed| add(&store, seed)).collect();
-        store.pin(ids[0], "mine", Reach::Blob).unwrap();
+        store.pin(ids[0], "mine", PinScope::Blob).unwrap();
         let error = store.begin(BlobId::of(b"x"), 45 * GROUP).unwrap_err();
         let BeginError::Quota(QuotaExceeded { quota, pinned, .. }) = error else {
             panic!("{error}")
@@ -89,15 +89,15 @@ fn pins_keep_until_the_last_is_gone_and_over_restarts() {
     for eviction in BOTH {
         let (folder, store) = with_quota(3 * TEN, eviction);
         let pinned = add(&store, 0);
-        store.pin(pinned, "one", Reach::Blob).unwrap();
-        store.pin(pinned, "one", Reach::Blob).unwrap();
-        store.pin(pinned, "two", Reach::Blob).unwrap();
+        store.pin(pinned, "one", PinScope::Blob).unwrap();
+        store.pin(pinned, "one", PinScope::Blob).unwrap();
+        store.pin(pinned, "two", PinScope::Blob).unwrap();
         fill(&store, 1..8);
         assert!(is_here(&store, &pinned));
         assert!(matches!(store.remove(&pinned), Err(RemoveError::Pinned)));
         drop(store);
         let store = BlobStore::open(folder.path(), options(3 * TEN, eviction)).unwrap();
-        let pin = |name: &str| Pin { id: pinned, name: name.to_owned(), reach: Reach::Blob };
+        let pin = |name: &str| Pin { id: pinned, name: name.to_owned(), reach: PinScope::Blob };
         assert_eq!(store.pins(), [pin("one"), pin("two")]);
         store.unpin(&pinned, "one").unwrap();
         fill(&store, 11..18);
@@ -114,11 +114,11 @@ fn pins_keep_until_the_last_is_gone_and_over_restarts() {
 fn a_pins_name_is_checked() {
     let (folder, store) = fresh();
     for name in ["", "A", "a.b", "../x", "a/b", &"x".repeat(65)] {
-        let refused = store.pin(BlobId::of(b""), name, Reach::Blob);
+        let refused = store.pin(BlobId::of(b""), name, PinScope::Blob);
         assert!(matches!(refused, Err(PinError::Name)), "{name:?}");
     }
-    store.pin(BlobId::of(b""), &"x".repeat(64), Reach::Collection).unwrap();
-    store.pin(BlobId::of(b""), &"x".repeat(64), Reach::Blob).unwrap();
+    store.pin(BlobId::of(b""), &"x".repeat(64), PinScope::Collection).unwrap();
+    store.pin(BlobId::of(b""), &"x".repeat(64), PinScope::Blob).unwrap();
     assert_eq!(names(&folder.path().join("pins")).len(), 1);
 }
 
@@ -144,7 +144,7 @@ fn what_is_in_use_is_neither_evicted_nor_removed() {
 }
 
 #[test]
-fn a_download_makes_room_as_it_goes() {
+fn a_download_frees_capacity_as_it_goes() {
     for eviction in BOTH {
         let (from, id, content) = provider(20 * GROUP, 1);
         let (_folder, store) = with_quota(4 * TEN, eviction);
@@ -162,7 +162,7 @@ fn a_download_makes_room_as_it_goes() {
 }
 
 #[test]
-fn a_download_that_finds_no_room_keeps_what_it_has() {
+fn a_download_that_finds_no_capacity_keeps_what_it_has() {
     let size = 20 * GROUP;
     let (from, id, content) = provider(size, 2);
     let (_folder, store) = with_quota(3 * TEN, Eviction::default());
@@ -173,7 +173,7 @@ fn a_download_that_finds_no_room_keeps_what_it_has() {
     let error = receive(&download, 8..20, &encode(&from, &id, 8..20)).unwrap_err();
     assert!(matches!(error, WriteError::Quota(_)), "{error}");
     assert!(held(&store, &id)[0].end >= 8);
-    only_right_bytes(&store, &id, &content);
+    check_held(&store, &id, &content);
     drop((in_the_way, pinned));
     complete(&store, &from, &id, &content);
 }
@@ -184,7 +184,7 @@ fn the_order_of_eviction_survives_a_restart() {
         let (folder, store) = with_quota(6 * TEN, eviction);
         let ids: Vec<_> = (0..6).map(|seed| add(&store, seed)).collect();
         drop(store);
-        // The second was used last, and so on.
+        // The second blob is the most recently used, and so on.
         for (age, at) in [(9, 0), (1, 1), (8, 2), (2, 3), (7, 4), (3, 5)] {
             let file = fs::File::open(blob_file(folder.path(), &ids[at], "")).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000 - age)).unwrap();
@@ -205,13 +205,13 @@ fn many_at_once_keep_the_sums_right() {
             for thread in 0..4 {
                 let store = store.clone();
                 scope.spawn(move || {
-                    let mut dice = Dice(thread);
+                    let mut rng = TestRng(thread);
                     for _ in 0..60 {
-                        let seed = dice.below(30);
+                        let seed = rng.below(30);
                         let content = content((1 + seed) * GROUP, seed);
                         let added = store.add_bytes(&content).unwrap();
-                        match dice.below(4) {
-                            0 => store.pin(added.id(), "some", Reach::Blob).unwrap(),
+                        match rng.below(4) {
+                            0 => store.pin(added.id(), "some", PinScope::Blob).unwrap(),
                             1 => store.unpin(&added.id(), "some").unwrap(),
                             2 => assert_eq!(read_all(&store, &added.id()), content),
                             _ => drop(store.remove(&added.id())),
@@ -232,13 +232,13 @@ fn many_at_once_keep_the_sums_right() {
 }
 
 #[test]
-fn what_may_go_does_so_while_the_disk_has_too_little_room() {
+fn what_may_go_does_so_while_the_disk_has_too_little_capacity() {
     let folder = tempfile::tempdir().unwrap();
-    // No disk has so much free.
+    // No disk has this much free space.
     let options = Options { reserve: u64::MAX, ..Options::default() };
     let store = BlobStore::open(folder.path(), options).unwrap();
     let pinned = add(&store, 0);
-    store.pin(pinned, "p", Reach::Blob).unwrap();
+    store.pin(pinned, "p", PinScope::Blob).unwrap();
     fill(&store, 1..8);
     let last = add(&store, 8);
     assert!(is_here(&store, &pinned) && is_here(&store, &last));

@@ -1,4 +1,4 @@
-//! One run: nodes are started, a file goes to one of them, and all are stopped.
+//! A single run: starts the nodes, transfers a file to one of them, and stops them.
 
 use std::{
     fs::{self, File},
@@ -25,31 +25,31 @@ use crate::{
     works::transfer::Sample,
 };
 
-/// Bytes moved at a time on a bare stream.
+/// The number of bytes per read or write on a raw stream.
 const BLOCK: usize = 256 * 1024;
 
-/// How long the nodes may take to find each other.
-const FORMING: Duration = Duration::from_secs(60);
+/// The time limit for the nodes to discover each other.
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The name of the bare stream.
+/// The name of the raw stream.
 const STREAM: &str = "bench";
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// Who is measured.
+    /// The system under test.
     pub subject: Subject,
-    /// What the nodes are connected by.
+    /// The transport between the nodes.
     pub transport: Transport,
-    /// How many hold the file.
+    /// The number of nodes that have the file.
     pub providers: u64,
-    /// Bytes of the file.
+    /// The size of the file, in bytes.
     pub bytes: u64,
-    /// What the file is drawn from.
+    /// The seed for the file's content.
     pub seed: u64,
 }
 
-/// Who is measured.
+/// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
@@ -64,7 +64,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The name in rows; of a program of `testnet/peers`, its own.
+    /// Returns the name used in rows, which for `testnet/peers` is the program's name.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Aether => "aether",
@@ -74,7 +74,7 @@ impl Subject {
         }
     }
 
-    pub(super) fn beside(self) -> String {
+    pub(super) fn metric_suffix(self) -> String {
         format!("-beside-{}", self.name().trim_start_matches("peer-"))
     }
 
@@ -89,7 +89,7 @@ impl Subject {
 }
 
 impl Trial {
-    /// The run as a command line of a program of `testnet/peers`.
+    /// Returns the trial as arguments for a `testnet/peers` program.
     pub(super) fn arguments(&self) -> Vec<String> {
         let Self { bytes, providers, seed, .. } = self;
         let arguments = format!("--bytes {bytes} --providers {providers} --seed {seed}");
@@ -97,7 +97,7 @@ impl Trial {
     }
 }
 
-/// Makes one run in this process.
+/// Runs one trial in this process.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir()?;
     let source = folder.path().join("source");
@@ -124,9 +124,8 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// Writes so many bytes into a file, and removes it: what is measured next finds memory for its
-/// own files that the system needn't take from a hypervisor first, which some machines pay for
-/// more dearly than for the whole transfer.
+/// Writes and removes a file of `bytes` bytes, so that the OS need not request memory for the
+/// measured files from a hypervisor. On some machines that costs more than the whole transfer.
 fn warm(folder: &Path, bytes: u64) -> io::Result<()> {
     let path = folder.join("warm");
     let copied = io::copy(&mut io::repeat(0).take(bytes), &mut File::create_new(&path)?);
@@ -141,7 +140,7 @@ struct Transfer {
     cpu: Duration,
 }
 
-/// The getter, and then the providers, all connected to it.
+/// Starts the downloader, and then the providers, each connected to the downloader.
 async fn start(trial: &Trial, folder: &Path) -> anyhow::Result<Vec<Node>> {
     let mesh = format!("bench {}", std::process::id());
     let mut nodes: Vec<Node> = Vec::new();
@@ -160,8 +159,8 @@ async fn start(trial: &Trial, folder: &Path) -> anyhow::Result<Vec<Node>> {
         }
         anyhow::Ok(())
     };
-    let formed = tokio::time::timeout(FORMING, connected).await;
-    formed.with_context(|| format!("the nodes aren't connected after {FORMING:?}"))??;
+    let formed = tokio::time::timeout(FORM_TIMEOUT, connected).await;
+    formed.with_context(|| format!("the nodes aren't connected after {FORM_TIMEOUT:?}"))??;
     Ok(nodes)
 }
 
@@ -182,21 +181,21 @@ async fn blob(
     let id = id.context("there is a provider")?;
     let served = || nodes[1..].iter().map(served).sum::<u64>();
     warm()?;
-    let (begin, cpu, before) = (now(), cpu_time(), served());
+    let (started, cpu, before) = (now(), cpu_time(), served());
     let mut get = nodes[0].blobs().get(id);
     for provider in &nodes[1..] {
         get = get.from(provider.id());
     }
     let size = get.await?;
-    let (took, cpu) = (begin.elapsed(), cpu_time().saturating_sub(cpu));
-    // The gauge is set now and then.
+    let (took, cpu) = (started.elapsed(), cpu_time().saturating_sub(cpu));
+    // The metric is only updated periodically.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    // Each byte was verified by the name of the blob, which the provider's store has hashed.
+    // Every byte was already verified against the blob id that the provider's store computed.
     let is_intact = size == tokio::fs::metadata(source).await?.len();
     Ok(Transfer { received: served() - before, is_intact, took, cpu })
 }
 
-/// Bytes that a node has sent of blobs, hashes and frames included.
+/// Returns the blob bytes that a node has sent, including hashes and framing.
 fn served(node: &Node) -> u64 {
     let text = node.metrics().encode();
     let line = text.lines().find(|line| line.starts_with("aether_blob_served_bytes_total"));
@@ -217,7 +216,7 @@ async fn stream(
     tokio::fs::File::create_new(copy).await?.set_len(trial.bytes).await?;
     let share = trial.bytes.div_ceil(trial.providers);
     warm()?;
-    let (begin, cpu) = (now(), cpu_time());
+    let (started, cpu) = (now(), cpu_time());
     let mut gets = JoinSet::new();
     for (number, provider) in (0..).zip(&nodes[1..]) {
         let range = number * share..trial.bytes.min((number + 1) * share);
@@ -227,12 +226,12 @@ async fn stream(
     while let Some(got) = gets.join_next().await {
         received += got??;
     }
-    let (took, cpu) = (begin.elapsed(), cpu_time().saturating_sub(cpu));
+    let (took, cpu) = (started.elapsed(), cpu_time().saturating_sub(cpu));
     let is_intact = is_same(source, copy)?;
     Ok(Transfer { received, is_intact, took, cpu })
 }
 
-/// Compares two files, a block of each in memory.
+/// Compares two files block by block.
 fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     let (mut one, mut other) = (File::open(one)?, File::open(other)?);
     let (mut blocks, mut length) = ((vec![0; BLOCK], vec![0; BLOCK]), one.metadata()?.len());
@@ -251,7 +250,7 @@ fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Answers each stream's range, 16 bytes, with the bytes of the file.
+/// Reads a 16-byte range from each incoming stream, and replies with that part of the file.
 async fn provide(mut incoming: Incoming, source: PathBuf) -> anyhow::Result<()> {
     while let Some(mut stream) = incoming.next().await {
         let (start, end) = (stream.read_u64().await?, stream.read_u64().await?);
@@ -300,13 +299,13 @@ async fn get(
 }
 
 async fn write_random(path: &Path, bytes: u64, seed: u64) -> anyhow::Result<()> {
-    let mut draw = ChaCha8Rng::seed_from_u64(seed);
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut file = tokio::fs::File::create_new(path).await?;
     let mut block = vec![0; BLOCK];
     let mut left = bytes;
     while left > 0 {
         let length = usize::try_from(left).map_or(BLOCK, |left| left.min(BLOCK));
-        draw.fill_bytes(&mut block[..length]);
+        rng.fill_bytes(&mut block[..length]);
         file.write_all(&block[..length]).await?;
         left -= length as u64;
     }

@@ -1,4 +1,4 @@
-//! One run.
+//! A single run of the cache benchmark.
 
 use std::{
     fs,
@@ -29,19 +29,19 @@ use crate::{
     works::runs,
 };
 
-/// Whose cache it is.
+/// The cache under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
-    /// Ours.
+    /// Aether's edge cache.
     Aether,
-    /// The one of nginx.
+    /// The proxy cache of nginx.
     Nginx,
     /// Varnish.
     Varnish,
 }
 
 impl Subject {
-    /// What it is called.
+    /// Returns the name used in rows.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Aether => "aether",
@@ -50,7 +50,7 @@ impl Subject {
         }
     }
 
-    /// Whether it is installed.
+    /// Whether the subject is installed.
     pub fn is_here(self) -> bool {
         let program = match self {
             Self::Aether => return true,
@@ -62,35 +62,35 @@ impl Subject {
     }
 }
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// Whose cache is asked.
+    /// The cache under test.
     pub subject: Subject,
-    /// How many addresses are asked for.
+    /// The number of distinct URLs requested.
     pub pages: usize,
-    /// How long each response is.
+    /// The size of each response, in bytes.
     pub bytes: usize,
-    /// How long it is asked, in seconds.
+    /// The duration of the load, in seconds.
     pub seconds: u64,
-    /// What the response is drawn from.
+    /// The seed for the response body.
     pub seed: u64,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Requests a second that were answered.
+    /// Completed requests per second.
     pub rate: f64,
-    /// Seconds until an answer was there: the median.
+    /// The median latency, in seconds.
     pub p50: f64,
-    /// Likewise, of 99 in 100.
+    /// The 99th percentile latency, in seconds.
     pub p99: f64,
-    /// Seconds of processor time that the cache took for a thousand requests.
+    /// The cache's CPU seconds per 1,000 requests.
     pub cpu: f64,
-    /// The share of requests for which the origin wasn't asked.
+    /// The fraction of requests served without contacting the origin.
     pub stored: f64,
-    /// Whether each request had a good answer.
+    /// Whether every request succeeded.
     pub is_clean: bool,
 }
 
@@ -111,7 +111,7 @@ impl runs::Sample for Sample {
     }
 }
 
-/// A server of somebody else's. It is told to stop, as it has processes of its own.
+/// A third-party server. Stopped with SIGTERM on drop, because it has child processes.
 struct Server(Child);
 
 impl Drop for Server {
@@ -121,46 +121,46 @@ impl Drop for Server {
     }
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir()?;
     let mut body = vec![0; trial.bytes];
     ChaCha8Rng::seed_from_u64(trial.seed).fill_bytes(&mut body);
     let origin = TcpListener::bind("127.0.0.1:0").await?;
     let from = origin.local_addr()?;
-    let (mut answering, asked) = (JoinSet::new(), Arc::new(AtomicUsize::default()));
-    answering.spawn(answer(origin, body.into(), asked.clone()));
+    let (mut origin_task, requests) = (JoinSet::new(), Arc::new(AtomicUsize::default()));
+    origin_task.spawn(run_origin(origin, body.into(), requests.clone()));
     let at = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
     let server = start(trial.subject, at, from, folder.path())?;
     let url = format!("http://{at}/");
     let mut tries = 0;
-    // The first answer is stored, too.
+    // Wait until the cache listens; the warm-up below then caches the first response.
     while TcpStream::connect(at).await.is_err() {
         tries += 1;
         ensure!(tries < 100, "{} doesn't listen", trial.subject.name());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let script = folder.path().join("pages.lua");
-    fs::write(&script, pages(trial.pages, trial.seed))?;
-    // A script costs `wrk` some time for each request.
+    fs::write(&script, zipf_script(trial.pages, trial.seed))?;
+    // A script adds per-request overhead to `wrk`.
     let script = (trial.pages > 1).then_some(script.as_path());
-    ask(&url, script, if trial.pages > 1 { trial.seconds } else { 1 }).await?;
-    // Aether's is in this process, with the origin, which does next to nothing.
+    run_wrk(&url, script, if trial.pages > 1 { trial.seconds } else { 1 }).await?;
+    // Aether's cache shares this process with the origin, whose CPU use is negligible.
     let cpu = || match &server {
         Some(server) => cpu_time_of(server.0.id()),
         None => Ok(cpu_time()),
     };
-    let before = (asked.load(Ordering::Relaxed), cpu()?);
-    let told = ask(&url, script, trial.seconds).await?;
+    let before = (requests.load(Ordering::Relaxed), cpu()?);
+    let report = run_wrk(&url, script, trial.seconds).await?;
     let cpu = cpu()?.saturating_sub(before.1);
-    ensure!(answering.try_join_next().is_none(), "the origin failed");
-    let fetched = asked.load(Ordering::Relaxed) - before.0;
-    read(&told, fetched, cpu)
-        .with_context(|| format!("wrk said something else than is known: {told}"))
+    ensure!(origin_task.try_join_next().is_none(), "the origin failed");
+    let fetched = requests.load(Ordering::Relaxed) - before.0;
+    parse_wrk(&report, fetched, cpu)
+        .with_context(|| format!("wrk said something else than is known: {report}"))
 }
 
-/// Has `wrk` ask for so many addresses, the n-th of them as often as 1/n to the power of 0.9 says.
-fn pages(count: usize, seed: u64) -> String {
+/// Returns a `wrk` script that requests `count` URLs, the n-th in proportion to 1/n^0.9.
+fn zipf_script(count: usize, seed: u64) -> String {
     format!(
         "math.randomseed({seed})
          local sums, sum = {{}}, 0
@@ -176,37 +176,37 @@ fn pages(count: usize, seed: u64) -> String {
     )
 }
 
-/// An origin that gives the same at all addresses, and lets everybody store it.
-async fn answer(
+/// Runs an origin that returns the same publicly cacheable response for every URL.
+async fn run_origin(
     origin: TcpListener,
     body: Arc<[u8]>,
-    asked: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
 ) -> anyhow::Result<()> {
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = origin.accept().await?;
         stream.set_nodelay(true)?;
-        let (body, asked) = (body.clone(), asked.clone());
+        let (body, requests) = (body.clone(), requests.clone());
         connections.spawn(async move {
-            // Who asked may leave before it has all.
-            let _ = give(BufReader::new(stream), &body, &asked).await;
+            // The client may disconnect mid-response.
+            let _ = serve_connection(BufReader::new(stream), &body, &requests).await;
         });
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn give(
+async fn serve_connection(
     mut stream: BufReader<TcpStream>,
     body: &[u8],
-    asked: &AtomicUsize,
+    requests: &AtomicUsize,
 ) -> std::io::Result<()> {
-    let (len, said) = (body.len(), "HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\n");
-    let answer = [format!("{said}content-length: {len}\r\n\r\n").as_bytes(), body].concat();
+    let (len, head) = (body.len(), "HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\n");
+    let response = [format!("{head}content-length: {len}\r\n\r\n").as_bytes(), body].concat();
     let mut line = Vec::new();
     while stream.read_until(b'\n', &mut line).await? > 0 {
         if line == b"\r\n" {
-            asked.fetch_add(1, Ordering::Relaxed);
-            stream.write_all(&answer).await?;
+            requests.fetch_add(1, Ordering::Relaxed);
+            stream.write_all(&response).await?;
         }
         line.clear();
     }
@@ -224,7 +224,7 @@ fn start(
             let upstream = Upstream::new(&format!("http://{origin}"), Duration::from_secs(30))?;
             let mut workers = tokio::runtime::Builder::new_multi_thread();
             let runtime = workers.worker_threads(1).enable_all().build()?;
-            // It ends with the run's process.
+            // The thread exits with the run's process.
             std::thread::spawn(move || {
                 runtime.block_on(async move {
                     let listener = TcpListener::bind(at).await?;
@@ -266,8 +266,8 @@ fn start(
     Ok(Some(Server(child)))
 }
 
-/// Has `wrk` ask for some seconds: what it says.
-async fn ask(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Result<String> {
+/// Runs `wrk` for `seconds` and returns its output.
+async fn run_wrk(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Result<String> {
     let mut wrk = tokio::process::Command::new("wrk");
     wrk.args(["-t1", "-c32", &format!("-d{seconds}s"), "--latency"]).kill_on_drop(true);
     if let Some(script) = script {
@@ -279,22 +279,22 @@ async fn ask(url: &str, script: Option<&Path>, seconds: u64) -> anyhow::Result<S
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// What `wrk` has measured, while the origin was asked so often and the cache took so much time.
-fn read(told: &str, fetched: usize, cpu: Duration) -> Option<Sample> {
+/// Parses the output of `wrk`, given the number of origin fetches and the cache's CPU time.
+fn parse_wrk(report: &str, fetched: usize, cpu: Duration) -> Option<Sample> {
     let after = |name: &str| {
-        let line = told.lines().map(str::trim).find(|line| line.starts_with(name))?;
+        let line = report.lines().map(str::trim).find(|line| line.starts_with(name))?;
         Some(line[name.len()..].trim())
     };
     let rate = after("Requests/sec:")?.parse().ok()?;
     let (p50, p99) = (time(after("50%")?)?, time(after("99%")?)?);
-    let all = told.lines().find_map(|line| line.trim().split_once(" requests in "))?.0;
+    let all = report.lines().find_map(|line| line.trim().split_once(" requests in "))?.0;
     let all = all.parse::<f64>().ok()?.max(1.0);
     let (stored, cpu) = (1.0 - fetched as f64 / all, cpu.as_secs_f64() * 1e3 / all);
-    let is_clean = !told.contains("Socket errors") && !told.contains("Non-2xx");
+    let is_clean = !report.contains("Socket errors") && !report.contains("Non-2xx");
     Some(Sample { rate, p50, p99, cpu, stored, is_clean })
 }
 
-/// A time such as `1.08ms`, in seconds.
+/// Parses a duration such as `1.08ms` into seconds.
 fn time(text: &str) -> Option<f64> {
     let at = text.find(|letter: char| letter.is_ascii_alphabetic())?;
     let unit = match &text[at..] {
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn what_wrk_says_is_read() {
-        let told = [
+        let report = [
             "Running 3s test @ http://127.0.0.1:1/",
             "  Latency Distribution",
             "     50%    1.08ms",
@@ -326,9 +326,9 @@ mod tests {
         let (rate, cpu) = (27471.92, Duration::from_secs(2));
         let sample =
             Sample { rate, p50: 1.08e-3, p99: 1.58, cpu: 20.0, stored: 0.9, is_clean: true };
-        assert_eq!(read(&told, 10, cpu), Some(sample));
-        let told = format!("{told}\n  Non-2xx or 3xx responses: 5");
-        assert!(!read(&told, 0, cpu).unwrap().is_clean);
-        assert_eq!(read("nothing", 0, cpu), None);
+        assert_eq!(parse_wrk(&report, 10, cpu), Some(sample));
+        let report = format!("{report}\n  Non-2xx or 3xx responses: 5");
+        assert!(!parse_wrk(&report, 0, cpu).unwrap().is_clean);
+        assert_eq!(parse_wrk("nothing", 0, cpu), None);
     }
 }

@@ -1,17 +1,17 @@
-//! Groups under load: who is measured, on which terms, and the rows that come of it.
+//! Groups under load: the subjects, their configurations, and the resulting rows.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 use tokio::process::Command;
 
-use super::{AETHER, VALIDATORS, WORK, leader::Processes, member::Host};
+use super::{AETHER, VALIDATORS, WORK, controller::Processes, member::Host};
 use crate::{
     process::{output, peer},
     report::{Report, Row},
     works::{
         Effort,
-        runs::{self, Figure, Runs, compare, take_turns},
+        runs::{self, Figure, Runs, compare, interleave},
     },
 };
 
@@ -19,11 +19,11 @@ const MALACHITE: &str = "peer-malachite";
 const ETCD: &str = "peer-etcd";
 const NOT_BUILT: &str = "it isn't built; testnet/peers/build.sh builds it";
 
-/// Who is measured.
+/// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Aether,
-    /// Malachite, as its messages go: by gossipsub, or to each validator at once.
+    /// Malachite, sending its messages by gossipsub or directly to each validator.
     Malachite {
         value_bytes: usize,
         is_gossiped: bool,
@@ -31,43 +31,42 @@ pub(super) enum Subject {
     Etcd,
 }
 
-/// How Malachite is tried: the largest value in bytes, and whether by gossipsub.
-const TRIED: [(usize, bool); 4] =
+/// The Malachite settings to try: the maximum value size in bytes, and whether to use gossipsub.
+const MALACHITE_SETTINGS: [(usize, bool); 4] =
     [(256 << 10, false), (1 << 20, false), (2 << 20, false), (1 << 20, true)];
 
-/// What is asked of groups in one process, neither durable nor encrypted: commands a second at the
-/// knee, and the median latency in milliseconds at a lower rate.
-const ASKED: (f64, u64, f64) = (60_000.0, 20_000, 15.0);
+/// The targets for a single-process group that is neither durable nor encrypted: commands per
+/// second at the knee, a lower rate, and the median latency at that rate in milliseconds.
+const TARGETS: (f64, u64, f64) = (60_000.0, 20_000, 15.0);
 
-/// What one run does.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Trial {
     subject: Subject,
-    /// Whether what is final is on disk.
+    /// Whether finalized commands are persisted to disk.
     is_durable: bool,
-    /// Whether what validators say to each other is encrypted.
+    /// Whether the traffic between validators is encrypted.
     is_encrypted: bool,
-    /// Whether each validator has a process of its own.
-    is_apart: bool,
-    /// Commands a second; without it the most that the group follows.
+    /// Whether each validator runs in its own process.
+    is_multiprocess: bool,
+    /// Commands per second; `None` searches for the highest sustained rate.
     rate: Option<u64>,
-    /// Seconds at the rate that is quoted: those that warm up, and those that count.
+    /// The warm-up and measurement times at the reported rate, in seconds.
     seconds: (f64, f64),
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Sample {
-    /// Commands a second that became final.
+    /// Finalized commands per second.
     pub(super) rate: f64,
-    /// Milliseconds from a command's submission until it was final where it was submitted: the
-    /// median.
+    /// The median time from submission to finality on the submitting member, in milliseconds.
     pub(super) p50: f64,
-    /// Likewise, of 99 in 100.
+    /// The 99th percentile of that time.
     pub(super) p99: f64,
-    /// Processor seconds for 1,000 commands, of all processes.
+    /// CPU seconds per 1,000 commands, over all processes.
     pub(super) cpu: f64,
-    /// Whether no command was refused, and all members ended with the same ones in the same order.
+    /// Whether no command was refused, and all members ended with the same command sequence.
     pub(super) is_intact: bool,
 }
 
@@ -78,31 +77,31 @@ const FIGURES: [Figure<Sample>; 4] = [
     ("cpu", "s/1000 commands", |sample| sample.cpu),
 ];
 
-/// Measures groups on all terms, and beside them who can be had on the same.
+/// Measures Aether in every configuration, along with the baselines that support each.
 pub(super) async fn measure(effort: Effort, report: &mut Report) {
     let malachite = best_malachite(effort).await;
     let etcd = find_etcd().await;
     let mut all = Vec::new();
     for terms in 0..8 {
-        let [is_durable, is_encrypted, is_apart] = [4, 2, 1].map(|bit| terms & bit == 0);
+        let [is_durable, is_encrypted, is_multiprocess] = [4, 2, 1].map(|bit| terms & bit == 0);
         let (subject, rate, seconds) = (Subject::Aether, None, seconds(effort));
-        let aether = Trial { subject, is_durable, is_encrypted, is_apart, rate, seconds };
+        let aether = Trial { subject, is_durable, is_encrypted, is_multiprocess, rate, seconds };
         all.push(aether);
-        let etcd = etcd.as_ref().ok().filter(|_| is_durable && is_apart);
-        let beside = if is_encrypted { malachite.as_ref().ok() } else { etcd };
-        all.extend(beside.map(|subject| Trial { subject: *subject, ..aether }));
+        let etcd = etcd.as_ref().ok().filter(|_| is_durable && is_multiprocess);
+        let baseline = if is_encrypted { malachite.as_ref().ok() } else { etcd };
+        all.extend(baseline.map(|subject| Trial { subject: *subject, ..aether }));
     }
     let fastest = all.iter().rfind(|trial| trial.subject == Subject::Aether).copied();
-    all.extend(fastest.map(|trial| Trial { rate: Some(ASKED.1), ..trial }));
-    let mut all: Vec<Runs<Trial>> = all.into_iter().map(|it| Runs::of(WORK, it)).collect();
-    take_turns(effort.runs, &mut all).await;
+    all.extend(fastest.map(|trial| Trial { rate: Some(TARGETS.1), ..trial }));
+    let mut all: Vec<Runs<Trial>> = all.into_iter().map(|it| Runs::new(WORK, it)).collect();
+    interleave(effort.runs, &mut all).await;
 
     for aether in all.iter().filter(|runs| runs.trial().subject == Subject::Aether) {
-        let beside = all.iter().find(|runs| {
+        let baseline = all.iter().find(|runs| {
             let subject = runs.trial().subject;
             subject != Subject::Aether && Trial { subject, ..*aether.trial() } == *runs.trial()
         });
-        rows(aether, beside, effort, report);
+        rows(aether, baseline, effort, report);
     }
     for (name, why) in [(MALACHITE, malachite.err()), (ETCD, etcd.err())] {
         if let Some(why) = why {
@@ -113,21 +112,21 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
     }
 }
 
-/// Puts the figures of one trial into the report, beside those of another on the same terms, or
-/// beside what is asked.
-fn rows(aether: &Runs<Trial>, beside: Option<&Runs<Trial>>, effort: Effort, report: &mut Report) {
+/// Adds a trial's figures to the report, compared with a baseline in the same configuration, or
+/// else with the targets.
+fn rows(aether: &Runs<Trial>, baseline: Option<&Runs<Trial>>, effort: Effort, report: &mut Report) {
     let trial = aether.trial();
     let conditions = trial.conditions(effort);
-    // At a rate that is given there is no knee.
+    // A fixed-rate trial has no knee.
     for figure in FIGURES.into_iter().skip(usize::from(trial.rate.is_some())) {
         let (name, unit, _) = figure;
         let metric = trial.metric(name);
-        let base = match beside {
-            Some(beside) => {
-                let subject = beside.trial().subject.name();
-                beside.row(subject, &metric, &beside.trial().conditions(effort), figure)
+        let base = match baseline {
+            Some(baseline) => {
+                let subject = baseline.trial().subject.name();
+                baseline.row(subject, &metric, &baseline.trial().conditions(effort), figure)
             }
-            None => asked(&metric).map(|value| {
+            None => target(&metric).map(|value| {
                 Row::new(WORK, "asked for", &metric, unit, Some(value)).under(&conditions)
             }),
         };
@@ -135,33 +134,33 @@ fn rows(aether: &Runs<Trial>, beside: Option<&Runs<Trial>>, effort: Effort, repo
     }
 }
 
-/// What is asked of a figure.
-fn asked(metric: &str) -> Option<f64> {
+/// Returns the target value of a metric, if any.
+fn target(metric: &str) -> Option<f64> {
     match metric {
-        "knee/volatile-plain-1" => Some(ASKED.0),
-        "p50-at-20k/volatile-plain-1" => Some(ASKED.2),
+        "knee/volatile-plain-1" => Some(TARGETS.0),
+        "p50-at-20k/volatile-plain-1" => Some(TARGETS.2),
         _ => None,
     }
 }
 
-/// How long a rate warms up, and is measured.
+/// Returns the warm-up and measurement times, in seconds.
 fn seconds(effort: Effort) -> (f64, f64) {
     if effort.quick { (1.0, 3.0) } else { (10.0, 30.0) }
 }
 
-/// Malachite as it is fastest, or why there is none.
+/// Returns Malachite with its fastest settings, or the reason why it is unavailable.
 async fn best_malachite(effort: Effort) -> Result<Subject, String> {
     if peer(MALACHITE).is_none() {
         return Err(NOT_BUILT.to_owned());
     }
     let (mut best, mut fastest) = (None, 0.0);
-    for (value_bytes, is_gossiped) in TRIED {
+    for (value_bytes, is_gossiped) in MALACHITE_SETTINGS {
         let subject = Subject::Malachite { value_bytes, is_gossiped };
         let seconds = seconds(Effort { quick: true, ..effort });
-        let (is_durable, is_encrypted, is_apart, rate) = (true, true, true, None);
-        let trial = Trial { subject, is_durable, is_encrypted, is_apart, rate, seconds };
-        let mut runs = Runs::of(WORK, trial);
-        runs.one_more().await;
+        let (is_durable, is_encrypted, is_multiprocess, rate) = (true, true, true, None);
+        let trial = Trial { subject, is_durable, is_encrypted, is_multiprocess, rate, seconds };
+        let mut runs = Runs::new(WORK, trial);
+        runs.run_once().await;
         let speed = runs.clean().map(FIGURES[0].2).next().unwrap_or(0.0);
         if speed > fastest {
             (best, fastest) = (Some(subject), speed);
@@ -170,7 +169,7 @@ async fn best_malachite(effort: Effort) -> Result<Subject, String> {
     best.ok_or_else(|| "no run of it came to its end".to_owned())
 }
 
-/// etcd, or why there is none.
+/// Returns the etcd subject, or the reason why it is unavailable.
 async fn find_etcd() -> Result<Subject, String> {
     let program = peer(ETCD).ok_or_else(|| NOT_BUILT.to_owned())?;
     let found: anyhow::Result<String> = output(&program, &["--find".to_owned()]).await;
@@ -194,13 +193,13 @@ impl Trial {
     fn metric(&self, figure: &str) -> String {
         let durable = if self.is_durable { "durable" } else { "volatile" };
         let encrypted = if self.is_encrypted { "encrypted" } else { "plain" };
-        let processes = if self.is_apart { VALIDATORS } else { 1 };
+        let processes = if self.is_multiprocess { VALIDATORS } else { 1 };
         let at = self.rate.map_or_else(String::new, |rate| format!("-at-{}k", rate / 1000));
         format!("{figure}{at}/{durable}-{encrypted}-{processes}")
     }
 
     fn conditions(&self, effort: Effort) -> String {
-        let members = match (self.subject, self.is_apart) {
+        let members = match (self.subject, self.is_multiprocess) {
             (Subject::Etcd, _) => "3 nodes in a process each, their client in another",
             (_, true) => "4 validators in a process each",
             (_, false) => "4 validators in one process",
@@ -223,11 +222,11 @@ impl Trial {
         )
     }
 
-    /// The programs that run it, each with a part of the validators or all.
+    /// Returns the commands that run this trial, each hosting some or all of the validators.
     fn commands(&self, folder: &Path) -> anyhow::Result<Vec<Command>> {
         // etcd's client starts its nodes.
-        let is_apart = self.is_apart && self.subject != Subject::Etcd;
-        let (count, nodes) = if is_apart { (VALIDATORS, 1) } else { (1, VALIDATORS) };
+        let is_multiprocess = self.is_multiprocess && self.subject != Subject::Etcd;
+        let (count, nodes) = if is_multiprocess { (VALIDATORS, 1) } else { (1, VALIDATORS) };
         (0..count).map(|index| self.command(index, nodes, folder)).collect()
     }
 
@@ -269,7 +268,7 @@ impl runs::Trial for Trial {
             None => group.knee(self.seconds, seed).await?,
         };
         sample.is_intact &= group.agrees().await?;
-        group.end().await?;
+        group.stop().await?;
         Ok(sample)
     }
 }

@@ -1,4 +1,4 @@
-//! Validators in a process of their own, which another process of this program leads.
+//! Validators in a child process, controlled by another process of this program.
 
 use std::path::PathBuf;
 
@@ -11,21 +11,21 @@ use serde::{Deserialize, Serialize};
 
 use super::trial::Opaque;
 
-/// What such a process is told on its command line.
+/// The configuration of a validator process, passed on its command line.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Host {
-    /// Validators in this process.
+    /// The number of validators in this process.
     pub nodes: usize,
-    /// Where they keep what they have; without it nothing is synced.
+    /// The validators' data folder. If `None`, nothing is synced.
     pub data: Option<PathBuf>,
-    /// Whether what they say to each other is encrypted.
+    /// Whether the traffic between validators is encrypted.
     pub is_encrypted: bool,
 }
 
 #[derive(Clone)]
-struct Own(Group<Opaque>);
+struct LocalMember(Group<Opaque>);
 
-impl Member for Own {
+impl Member for LocalMember {
     async fn submit(&self, command: Vec<u8>) -> bool {
         self.0.submit(&Value::Bytes(command)).await.is_ok()
     }
@@ -36,7 +36,7 @@ impl Member for Own {
     }
 }
 
-/// Runs validators until the leader has no more questions.
+/// Runs validators until the controlling process has no more requests.
 pub async fn run(host: &Host) -> anyhow::Result<()> {
     let mut leader = Leader::default();
     let (mut nodes, mut own) = (Vec::new(), Vec::new());
@@ -70,9 +70,9 @@ pub async fn run(host: &Host) -> anyhow::Result<()> {
     };
     let mut members = Vec::new();
     for node in &nodes {
-        members.push(Own(Group::open(node, &genesis, Opaque, Options::default()).await?));
+        members.push(LocalMember(Group::open(node, &genesis, Opaque, Options::default()).await?));
     }
-    for Own(group) in &members {
+    for LocalMember(group) in &members {
         while group.status().await?.linked.len() < all.len() - 1 {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
@@ -85,7 +85,7 @@ pub async fn run(host: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The validator at an address, whose key is in the peer id at its end.
+/// Returns the validator at an address, taking its key from the trailing peer id.
 fn validator(address: &Multiaddr) -> anyhow::Result<Validator> {
     let peer = address.to_string();
     let peer: PeerId = peer.rsplit('/').next().unwrap_or_default().parse()?;

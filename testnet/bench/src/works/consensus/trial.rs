@@ -1,4 +1,4 @@
-//! One run: a group of one process that is asked one thing at a time, or joined late.
+//! A single run of an in-process group: one command at a time, or a member that joins late.
 
 use std::{
     io::Write as _,
@@ -19,44 +19,44 @@ use serde::{Deserialize, Serialize};
 use super::VALIDATORS;
 use crate::works::runs;
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What is measured.
+    /// The scenario to measure.
     pub subject: Subject,
-    /// How long each step takes, in seconds.
+    /// The duration of each step, in seconds.
     pub seconds: u64,
-    /// How many blocks a late member finds.
+    /// The number of blocks that exist when the late member joins.
     #[serde(default)]
     pub blocks: u64,
-    /// What commands are drawn from.
+    /// The seed for the commands.
     pub seed: u64,
 }
 
-/// What is measured.
+/// The scenario to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
     /// One command at a time.
     Idle,
-    /// A fifth member comes when there are many blocks.
+    /// A fifth member joins after many blocks.
     Late,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Commands a second that became final.
+    /// Finalized commands per second.
     pub rate: f64,
-    /// Seconds from a command's submission until it was final and applied where it was submitted.
+    /// The median seconds from submission until a command is final and applied on that member.
     pub p50: f64,
-    /// Likewise.
+    /// The 99th percentile of that time.
     pub p99: f64,
-    /// Processor seconds for 1,000 commands, of the whole process.
+    /// CPU seconds per 1,000 commands, for the whole process.
     pub cpu: f64,
-    /// The median time of a sync of the disk while four write.
+    /// The median time of a disk sync with four concurrent writers.
     pub sync_seconds: f64,
-    /// Whether all members have the same.
+    /// Whether each member, queried in turn, had reached at least the previous one's height.
     pub is_intact: bool,
 }
 
@@ -78,7 +78,7 @@ impl runs::Sample for Sample {
     }
 }
 
-/// Counts.
+/// A state machine that ignores its commands and only records the block height.
 #[derive(Debug)]
 pub(in crate::works) struct Opaque;
 
@@ -96,13 +96,13 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Processor seconds of this process.
+/// Returns the CPU time of this process, in seconds.
 fn cpu() -> f64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-/// The median time of a sync of 4 KiB while four threads do the same.
+/// Measures the median time to write and sync 4 KiB, with four threads doing so concurrently.
 fn sync_time(folder: &Path) -> anyhow::Result<f64> {
     let threads = (0..VALIDATORS).map(|thread| {
         let path = folder.join(format!("sync-{thread}"));
@@ -110,10 +110,10 @@ fn sync_time(folder: &Path) -> anyhow::Result<f64> {
             let mut file = std::fs::File::create(path)?;
             let mut all = Vec::new();
             for _ in 0..100 {
-                let begun = now();
+                let started = now();
                 file.write_all(&[7; 4096])?;
                 file.sync_data()?;
-                all.push(begun.elapsed());
+                all.push(started.elapsed());
             }
             Ok(all)
         })
@@ -128,7 +128,7 @@ fn sync_time(folder: &Path) -> anyhow::Result<f64> {
     Ok(all[all.len() / 2].as_secs_f64())
 }
 
-/// A group of four on nodes of this process.
+/// A group of four validators on nodes in this process.
 pub(in crate::works) struct Mesh {
     genesis: Genesis,
     pub(in crate::works) nodes: Vec<Node>,
@@ -156,7 +156,7 @@ pub(in crate::works) async fn mesh(folder: &Path) -> anyhow::Result<Mesh> {
     for node in &nodes {
         groups.push(Group::open(node, &genesis, Opaque, Options::default()).await?);
     }
-    // The first command waits until they are linked.
+    // The first command waits until the validators are linked.
     groups[0].submit(&Value::Null).await?;
     for group in &groups {
         while group.status().await?.linked.len() < VALIDATORS - 1 {
@@ -166,7 +166,7 @@ pub(in crate::works) async fn mesh(folder: &Path) -> anyhow::Result<Mesh> {
     Ok(Mesh { genesis, nodes, groups })
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir_in(".")?;
     let sync_seconds = sync_time(folder.path())?;
@@ -188,7 +188,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     Ok(sample)
 }
 
-fn draw(rng: &mut ChaCha8Rng) -> Value {
+fn random_command(rng: &mut ChaCha8Rng) -> Value {
     let mut bytes = vec![0; COMMAND];
     rng.fill_bytes(&mut bytes);
     Value::Bytes(bytes)
@@ -214,26 +214,26 @@ fn sample(mut times: Vec<f64>, seconds: f64, cpu: f64) -> Sample {
 
 async fn idle(trial: &Trial, mesh: &Mesh) -> anyhow::Result<Sample> {
     let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
-    let (begun, cpu_before, mut times) = (now(), cpu(), Vec::new());
-    while begun.elapsed() < Duration::from_secs(trial.seconds) {
+    let (started, cpu_before, mut times) = (now(), cpu(), Vec::new());
+    while started.elapsed() < Duration::from_secs(trial.seconds) {
         for group in &mesh.groups {
-            let command = draw(&mut rng);
+            let command = random_command(&mut rng);
             let submitted = now();
             group.submit(&command).await?;
             times.push(submitted.elapsed().as_secs_f64());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    Ok(sample(times, begun.elapsed().as_secs_f64(), cpu() - cpu_before))
+    Ok(sample(times, started.elapsed().as_secs_f64(), cpu() - cpu_before))
 }
 
-/// How long it takes a new member to have what the others have.
+/// Measures how long a new member takes to catch up.
 async fn late(trial: &Trial, mesh: &Mesh, folder: &Path) -> anyhow::Result<Sample> {
     let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
-    let (begun, cpu_before, mut tip) = (now(), cpu(), 0);
-    // Few commands at a time, so that there are many blocks.
+    let (started, cpu_before, mut tip) = (now(), cpu(), 0);
+    // Submit few commands at a time, to produce many blocks.
     while tip < trial.blocks {
-        let commands = mesh.groups.iter().map(|group| (group, draw(&mut rng)));
+        let commands = mesh.groups.iter().map(|group| (group, random_command(&mut rng)));
         let submitted =
             commands.map(|(group, command)| async move { group.submit(&command).await });
         futures::future::try_join_all(submitted).await?;
@@ -242,7 +242,7 @@ async fn late(trial: &Trial, mesh: &Mesh, folder: &Path) -> anyhow::Result<Sampl
             eprint!(
                 "\r  {height} of {} blocks, {:.0} s ",
                 trial.blocks,
-                begun.elapsed().as_secs_f64()
+                started.elapsed().as_secs_f64()
             );
         }
         tip = height;
@@ -253,7 +253,7 @@ async fn late(trial: &Trial, mesh: &Mesh, folder: &Path) -> anyhow::Result<Sampl
     }
     let builder = Node::builder(Preset::Local).mesh("bench").data(folder.join("late"));
     let node = builder.seeds(seeds).spawn().await?;
-    let begun = now();
+    let started = now();
     let group = Group::open(&node, &mesh.genesis, Opaque, Options::default()).await?;
     loop {
         let status = group.status().await?;
@@ -263,7 +263,7 @@ async fn late(trial: &Trial, mesh: &Mesh, folder: &Path) -> anyhow::Result<Sampl
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let mut sample = sample(vec![seconds], seconds, cpu() - cpu_before);
     sample.rate = tip as f64 / seconds;
     group.shutdown().await;

@@ -1,4 +1,4 @@
-//! One run: a node that is written to, an engine alone, or two replicas that meet.
+//! A single run: writes to a node or to the bare engine, or a sync between two replicas.
 
 use std::{
     collections::BTreeMap,
@@ -31,56 +31,56 @@ use serde::{Deserialize, Serialize};
 
 use crate::works::runs;
 
-/// Puts of one batch.
+/// The number of puts per batch.
 const BATCH: u64 = 1000;
-/// Bytes of a key and of a value.
+/// The sizes of a key and of a value, in bytes.
 const KEY: usize = 20;
 const VALUE: usize = 100;
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What is measured.
+    /// The scenario to measure.
     pub subject: Subject,
-    /// How many puts, or keys that both replicas hold.
+    /// The number of puts, or of keys that both replicas have.
     pub operations: u64,
-    /// What keys and values are drawn from.
+    /// The seed for keys and values.
     pub seed: u64,
 }
 
-/// What is measured.
+/// The scenario to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
     /// A map of a space, written in batches.
     Batches,
-    /// The store alone, written in the same batches.
+    /// The bare store, written in the same batches.
     Engine,
-    /// A map of a space, 64 writers of one put at a time.
+    /// A map of a space, with 64 writers that each make one put at a time.
     Single,
-    /// A map of a space of which every key is written ten times more, and then the space compacted.
+    /// A map whose keys are each overwritten ten times before the space is compacted.
     Kept,
-    /// Two replicas that meet.
+    /// A sync between two replicas.
     Sync {
-        /// Entries that one of them lacks.
+        /// The number of entries that one replica is missing.
         differences: u64,
     },
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// How many operations were asked for.
+    /// The number of operations requested.
     pub operations: f64,
-    /// From the first to the last acknowledgement.
+    /// The time from the first operation to the last acknowledgement.
     pub seconds: f64,
     /// Bytes of keys and values, or of the entries that differed.
     pub given: f64,
-    /// Bytes given to the disk, or to the other replica.
+    /// Bytes written to disk, or sent to the other replica.
     pub written: f64,
-    /// The median time of a sync of the disk; 0 if it wasn't measured.
+    /// The median time of a disk sync; 0 if it wasn't measured.
     pub sync_seconds: f64,
-    /// Whether what was written is there, and the same everywhere.
+    /// Whether all writes are present, and identical on all replicas.
     pub is_intact: bool,
 }
 
@@ -97,14 +97,14 @@ impl runs::Sample for Sample {
     }
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     match trial.subject {
         Subject::Batches => node(trial, 8, BATCH).await,
         Subject::Single => node(trial, 64, 1).await,
-        Subject::Kept => kept(trial).await,
+        Subject::Kept => footprint(trial).await,
         Subject::Engine => engine(trial),
-        Subject::Sync { differences } => meet(trial, differences),
+        Subject::Sync { differences } => sync(trial, differences),
     }
 }
 
@@ -113,29 +113,29 @@ fn now() -> Instant {
     Instant::now()
 }
 
-fn draw(rng: &mut ChaCha8Rng) -> (Vec<u8>, Vec<u8>) {
+fn random_pair(rng: &mut ChaCha8Rng) -> (Vec<u8>, Vec<u8>) {
     let (mut key, mut value) = (vec![0; KEY], vec![0; VALUE]);
     rng.fill_bytes(&mut key);
     rng.fill_bytes(&mut value);
     (key, value)
 }
 
-/// Bytes that this process has given to the disk.
+/// Returns the number of bytes that this process has written to disk.
 fn written() -> anyhow::Result<f64> {
     let io = std::fs::read_to_string("/proc/self/io").context("/proc/self/io can't be read")?;
     let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
     Ok(line.context("the kernel doesn't count what is written")?.trim().parse()?)
 }
 
-/// The median time of a sync of 4 KiB.
+/// Measures the median time to write and sync 4 KiB.
 fn sync_time(folder: &Path) -> anyhow::Result<f64> {
     let mut file = File::create(folder.join("sync"))?;
     let mut all = Vec::new();
     for _ in 0..100 {
-        let begun = now();
+        let started = now();
         file.write_all(&[7; 4096])?;
         file.sync_data()?;
-        all.push(begun.elapsed());
+        all.push(started.elapsed());
     }
     all.sort_unstable();
     Ok(all[all.len() / 2].as_secs_f64())
@@ -148,7 +148,7 @@ async fn node(trial: &Trial, writers: u64, batch: u64) -> anyhow::Result<Sample>
     let node = Node::builder(Preset::Local).mesh("bench").data(data).spawn().await?;
     let space = Spaces::open(&node).await?.create("bench").await?;
     let map = space.map::<Vec<u8>, Value>("bench");
-    let (before, begun) = (written()?, now());
+    let (before, started) = (written()?, now());
     let mut tasks = tokio::task::JoinSet::new();
     for writer in 0..writers {
         let map = map.clone();
@@ -158,7 +158,7 @@ async fn node(trial: &Trial, writers: u64, batch: u64) -> anyhow::Result<Sample>
             for _ in 0..count {
                 let mut all = map.batch();
                 for _ in 0..batch {
-                    let (key, value) = draw(&mut rng);
+                    let (key, value) = random_pair(&mut rng);
                     all = all.put(&key, &Value::Bytes(value))?;
                 }
                 map.write(all).await?;
@@ -170,7 +170,7 @@ async fn node(trial: &Trial, writers: u64, batch: u64) -> anyhow::Result<Sample>
     while let Some(done) = tasks.join_next().await {
         operations += done??;
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let found = map.iter().try_fold(0, |count, item| item.map(|_| count + 1))?;
     node.shutdown().await;
     drop((map, space, node));
@@ -184,47 +184,47 @@ async fn node(trial: &Trial, writers: u64, batch: u64) -> anyhow::Result<Sample>
     })
 }
 
-/// How often every key is written again.
+/// The number of times that each key is overwritten.
 const ROUNDS: usize = 10;
-/// How long nothing is given back until it is taken that nothing will be, and at the latest.
-const STILL: Duration = Duration::from_secs(15);
-const LATEST: Duration = Duration::from_secs(600);
+/// How long disk usage must stop shrinking to count as settled, and the maximum total wait.
+const SETTLE_TIME: Duration = Duration::from_secs(15);
+const MAX_WAIT: Duration = Duration::from_secs(600);
 
-async fn kept(trial: &Trial) -> anyhow::Result<Sample> {
+async fn footprint(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir_in(".")?;
     let data = folder.path().join("data");
     let node = Node::builder(Preset::Local).mesh("bench").data(&data).spawn().await?;
     let space = Spaces::open(&node).await?.create("bench").await?;
     let map = space.map::<Vec<u8>, Value>("bench");
     let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
-    let mut keys: Vec<Vec<u8>> = (0..trial.operations).map(|_| draw(&mut rng).0).collect();
+    let mut keys: Vec<Vec<u8>> = (0..trial.operations).map(|_| random_pair(&mut rng).0).collect();
     let mut last = BTreeMap::new();
     for _ in 0..=ROUNDS {
         keys.shuffle(&mut rng);
         for some in keys.chunks(usize::try_from(BATCH)?) {
             let mut all = map.batch();
             for key in some {
-                let value = draw(&mut rng).1;
+                let value = random_pair(&mut rng).1;
                 all = all.put(key, &Value::Bytes(value.clone()))?;
                 last.insert(key.clone(), value);
             }
             map.write(all).await?;
         }
     }
-    let begun = now();
+    let started = now();
     let found = space.compact(|_| {}).await?;
     while space.status().await?.is_compacting {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let (mut least, mut since) = (u64::MAX, now());
-    while since.elapsed() < STILL && begun.elapsed() < LATEST {
+    while since.elapsed() < SETTLE_TIME && started.elapsed() < MAX_WAIT {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let bytes = bytes_in(&data)?;
         if bytes < least {
             (least, since) = (bytes, now());
         }
     }
-    let seconds = begun.elapsed().saturating_sub(STILL).as_secs_f64();
+    let seconds = started.elapsed().saturating_sub(SETTLE_TIME).as_secs_f64();
     let is_intact = found.entries > 0
         && map.iter().try_fold(0, |count, item| {
             let (key, value) = item?;
@@ -234,7 +234,7 @@ async fn kept(trial: &Trial) -> anyhow::Result<Sample> {
     let ending = node.store().ending();
     node.shutdown().await;
     drop((map, space, node));
-    tokio::task::spawn_blocking(move || ending.wait(LATEST)).await?;
+    tokio::task::spawn_blocking(move || ending.wait(MAX_WAIT)).await?;
     Ok(Sample {
         operations: trial.operations as f64,
         seconds,
@@ -245,8 +245,8 @@ async fn kept(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// Bytes of all files in a folder but for the engine's journal, which has 64 MiB however little is
-/// stored. One that goes meanwhile has none.
+/// Returns the total size of the files in a folder, excluding the engine's journal, which always
+/// takes 64 MiB. Files deleted during the scan count as empty.
 fn bytes_in(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder).into_iter().flatten() {
@@ -266,14 +266,14 @@ fn engine(trial: &Trial) -> anyhow::Result<Sample> {
     let store = Store::open(folder.path().join("data"), Options::default())?;
     let rows = store.keyspace("bench")?;
     let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
-    let (before, begun) = (written()?, now());
+    let (before, started) = (written()?, now());
     for _ in 0..trial.operations / BATCH / 8 {
-        // As many as eight writers have on their way.
+        // Keep as many batches in flight as eight writers would.
         let mut tickets = Vec::new();
         for _ in 0..8 {
             let mut batch = Batch::new();
             for _ in 0..BATCH {
-                let (key, value) = draw(&mut rng);
+                let (key, value) = random_pair(&mut rng);
                 batch.put(&rows, &key[..], &value);
             }
             tickets.push(store.commit(batch, Durability::Synced));
@@ -282,7 +282,7 @@ fn engine(trial: &Trial) -> anyhow::Result<Sample> {
             ticket.wait()?;
         }
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let operations = trial.operations / BATCH / 8 * BATCH * 8;
     drop((rows, store));
     Ok(Sample {
@@ -295,17 +295,17 @@ fn engine(trial: &Trial) -> anyhow::Result<Sample> {
     })
 }
 
-/// A replica in memory, whose disk is as fast.
-struct Side {
+/// An in-memory replica whose writes persist instantly.
+struct MemoryReplica {
     key: PublicKey,
     replica: Replica<BTreeMap<Vec<u8>, Vec<u8>>>,
-    /// What it has said, and not been heard.
-    said: Vec<Vec<u8>>,
+    /// Messages sent but not yet delivered.
+    outbox: Vec<Vec<u8>>,
     bytes: u64,
     entries: u64,
 }
 
-impl Side {
+impl MemoryReplica {
     fn new(genesis: &Genesis, byte: u8) -> anyhow::Result<Self> {
         let key = SecretKey::from_bytes([byte; 32]);
         let public = key.public();
@@ -318,12 +318,12 @@ impl Side {
             BTreeMap::new(),
             None,
         )?;
-        let mut side = Self { key: public, replica, said: Vec::new(), bytes: 0, entries: 0 };
-        side.feed(Input::Wall(Wall::from_millis(1_800_000_000_000)));
+        let mut side = Self { key: public, replica, outbox: Vec::new(), bytes: 0, entries: 0 };
+        side.handle(Input::Wall(Wall::from_millis(1_800_000_000_000)));
         Ok(side)
     }
 
-    fn feed(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         let now = Time::from_millis(1);
         self.replica.handle(now, input);
         while let Some(output) = self.replica.poll_output() {
@@ -345,7 +345,7 @@ impl Side {
                     }
                     let bytes = message.encode();
                     self.bytes += bytes.len() as u64;
-                    self.said.push(bytes);
+                    self.outbox.push(bytes);
                 }
                 _ => {}
             }
@@ -355,44 +355,44 @@ impl Side {
     fn put(&mut self, rng: &mut ChaCha8Rng, count: u64) -> anyhow::Result<()> {
         let map = Collection::new(Kind::Map, "bench");
         let edit = |(key, value)| Edit::new(map, key, Action::Put(value));
-        let edits = (0..count).map(|_| edit(draw(rng))).collect::<Result<_, _>>()?;
-        self.feed(Input::Edit { token: 0, edits });
+        let edits = (0..count).map(|_| edit(random_pair(rng))).collect::<Result<_, _>>()?;
+        self.handle(Input::Edit { token: 0, edits });
         Ok(())
     }
 }
 
-/// Lets two replicas talk until neither has more to say.
-fn talk(one: &mut Side, other: &mut Side) {
-    one.feed(Input::Connected { peer: other.key, opens: true });
-    other.feed(Input::Connected { peer: one.key, opens: false });
-    while !one.said.is_empty() || !other.said.is_empty() {
-        for bytes in std::mem::take(&mut one.said) {
-            other.feed(Input::Message { from: one.key, bytes });
+/// Connects two replicas and delivers their messages until both are idle.
+fn exchange(one: &mut MemoryReplica, other: &mut MemoryReplica) {
+    one.handle(Input::Connected { peer: other.key, opens: true });
+    other.handle(Input::Connected { peer: one.key, opens: false });
+    while !one.outbox.is_empty() || !other.outbox.is_empty() {
+        for bytes in std::mem::take(&mut one.outbox) {
+            other.handle(Input::Message { from: one.key, bytes });
         }
-        for bytes in std::mem::take(&mut other.said) {
-            one.feed(Input::Message { from: other.key, bytes });
+        for bytes in std::mem::take(&mut other.outbox) {
+            one.handle(Input::Message { from: other.key, bytes });
         }
     }
-    one.feed(Input::Disconnected { peer: other.key });
-    other.feed(Input::Disconnected { peer: one.key });
+    one.handle(Input::Disconnected { peer: other.key });
+    other.handle(Input::Disconnected { peer: one.key });
 }
 
-fn meet(trial: &Trial, differences: u64) -> anyhow::Result<Sample> {
+fn sync(trial: &Trial, differences: u64) -> anyhow::Result<Sample> {
     let owner = SecretKey::from_bytes([9; 32]).public();
     let genesis = Genesis::new(Mode::Open, [7; 16], "bench", [owner])?;
-    let (mut one, mut other) = (Side::new(&genesis, 1)?, Side::new(&genesis, 2)?);
+    let (mut one, mut other) = (MemoryReplica::new(&genesis, 1)?, MemoryReplica::new(&genesis, 2)?);
     let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
     for _ in 0..trial.operations / BATCH {
         one.put(&mut rng, BATCH)?;
     }
-    talk(&mut one, &mut other);
+    exchange(&mut one, &mut other);
     for _ in 0..differences {
         one.put(&mut rng, 1)?;
     }
     (one.bytes, one.entries, other.bytes) = (0, 0, 0);
-    let begun = now();
-    talk(&mut one, &mut other);
-    let seconds = begun.elapsed().max(Duration::from_micros(1)).as_secs_f64();
+    let started = now();
+    exchange(&mut one, &mut other);
+    let seconds = started.elapsed().max(Duration::from_micros(1)).as_secs_f64();
     let digests = [&one, &other].map(|side| digest(side.replica.rows().values()));
     Ok(Sample {
         operations: differences.max(1) as f64,

@@ -1,4 +1,4 @@
-//! What somebody types.
+//! Edit histories, read from a trace or generated.
 
 use std::{fs::File, io::Read as _, path::Path, process::Command};
 
@@ -7,10 +7,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 
-/// One edit: from where, how many characters go, and what comes.
+/// An edit: its position, the number of characters to delete, and the text to insert.
 pub(super) type Splice = (usize, usize, String);
 
-/// Edits, and the text that they end with.
+/// A sequence of edits and the resulting text.
 pub(super) struct History {
     pub(super) edits: Vec<Splice>,
     pub(super) end: String,
@@ -30,7 +30,7 @@ struct Transaction {
 }
 
 impl History {
-    /// At most so many edits: of a file, or generated.
+    /// Reads at most `count` edits from a trace, or generates them if there is no trace.
     pub(super) fn new(trace: Option<&Path>, count: usize, seed: u64) -> anyhow::Result<Self> {
         match trace {
             Some(path) => Self::read(path, count),
@@ -63,7 +63,7 @@ impl History {
         Ok(Self { edits, end: text.into_iter().collect() })
     }
 
-    /// Runs of letters, typed here and there, and one in eight edits a deletion.
+    /// Generates runs of letters at random positions. One edit in eight is a deletion.
     fn generate(count: usize, seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let (mut text, mut edits, mut at): (Vec<u8>, _, usize) = (Vec::new(), Vec::new(), 0);

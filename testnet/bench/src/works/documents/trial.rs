@@ -1,4 +1,4 @@
-//! One run: a history that is applied, typed or opened, or a node that joins many documents.
+//! A single run: applying, typing or opening a history, or syncing many documents.
 
 use std::{
     collections::BTreeMap,
@@ -41,28 +41,28 @@ use crate::{
     works::runs,
 };
 
-/// Changes of an entry.
+/// The number of changes per entry.
 const OPS: usize = 64;
-/// Documents that are written at a time, and how long a new peer may take for them.
+/// The number of documents written concurrently, and the time limit for a new peer to sync.
 const WRITERS: usize = 256;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What is measured.
+    /// The scenario to measure.
     pub subject: Subject,
-    /// How many edits, or documents.
+    /// The number of edits or documents.
     pub count: usize,
-    /// The file that the history is of; else it is generated.
+    /// The trace file. If `None`, the history is generated.
     pub trace: Option<PathBuf>,
-    /// Where what is to be opened goes.
+    /// The folder for the document file that is opened later.
     pub folder: Option<PathBuf>,
-    /// What is drawn is drawn from it.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What is measured.
+/// The scenario to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
@@ -70,30 +70,30 @@ pub enum Subject {
     Apply,
     /// Automerge, given the same changes.
     ApplyAutomerge,
-    /// A document that is typed into.
+    /// Typing into a document.
     Type,
-    /// Automerge, typed into.
+    /// Typing into plain Automerge.
     TypeAutomerge,
-    /// A document that is opened.
+    /// Opening a document.
     Open,
-    /// A document that is opened and made ready for edits.
+    /// Opening a document and preparing it for edits.
     Ready,
     /// Automerge, opening the same file.
     OpenAutomerge,
-    /// Writes that file; measured is nothing.
+    /// A setup step that writes the file to open, and measures nothing.
     Write,
-    /// A node that joins.
+    /// A node that joins a space with many documents.
     Many,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Processor time, or time.
+    /// CPU time or wall-clock time, depending on the scenario.
     pub seconds: f64,
-    /// Memory.
+    /// Memory usage, in bytes.
     pub bytes: f64,
-    /// Whether the text was the right one, or all documents there.
+    /// Whether the final text was correct, or all documents arrived.
     pub is_right: bool,
 }
 
@@ -109,7 +109,7 @@ impl runs::Sample for Sample {
     }
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     if trial.subject == Subject::Many {
         return many(trial.count).await;
@@ -122,7 +122,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         Subject::TypeAutomerge => type_automerge(&history),
         Subject::Write => write(&history, trial.folder.as_deref().context("no folder")?),
         Subject::Open | Subject::Ready | Subject::OpenAutomerge => {
-            // Whoever writes the file has had all of it in memory.
+            // Write the file in another process, since writing holds all of it in memory.
             let folder = tempfile::tempdir()?;
             let path = folder.path().to_owned();
             let first = Trial { subject: Subject::Write, folder: Some(path), ..trial.clone() };
@@ -162,7 +162,7 @@ fn text_of(document: &Automerge) -> anyhow::Result<String> {
     Ok(document.text(&text)?)
 }
 
-/// Who writes, and a body with the template.
+/// Returns a body for `actor`, initialized with the text template.
 fn body(actor: ActorId) -> anyhow::Result<Body> {
     let (mut body, template) = (Body::new(settings(actor)), Template::text());
     let (_, chunk) = template.change().context("a text is made by a change")?;
@@ -171,7 +171,7 @@ fn body(actor: ActorId) -> anyhow::Result<Body> {
     Ok(body)
 }
 
-/// The changes that a history becomes, one for each edit.
+/// Converts a history into changes, one per edit.
 fn changes(history: &History, actor: ActorId) -> anyhow::Result<Vec<Vec<u8>>> {
     let (mut body, mut all) = (body(actor)?, Vec::with_capacity(history.edits.len()));
     for edit in &history.edits {
@@ -181,14 +181,14 @@ fn changes(history: &History, actor: ActorId) -> anyhow::Result<Vec<Vec<u8>>> {
     Ok(all)
 }
 
-/// A replica whose disk is memory.
-struct Side {
+/// A replica with in-memory storage.
+struct MemoryReplica {
     key: PublicKey,
     replica: Replica<BTreeMap<Vec<u8>, Vec<u8>>>,
-    said: Vec<Vec<u8>>,
+    outbox: Vec<Vec<u8>>,
 }
 
-impl Side {
+impl MemoryReplica {
     fn new(byte: u8) -> anyhow::Result<Self> {
         let key = SecretKey::from_bytes([byte; 32]);
         let owner = SecretKey::from_bytes([9; 32]).public();
@@ -196,12 +196,12 @@ impl Side {
         let (public, config) = (key.public(), replica::Config::default());
         let replica =
             Replica::open(config, genesis, key.into(), [byte; 32], BTreeMap::new(), None)?;
-        let mut side = Self { key: public, replica, said: Vec::new() };
-        side.feed(Input::Wall(Wall::from_millis(1_800_000_000_000)))?;
+        let mut side = Self { key: public, replica, outbox: Vec::new() };
+        side.handle(Input::Wall(Wall::from_millis(1_800_000_000_000)))?;
         Ok(side)
     }
 
-    fn feed(&mut self, input: Input) -> anyhow::Result<()> {
+    fn handle(&mut self, input: Input) -> anyhow::Result<()> {
         let now = Time::from_millis(1);
         self.replica.handle(now, input);
         while let Some(output) = self.replica.poll_output() {
@@ -216,7 +216,7 @@ impl Side {
                     }
                     self.replica.handle(now, Input::Persisted { generation });
                 }
-                Output::Send { message, .. } => self.said.push(message.encode()),
+                Output::Send { message, .. } => self.outbox.push(message.encode()),
                 Output::Refused { why, .. } => return Err(why.into()),
                 _ => {}
             }
@@ -225,12 +225,12 @@ impl Side {
     }
 }
 
-fn actor(feed: &FeedId, side: &Side) -> ActorId {
+fn actor(feed: &FeedId, side: &MemoryReplica) -> ActorId {
     ActorId::of(&side.replica.genesis().space_id(), &letter(), feed, 0)
 }
 
 fn apply(history: &History) -> anyhow::Result<Sample> {
-    let (mut one, mut other) = (Side::new(1)?, Side::new(2)?);
+    let (mut one, mut other) = (MemoryReplica::new(1)?, MemoryReplica::new(2)?);
     let feed = one.replica.own_feed(Time::ZERO);
     let writer = actor(&feed, &one);
     for some in changes(history, writer)?.chunks(OPS) {
@@ -238,7 +238,7 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
         for change in some {
             draft.op(letter(), write_op(0, change))?;
         }
-        one.feed(Input::Write { token: 1, draft, cites: Vec::new() })?;
+        one.handle(Input::Write { token: 1, draft, cites: Vec::new() })?;
     }
     let own = other.replica.own_feed(Time::ZERO);
     let mut document = Document::new(Config::new(settings(actor(&own, &other))));
@@ -248,13 +248,13 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
     document.settle();
 
     let (mut spent, mut at) = (Duration::ZERO, Position::ZERO);
-    one.feed(Input::Connected { peer: other.key, opens: true })?;
-    other.feed(Input::Connected { peer: one.key, opens: false })?;
+    one.handle(Input::Connected { peer: other.key, opens: true })?;
+    other.handle(Input::Connected { peer: one.key, opens: false })?;
     loop {
-        let said = std::mem::take(&mut one.said);
-        let begun = cpu_time();
-        for bytes in said {
-            other.feed(Input::Message { from: one.key, bytes })?;
+        let messages = std::mem::take(&mut one.outbox);
+        let started = cpu_time();
+        for bytes in messages {
+            other.handle(Input::Message { from: one.key, bytes })?;
         }
         let rows = other.replica.book().rows();
         for found in book::changes(rows, &letter(), at) {
@@ -266,19 +266,19 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
                 document.receive(Time::ZERO, chunk, &writer, |_| true)?;
             }
         }
-        spent += cpu_time().saturating_sub(begun);
-        let said = std::mem::take(&mut other.said);
-        if said.is_empty() && one.said.is_empty() {
+        spent += cpu_time().saturating_sub(started);
+        let messages = std::mem::take(&mut other.outbox);
+        if messages.is_empty() && one.outbox.is_empty() {
             break;
         }
-        for bytes in said {
-            one.feed(Input::Message { from: other.key, bytes })?;
+        for bytes in messages {
+            one.handle(Input::Message { from: other.key, bytes })?;
         }
     }
-    let begun = cpu_time();
+    let started = cpu_time();
     document.settle();
     let found = text(&document.view().context("the document broke")?)?;
-    spent += cpu_time().saturating_sub(begun);
+    spent += cpu_time().saturating_sub(started);
     let bytes = memory()?.resident as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
 }
@@ -286,18 +286,18 @@ fn apply(history: &History) -> anyhow::Result<Sample> {
 fn apply_automerge(history: &History) -> anyhow::Result<Sample> {
     let all = changes(history, ActorId([7; 16]))?;
     let mut document = automerge()?;
-    let begun = cpu_time();
+    let started = cpu_time();
     for some in all.chunks(OPS) {
         let decoded = some.iter().map(|bytes| automerge::Change::try_from(&bytes[..]));
         document.apply_changes(decoded.collect::<Result<Vec<_>, _>>()?)?;
     }
     let found = text_of(&document)?;
-    let spent = cpu_time().saturating_sub(begun);
+    let spent = cpu_time().saturating_sub(started);
     let bytes = memory()?.resident as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
 }
 
-/// An Automerge document with the same template.
+/// Returns an Automerge document initialized with the same template.
 fn automerge() -> anyhow::Result<Automerge> {
     let (mut document, template) = (Automerge::new(), Template::text());
     let (_, chunk) = template.change().context("a text is made by a change")?;
@@ -307,7 +307,7 @@ fn automerge() -> anyhow::Result<Automerge> {
 
 fn type_all(history: &History) -> anyhow::Result<Sample> {
     let before = memory()?.resident;
-    let (begun, time) = (cpu_time(), now());
+    let (started, time) = (cpu_time(), now());
     let mut document = Document::new(Config::new(settings(ActorId([7; 16]))));
     let template = Template::text();
     let (_, chunk) = template.change().context("a text is made by a change")?;
@@ -327,14 +327,14 @@ fn type_all(history: &History) -> anyhow::Result<Sample> {
     document.flush();
     while document.poll_output().is_some() {}
     let found = text(&document.view().context("the document broke")?)?;
-    let spent = cpu_time().saturating_sub(begun);
+    let spent = cpu_time().saturating_sub(started);
     let bytes = memory()?.resident.saturating_sub(before) as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
 }
 
 fn type_automerge(history: &History) -> anyhow::Result<Sample> {
     let before = memory()?.resident;
-    let begun = cpu_time();
+    let started = cpu_time();
     let mut document = automerge()?;
     let (_, id) = document.get(automerge::ROOT, TEXT)?.context("the document has no text")?;
     for (at, delete, insert) in &history.edits {
@@ -343,7 +343,7 @@ fn type_automerge(history: &History) -> anyhow::Result<Sample> {
         tx.commit();
     }
     let found = text_of(&document)?;
-    let spent = cpu_time().saturating_sub(begun);
+    let spent = cpu_time().saturating_sub(started);
     let bytes = memory()?.resident.saturating_sub(before) as f64;
     Ok(Sample { seconds: spent.as_secs_f64(), bytes, is_right: found == history.end })
 }
@@ -365,7 +365,7 @@ fn write(history: &History, folder: &Path) -> anyhow::Result<Sample> {
 
 fn open(history: &History, subject: Subject, folder: &Path) -> anyhow::Result<Sample> {
     let before = memory()?.resident;
-    let begun = now();
+    let started = now();
     let bytes = std::fs::read(file(folder))?;
     let found = if subject == Subject::OpenAutomerge {
         text_of(&Automerge::load(&bytes)?)?
@@ -377,7 +377,7 @@ fn open(history: &History, subject: Subject, folder: &Path) -> anyhow::Result<Sa
         }
         text(&document.view().context("the document broke")?)?
     };
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let bytes = memory()?.peak.saturating_sub(before) as f64;
     Ok(Sample { seconds, bytes, is_right: found == history.end })
 }
@@ -400,14 +400,14 @@ async fn many(count: usize) -> anyhow::Result<Sample> {
     all.buffer_unordered(WRITERS).try_collect::<Vec<()>>().await?;
     let ticket = space.ticket().await?;
 
-    let begun = now();
+    let started = now();
     let joined = there.join(&ticket.to_string()).await?;
     let digest = space.status().await?.digest;
     while joined.status().await?.digest != digest {
-        ensure!(begun.elapsed() < PATIENCE, "not all documents came in {PATIENCE:?}");
+        ensure!(started.elapsed() < TIMEOUT, "not all documents came in {TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let mut is_right = true;
     for number in (0..count).step_by((count / 50).max(1)) {
         let document = joined.document_from(&format!("document {number}"), &Template::text());

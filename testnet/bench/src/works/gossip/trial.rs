@@ -1,4 +1,4 @@
-//! One run: nodes are started, loaded, and stopped.
+//! A single run: starts the nodes, applies the load, and stops them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,49 +12,49 @@ use crate::{
     subjects::{Cluster, Payloads, Subject, Tracker, Transport, aether::Aether, plain::Plain},
 };
 
-/// Most messages in a run; it ends there if it is faster than that.
+/// The maximum number of messages per run. A run that reaches it ends early.
 const MAX_MESSAGES: usize = 1 << 20;
-/// Most bytes of payload that one run publishes.
+/// The maximum number of payload bytes that one run publishes.
 const MAX_BYTES: usize = 1 << 30;
-/// How long nodes are left alone between forming their mesh and the load.
-const REST: Duration = Duration::from_millis(1500);
+/// The idle time between mesh formation and the start of the load.
+const SETTLE_TIME: Duration = Duration::from_millis(1500);
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// Who is measured.
+    /// The system under test.
     pub subject: Subject,
-    /// What the nodes are connected by.
+    /// The transport between the nodes.
     pub transport: Transport,
-    /// How many nodes; node 0 publishes and the others receive. From 2 to 33.
+    /// The number of nodes, from 2 to 33. Node 0 publishes and the others receive.
     pub nodes: usize,
-    /// Bytes of a payload, from 8 up.
+    /// The payload size in bytes, at least 8.
     pub size: usize,
-    /// What is done to the nodes.
+    /// The load to apply.
     pub load: Load,
-    /// What the payloads are drawn from.
+    /// The seed for the payloads.
     pub seed: u64,
 }
 
-/// What is done to the nodes.
+/// The load applied to the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Load {
-    /// As many messages as the subject takes.
+    /// As many messages as the subject accepts.
     Throughput {
-        /// For how long, in seconds; what is on its way then is waited for.
+        /// The duration in seconds, after which the run waits for the messages in flight.
         seconds: f64,
-        /// How many messages may be published and not yet received by all; without one, the
-        /// subject's own back-pressure is all.
+        /// The maximum number of published messages not yet received by all nodes. If `None`, only
+        /// the subject's own back-pressure applies.
         window: Option<usize>,
     },
-    /// Messages at a steady rate, slow enough that none waits for another.
+    /// Messages at a steady rate, low enough to avoid queueing.
     Latency {
-        /// How many.
+        /// The number of messages.
         messages: u64,
-        /// How many a second.
+        /// Messages per second.
         rate: u64,
-        /// Whether Aether sends each by itself; plain gossipsub always does.
+        /// Whether Aether sends each message unbatched, as plain gossipsub always does.
         express: bool,
     },
 }
@@ -65,53 +65,53 @@ impl Load {
     }
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Messages times receivers.
+    /// The number of deliveries: messages times receivers.
     pub deliveries: u64,
-    /// Deliveries that never came.
+    /// The number of missing deliveries.
     pub lost: u64,
-    /// Deliveries that came once more.
+    /// The number of duplicate deliveries.
     pub duplicates: u64,
-    /// From the first publish to the last delivery, in seconds.
+    /// The time from the first publish to the last delivery, in seconds.
     pub seconds: f64,
-    /// Half the messages took so long or less to their last receiver, in milliseconds.
+    /// The median latency to the last receiver, in milliseconds.
     pub p50: f64,
-    /// 99 of 100 took so long or less.
+    /// The 99th percentile of that latency.
     pub p99: f64,
     /// Bytes written to streams by all nodes during the load.
     pub sent_bytes: u64,
     /// Bytes of payload delivered.
     pub payload_bytes: u64,
-    /// Processor time that the load took, in seconds.
+    /// CPU time during the load, in seconds.
     pub cpu_seconds: f64,
-    /// Resident memory when the load began, in bytes.
+    /// Resident memory at the start of the load, in bytes.
     pub resident: u64,
-    /// The most resident memory of the whole run, in bytes.
+    /// Peak resident memory of the whole run, in bytes.
     pub peak: u64,
-    /// Gossip mesh neighbours per node, on average, when the load began.
+    /// The average number of gossip mesh neighbours per node at the start of the load.
     pub mesh_degree: f64,
 }
 
 impl Sample {
-    /// Whether each message reached each receiver once.
+    /// Whether each message reached each receiver exactly once.
     pub fn is_clean(&self) -> bool {
         self.lost == 0 && self.duplicates == 0 && self.deliveries > 0
     }
 }
 
-/// Makes one run in this process.
+/// Runs one trial in this process.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     anyhow::ensure!((2..=33).contains(&trial.nodes), "a trial has 2 to 33 nodes");
     anyhow::ensure!(trial.size >= 8, "a payload has 8 bytes at least");
     match trial.subject {
-        Subject::Aether => Box::pin(with::<Aether>(trial)).await,
-        Subject::Plain => Box::pin(with::<Plain>(trial)).await,
+        Subject::Aether => Box::pin(run_on::<Aether>(trial)).await,
+        Subject::Plain => Box::pin(run_on::<Plain>(trial)).await,
     }
 }
 
-async fn with<C: Cluster>(trial: &Trial) -> anyhow::Result<Sample> {
+async fn run_on<C: Cluster>(trial: &Trial) -> anyhow::Result<Sample> {
     let (capacity, window) = match trial.load {
         Load::Throughput { window, .. } => (MAX_MESSAGES.min(MAX_BYTES / trial.size), window),
         Load::Latency { messages, .. } => (usize::try_from(messages)?, None),
@@ -119,7 +119,7 @@ async fn with<C: Cluster>(trial: &Trial) -> anyhow::Result<Sample> {
     let tracker = Arc::new(Tracker::new(trial.nodes - 1, capacity, trial.size, window));
     let mut payloads = Payloads::new(trial.size, trial.seed);
     let cluster = C::start(trial.nodes, trial.transport, tracker.clone()).await?;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(SETTLE_TIME).await;
 
     let (before, memory_before, cpu_before) = (cluster.state().await?, memory()?, cpu_time());
     let published = load(&cluster, &tracker, &mut payloads, trial.load).await?;
@@ -139,7 +139,7 @@ async fn with<C: Cluster>(trial: &Trial) -> anyhow::Result<Sample> {
         payload_bytes: outcome.deliveries * trial.size as u64,
         cpu_seconds: cpu.as_secs_f64(),
         resident: memory_before.resident,
-        // The kernel counts its peak a little late.
+        // The kernel updates the peak with a slight delay.
         peak: memory()?.peak.max(memory_before.resident),
         mesh_degree: before.mesh_degree,
     };
@@ -147,7 +147,7 @@ async fn with<C: Cluster>(trial: &Trial) -> anyhow::Result<Sample> {
     Ok(sample)
 }
 
-/// Publishes, and returns how many messages.
+/// Applies the load and returns the number of messages published.
 async fn load<C: Cluster>(
     cluster: &C,
     tracker: &Tracker,
@@ -171,7 +171,7 @@ async fn load<C: Cluster>(
             ticks.tick().await;
         }
         let payload = payloads.cut(published);
-        if !tracker.place().await {
+        if !tracker.acquire_slot().await {
             break;
         }
         tracker.sent(published);
@@ -181,7 +181,7 @@ async fn load<C: Cluster>(
     Ok(published)
 }
 
-/// The median and the 99th percentile, in milliseconds.
+/// Returns the median and the 99th percentile, in milliseconds.
 fn percentiles(latencies: &[Duration]) -> anyhow::Result<(f64, f64)> {
     let mut histogram = Histogram::<u64>::new(3).context("three digits are possible")?;
     for latency in latencies {

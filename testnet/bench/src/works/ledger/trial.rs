@@ -1,4 +1,4 @@
-//! One run.
+//! A single run of the ledger benchmark.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 use aether_consensus::{Genesis, Group, GroupId, Options, Validator, Validators, proto::tree};
 use aether_core::{Hash, SecretKey};
 use aether_ledger::{
-    Account, Address, Beginning, Bounds, Ledger, Mempool, Signers, Transaction,
+    Account, Address, Bounds, GenesisConfig, Ledger, Mempool, Signers, Transaction,
     tokens::{Call, Tokens},
 };
 use aether_light::sparse::Entry;
@@ -26,36 +26,36 @@ use crate::works::runs;
 
 const VALIDATORS: usize = 4;
 pub(in crate::works) const ACCOUNTS: usize = 256;
-/// What each account begins with: more than it is asked to pay.
+/// The initial balance of each account, which is more than it will spend.
 const COINS: u64 = 1 << 40;
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// How many payments are submitted at once.
+    /// The number of payments submitted at once.
     pub payments: u64,
-    /// How long payments come at half of the rate, in seconds.
+    /// The duration of the half-load phase, in seconds.
     pub seconds: u64,
-    /// What all is drawn from.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Payments a second that became final.
+    /// Finalized payments per second.
     pub rate: f64,
-    /// The same of a loop that does only what can't be avoided.
+    /// Payments per second of a loop that does only the unavoidable work.
     pub unavoidable: f64,
-    /// The same if there were only signatures to check.
+    /// Payments per second of signature verification alone.
     pub signatures: f64,
-    /// Payments of a block, in the mean.
+    /// The mean number of payments per block.
     pub block: f64,
-    /// Seconds from when a payment was due until it was final: the median, at half of the rate.
+    /// The median time from a payment's scheduled time to finality at half load, in seconds.
     pub p50: f64,
-    /// Likewise, of 99 in 100.
+    /// The 99th percentile of that time.
     pub p99: f64,
-    /// Whether all members have the same, and each payment took effect once.
+    /// Whether all members agree, and each payment took effect exactly once.
     pub is_intact: bool,
 }
 
@@ -82,7 +82,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Accounts that pay each other, and how many transactions each has signed.
+/// Accounts that pay each other, with the next nonce of each.
 pub(in crate::works) struct Payers {
     rng: ChaCha8Rng,
     keys: Vec<SecretKey>,
@@ -100,13 +100,13 @@ impl Payers {
         Signers::one(self.keys[account].public()).address()
     }
 
-    /// So many payments, signed, the accounts one after the other.
+    /// Signs `count` payments, cycling through the accounts.
     fn sign(&mut self, chain: &GroupId, count: u64) -> anyhow::Result<Vec<Transaction>> {
         let payers = (0..ACCOUNTS).cycle().take(usize::try_from(count)?);
         payers.map(|payer| self.pay(chain, payer)).collect()
     }
 
-    /// An account's next payment, to any other, signed.
+    /// Signs an account's next payment, to a random account.
     pub(in crate::works) fn pay(
         &mut self,
         chain: &GroupId,
@@ -122,7 +122,7 @@ impl Payers {
     }
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir_in(".")?;
     let mut payers = Payers::new(trial.seed);
@@ -130,8 +130,8 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let chain = members[0].group().id();
     let payments = payers.sign(&chain, trial.payments)?;
 
-    let (begun, before) = (now(), members[0].group().status().await?.height);
-    // An account's payments are submitted at one member, in their order.
+    let (started, before) = (now(), members[0].group().status().await?.height);
+    // Submit each account's payments to a single member, in order.
     let mut shares: Vec<Vec<Transaction>> = vec![Vec::new(); ACCOUNTS];
     for (at, payment) in payments.iter().enumerate() {
         shares[at % ACCOUNTS].push(payment.clone());
@@ -150,12 +150,12 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         }
     });
     try_join_all(submitted).await?;
-    let rate = trial.payments as f64 / begun.elapsed().as_secs_f64();
+    let rate = trial.payments as f64 / started.elapsed().as_secs_f64();
     let blocks = members[0].group().status().await?.height - before;
     let block = trial.payments as f64 / blocks as f64;
 
     let half = payers.sign(&chain, (rate / 2.0 * trial.seconds as f64) as u64)?;
-    let mut times = at_a_rate(&members, half, rate / 2.0).await?;
+    let mut times = submit_at_rate(&members, half, rate / 2.0).await?;
     times.sort_by(f64::total_cmp);
     let quantile = |of: f64| times[((times.len() - 1) as f64 * of) as usize];
 
@@ -164,18 +164,19 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
         node.shutdown().await;
     }
     let payments = Arc::new(payments);
-    let signatures = four(&payments, move |_, payments| {
-        payments.iter().try_for_each(|payment| is_signed(&chain, payment))
+    let signatures = parallel_rate(&payments, move |_, payments| {
+        payments.iter().try_for_each(|payment| verify(&chain, payment))
     })?;
     let size = (block as usize).max(1);
     let path = folder.path().join("unavoidable");
-    let unavoidable =
-        four(&payments, move |place, payments| validate(&path, place, &chain, payments, size))?;
+    let unavoidable = parallel_rate(&payments, move |index, payments| {
+        validate(&path, index, &chain, payments, size)
+    })?;
     let (p50, p99) = (quantile(0.5), quantile(0.99));
     Ok(Sample { rate, unavoidable, signatures, block, p50, p99, is_intact })
 }
 
-/// Four members of a ledger, on nodes of this process.
+/// Starts four members of a ledger on nodes in this process.
 pub(in crate::works) async fn mesh(
     folder: &Path,
     payers: &Payers,
@@ -195,7 +196,7 @@ pub(in crate::works) async fn mesh(
         name: "bench".to_owned(),
         time: 0,
         validators: Validators::new(nodes.iter().map(validator))?,
-        application: Beginning { accounts, ..Beginning::default() }.encode(),
+        application: GenesisConfig { accounts, ..GenesisConfig::default() }.encode(),
     };
     let mut members = Vec::new();
     for node in &nodes {
@@ -212,46 +213,48 @@ pub(in crate::works) async fn mesh(
     Ok((nodes, members))
 }
 
-/// Submits payments at a rate, a quarter at each member: how long each took from when it was due.
-async fn at_a_rate(
+/// Submits payments at a fixed rate, a quarter to each member. Returns each payment's latency from
+/// its scheduled time.
+async fn submit_at_rate(
     members: &[Mempool<Tokens>],
     payments: Vec<Transaction>,
     rate: f64,
 ) -> anyhow::Result<Vec<f64>> {
-    let begun = now();
+    let started = now();
     let mut shares: Vec<Vec<(Instant, Transaction)>> = vec![Vec::new(); VALIDATORS];
     for (at, payment) in payments.into_iter().enumerate() {
-        shares[at % VALIDATORS].push((begun + Duration::from_secs_f64(at as f64 / rate), payment));
+        shares[at % VALIDATORS]
+            .push((started + Duration::from_secs_f64(at as f64 / rate), payment));
     }
     let all = members.iter().zip(shares).map(|(member, share)| async move {
-        let (mut going, mut times) = (FuturesUnordered::new(), Vec::new());
+        let (mut in_flight, mut times) = (FuturesUnordered::new(), Vec::new());
         for (due, payment) in share {
             let mut waits = std::pin::pin!(tokio::time::sleep_until(due.into()));
             loop {
                 tokio::select! {
                     biased;
                     () = &mut waits => break,
-                    Some(time) = going.next() => times.push(time),
+                    Some(time) = in_flight.next() => times.push(time),
                 }
             }
-            going.push(async move {
+            in_flight.push(async move {
                 member.submit(payment).await?.wait().await?;
                 anyhow::Ok(due.elapsed().as_secs_f64())
             });
         }
-        times.extend(going.collect::<Vec<_>>().await);
+        times.extend(in_flight.collect::<Vec<_>>().await);
         times.into_iter().collect::<anyhow::Result<Vec<f64>>>()
     });
     Ok(try_join_all(all).await?.concat())
 }
 
-/// Whether all members know of all payments, and no coin was made or lost.
+/// Whether all members have applied all payments, and the coin supply is unchanged.
 async fn is_intact(members: &[Mempool<Tokens>], payers: &Payers) -> anyhow::Result<bool> {
     let accounts: Vec<Address> = (0..ACCOUNTS).map(|account| payers.address(account)).collect();
     for member in members {
-        let asked = accounts.clone();
+        let addresses = accounts.clone();
         let known = member.group().query(move |ledger, view| {
-            asked.iter().map(|address| ledger.account(view, address)).collect::<Vec<_>>()
+            addresses.iter().map(|address| ledger.account(view, address)).collect::<Vec<_>>()
         });
         let known = known.await?;
         let coins: u64 = known.iter().map(|account| account.coins).sum();
@@ -263,45 +266,45 @@ async fn is_intact(members: &[Mempool<Tokens>], payers: &Payers) -> anyhow::Resu
     Ok(true)
 }
 
-/// Has four threads do the same for all payments: how many a second.
-fn four(
+/// Runs `work` over all payments on each of four threads, and returns payments per second.
+fn parallel_rate(
     payments: &Arc<Vec<Transaction>>,
     work: impl Fn(usize, &[Transaction]) -> anyhow::Result<()> + Send + Sync + 'static,
 ) -> anyhow::Result<f64> {
-    let (begun, work) = (now(), Arc::new(work));
-    let threads = (0..VALIDATORS).map(|place| {
+    let (started, work) = (now(), Arc::new(work));
+    let threads = (0..VALIDATORS).map(|index| {
         let (payments, work) = (payments.clone(), work.clone());
-        std::thread::spawn(move || work(place, &payments))
+        std::thread::spawn(move || work(index, &payments))
     });
     for thread in threads.collect::<Vec<_>>() {
         thread.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
     }
-    Ok(payments.len() as f64 / begun.elapsed().as_secs_f64())
+    Ok(payments.len() as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Checks the signature, strictly and by itself.
-fn is_signed(chain: &GroupId, payment: &Transaction) -> anyhow::Result<()> {
+/// Verifies a payment's signature strictly, without batching.
+fn verify(chain: &GroupId, payment: &Transaction) -> anyhow::Result<()> {
     let (key, (_, signature)) = (&payment.signers.keys()[0], &payment.signatures[0]);
     Ok(key.verify(&payment.id(chain).0, signature)?)
 }
 
-/// What a validator can't do without: it checks each signature, has the balances and their tree,
-/// and syncs both once a block.
+/// Does a validator's unavoidable work: verifies each signature, updates the balances and their
+/// tree, and syncs both once per block.
 fn validate(
     folder: &Path,
-    place: usize,
+    index: usize,
     chain: &GroupId,
     payments: &[Transaction],
     size: usize,
 ) -> anyhow::Result<()> {
-    let store = Store::open(folder.join(place.to_string()), aether_store::Options::default())?;
+    let store = Store::open(folder.join(index.to_string()), aether_store::Options::default())?;
     let (rows, own) = (store.keyspace("rows")?, store.keyspace("pages")?);
     let mut accounts: BTreeMap<Address, Account> = BTreeMap::new();
     let mut pages: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
     for block in payments.chunks(size) {
         let mut touched: BTreeMap<Address, Account> = BTreeMap::new();
         for payment in block {
-            is_signed(chain, payment)?;
+            verify(chain, payment)?;
             let Call::Pay { to, .. } = ciborium::from_reader(&payment.call[..])? else { continue };
             let mut change = |address: Address, by: fn(Account) -> Account| {
                 let fresh = Account { nonce: 0, coins: COINS };

@@ -1,24 +1,24 @@
 //! Aether's services, with the settings of `Preset::Local`.
 
-use aether_mesh::{Call, Client, Node, Preset, Service, Serving};
+use aether_mesh::{Call, Client, Node, Preset, Service, ServiceHandle};
 
 use super::trial::Pair;
 use crate::subjects::{Transport, aether::Payload};
 
 const SERVICE: &str = "bench";
 
-/// Calls that the service answers at once: more than any load has in flight.
+/// The service's concurrency limit, which exceeds the in-flight calls of any load.
 const CONCURRENCY: u32 = 4096;
 
 pub(super) struct Aether {
     client: Client,
-    serving: Serving,
+    serving: ServiceHandle,
     nodes: [Node; 2],
 }
 
 impl Aether {
     pub(super) async fn start(transport: Transport) -> anyhow::Result<Self> {
-        // Other runs on this machine are no part of this one.
+        // A unique mesh name isolates this run from others on the same machine.
         let mesh = format!("bench {}", std::process::id());
         let builder = || Node::builder(Preset::Local).mesh(&mesh).listen([transport.listen()]);
         let server = builder().spawn().await?;

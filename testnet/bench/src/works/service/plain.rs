@@ -1,4 +1,4 @@
-//! libp2p's request-response, on swarms that do nothing else.
+//! libp2p's request-response, on swarms with no other behaviour.
 
 use std::{collections::BTreeMap, io, num::NonZeroUsize, time::Duration};
 
@@ -25,17 +25,17 @@ use crate::subjects::Transport;
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/bench/1");
 
-/// Streams of a connection, and of a swarm: many times as many as any load has calls in flight, as
-/// a stream outlives its call by a little.
-const STREAMS: usize = 4096;
+/// The stream limit per connection and per swarm. It is many times the in-flight calls of any load,
+/// because a stream slightly outlives its call.
+const MAX_STREAMS: usize = 4096;
 
-/// Events on their way between a swarm and its connections, over libp2p's 7 and 8.
+/// The event buffer size between a swarm and its connections; libp2p's defaults are 7 and 8.
 const EVENTS: NonZeroUsize = NonZeroUsize::new(1024).expect("more than 0");
 
-/// Largest message, in bytes.
+/// The maximum message size, in bytes.
 const MAX_MESSAGE: u32 = 1 << 20;
 
-/// A length of 4 bytes, and the bytes.
+/// A codec for byte strings with a 4-byte length prefix.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bytes;
 
@@ -53,7 +53,7 @@ async fn read<T: AsyncRead + Unpin>(stream: &mut T) -> io::Result<Vec<u8>> {
 
 async fn write<T: AsyncWrite + Unpin>(stream: &mut T, message: &[u8]) -> io::Result<()> {
     let length = u32::try_from(message.len()).map_err(io::Error::other)?;
-    // At once, so that it is one frame.
+    // A single write, so that the message goes out as one frame.
     stream.write_all(&[&length.to_be_bytes()[..], message].concat()).await
 }
 
@@ -101,11 +101,11 @@ impl Codec for Bytes {
     }
 }
 
-/// A request, and where its reply goes.
-type ToCall = (Vec<u8>, oneshot::Sender<anyhow::Result<Vec<u8>>>);
+/// A request and the channel for its reply.
+type QueuedCall = (Vec<u8>, oneshot::Sender<anyhow::Result<Vec<u8>>>);
 
 pub(super) struct Plain {
-    calls: mpsc::Sender<ToCall>,
+    calls: mpsc::Sender<QueuedCall>,
     drivers: JoinSet<()>,
 }
 
@@ -116,9 +116,9 @@ impl Plain {
         let peer = *server.local_peer_id();
         let mut caller = swarm(is_lazy)?;
         caller.add_peer_address(peer, address);
-        let (calls, queue) = mpsc::channel(STREAMS);
+        let (calls, queue) = mpsc::channel(MAX_STREAMS);
         let mut drivers = JoinSet::new();
-        drivers.spawn(answer(server));
+        drivers.spawn(echo(server));
         drivers.spawn(call(caller, peer, queue));
         Ok(Self { calls, drivers })
     }
@@ -139,23 +139,23 @@ impl Pair for Plain {
 fn swarm(is_lazy: bool) -> anyhow::Result<Swarm<Behaviour<Bytes>>> {
     let yamux = || {
         let mut config = yamux::Config::default();
-        config.set_max_num_streams(STREAMS);
+        config.set_max_num_streams(MAX_STREAMS);
         config
     };
     let swarm = SwarmBuilder::with_existing_identity(Keypair::generate_ed25519())
         .with_tokio()
         .with_tcp(tcp::Config::default().nodelay(true), noise::Config::new, yamux)?
         .with_quic_config(|mut config| {
-            config.max_concurrent_stream_limit = STREAMS as u32;
+            config.max_concurrent_stream_limit = MAX_STREAMS as u32;
             config
         })
         .with_behaviour(|_| {
-            let config = Config::default().with_max_concurrent_streams(STREAMS);
+            let config = Config::default().with_max_concurrent_streams(MAX_STREAMS);
             Behaviour::new([(PROTOCOL, ProtocolSupport::Full)], config)
         })?
         .with_swarm_config(|config| {
             let config = config
-                .with_max_negotiating_inbound_streams(STREAMS)
+                .with_max_negotiating_inbound_streams(MAX_STREAMS)
                 .with_notify_handler_buffer_size(EVENTS)
                 .with_per_connection_event_buffer_size(EVENTS.get())
                 .with_idle_connection_timeout(Duration::from_secs(3600));
@@ -180,20 +180,24 @@ async fn listen(
     }
 }
 
-/// Answers each request with what it brings.
-async fn answer(mut swarm: Swarm<Behaviour<Bytes>>) {
+/// Echoes each request.
+async fn echo(mut swarm: Swarm<Behaviour<Bytes>>) {
     loop {
         if let SwarmEvent::Behaviour(Event::Message { message, .. }) =
             swarm.select_next_some().await
             && let Message::Request { request, channel, .. } = message
         {
-            // A caller that has gone wants none.
+            // Fails only if the caller is gone.
             let _ = swarm.behaviour_mut().send_response(channel, request);
         }
     }
 }
 
-async fn call(mut swarm: Swarm<Behaviour<Bytes>>, peer: PeerId, mut queue: mpsc::Receiver<ToCall>) {
+async fn call(
+    mut swarm: Swarm<Behaviour<Bytes>>,
+    peer: PeerId,
+    mut queue: mpsc::Receiver<QueuedCall>,
+) {
     let mut waiting: BTreeMap<OutboundRequestId, _> = BTreeMap::new();
     loop {
         tokio::select! {
@@ -213,7 +217,7 @@ async fn call(mut swarm: Swarm<Behaviour<Bytes>>, peer: PeerId, mut queue: mpsc:
                     _ => continue,
                 };
                 if let Some(reply) = waiting.remove(&id) {
-                    // Who asked may have gone.
+                    // The requester may be gone.
                     let _ = reply.send(result);
                 }
             }

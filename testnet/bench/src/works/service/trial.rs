@@ -1,4 +1,4 @@
-//! One run: two nodes are started, one calls the other, and both are stopped.
+//! A single run: starts two nodes, has one call the other, and stops both.
 
 use std::{
     future::Future,
@@ -19,30 +19,30 @@ use crate::{
     subjects::Transport,
 };
 
-/// What a run does that isn't counted, before what is.
+/// The unmeasured period before the measurement.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// How long the first call may take, for which the nodes find each other.
-const FORMING: Duration = Duration::from_secs(60);
+/// The time limit for the first call, during which the nodes discover each other.
+const FORM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// Who is measured.
+    /// The system under test.
     pub subject: Subject,
-    /// What the nodes are connected by.
+    /// The transport between the nodes.
     pub transport: Transport,
-    /// Calls in flight.
+    /// The number of calls in flight.
     pub depth: usize,
-    /// Bytes of a request, and of its reply.
+    /// The size of each request and reply, in bytes.
     pub size: usize,
-    /// For how long, in seconds; calls in flight then are waited for.
+    /// The duration in seconds, after which the run waits for the calls in flight.
     pub seconds: f64,
-    /// What the requests are drawn from.
+    /// The seed for the requests.
     pub seed: u64,
 }
 
-/// Who is measured.
+/// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
@@ -50,41 +50,41 @@ pub enum Subject {
     Aether,
     /// libp2p's request-response.
     RequestResponse {
-        /// Streams are used before the other side has agreed on their protocol.
+        /// Whether streams are used before the remote has confirmed their protocol.
         is_lazy: bool,
     },
-    /// Request and reply by a NATS server, in a program of `testnet/peers`.
+    /// Request-reply through a NATS server, run by a `testnet/peers` program.
     Nats,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Calls that came back with what was sent.
+    /// The number of calls whose reply matched the request.
     pub calls: u64,
-    /// Calls that didn't.
+    /// The number of calls that failed or got a wrong reply.
     pub failed: u64,
-    /// From the end of the warm-up to the last reply, in seconds.
+    /// The time from the end of the warm-up to the last reply, in seconds.
     pub seconds: f64,
-    /// Half the calls took so long or less, in milliseconds.
+    /// The median latency, in milliseconds.
     pub p50: f64,
-    /// 99 of 100 took so long or less.
+    /// The 99th percentile latency, in milliseconds.
     pub p99: f64,
-    /// Processor time that the load took, in seconds, of all processes.
+    /// CPU time of all processes during the load, in seconds.
     pub cpu_seconds: f64,
-    /// The most resident memory of the whole run, of all processes, in bytes.
+    /// Peak resident memory of all processes over the whole run, in bytes.
     pub peak: u64,
 }
 
 impl Sample {
-    /// Whether each call came back.
+    /// Whether every call succeeded.
     pub fn is_clean(&self) -> bool {
         self.failed == 0 && self.calls > 0
     }
 }
 
 impl Trial {
-    /// The run as a command line of `peer-nats`.
+    /// Returns the trial as arguments for `peer-nats`.
     pub(super) fn arguments(&self) -> Vec<String> {
         let Self { depth, size, seconds, seed, .. } = self;
         let arguments = format!("--depth {depth} --size {size} --seconds {seconds} --seed {seed}");
@@ -92,40 +92,40 @@ impl Trial {
     }
 }
 
-/// Two nodes, of which one calls the other.
+/// A client node and a server node.
 pub(super) trait Pair: Send + Sync + 'static {
-    /// Calls, and returns the reply.
+    /// Makes a call and returns the reply.
     fn call(&self, payload: Vec<u8>) -> impl Future<Output = anyhow::Result<Vec<u8>>> + Send;
 
-    /// Stops both.
+    /// Stops both nodes.
     async fn stop(self);
 }
 
-/// Makes one run in this process.
+/// Runs one trial in this process.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     match trial.subject {
-        Subject::Aether => with(Aether::start(trial.transport).await?, trial).await,
+        Subject::Aether => run_on(Aether::start(trial.transport).await?, trial).await,
         Subject::RequestResponse { is_lazy } => {
-            with(Plain::start(trial.transport, is_lazy).await?, trial).await
+            run_on(Plain::start(trial.transport, is_lazy).await?, trial).await
         }
         Subject::Nats => anyhow::bail!("NATS runs in a program of its own"),
     }
 }
 
-async fn with<P: Pair>(pair: P, trial: &Trial) -> anyhow::Result<Sample> {
+async fn run_on<P: Pair>(pair: P, trial: &Trial) -> anyhow::Result<Sample> {
     let pair = Arc::new(pair);
-    tokio::time::timeout(FORMING, pair.call(vec![0; trial.size]))
+    tokio::time::timeout(FORM_TIMEOUT, pair.call(vec![0; trial.size]))
         .await
-        .with_context(|| format!("waited {FORMING:?} in vain for the first reply"))??;
+        .with_context(|| format!("waited {FORM_TIMEOUT:?} in vain for the first reply"))??;
     #[expect(clippy::disallowed_methods, reason = "the bench measures time")]
     let begin = Instant::now() + WARM_UP;
-    let time = Time { begin, end: begin + Duration::from_secs_f64(trial.seconds) };
-    let turns = Arc::new(Mutex::new(Turns::new(begin)?));
+    let window = Window { begin, end: begin + Duration::from_secs_f64(trial.seconds) };
+    let stats = Arc::new(Mutex::new(CallStats::new(begin)?));
     let mut callers = JoinSet::new();
     for caller in 0..trial.depth {
-        let mut draw = ChaCha8Rng::seed_from_u64(trial.seed);
-        draw.set_stream(caller as u64);
-        callers.spawn(call_in_turn(pair.clone(), turns.clone(), time, trial.size, draw));
+        let mut rng = ChaCha8Rng::seed_from_u64(trial.seed);
+        rng.set_stream(caller as u64);
+        callers.spawn(run_caller(pair.clone(), stats.clone(), window, trial.size, rng));
     }
     tokio::time::sleep_until(begin).await;
     let before = cpu_time();
@@ -133,40 +133,40 @@ async fn with<P: Pair>(pair: P, trial: &Trial) -> anyhow::Result<Sample> {
         ended??;
     }
     let cpu = cpu_time().saturating_sub(before);
-    let sample = turns.lock().unwrap_or_else(PoisonError::into_inner).sample(time, cpu)?;
+    let sample = stats.lock().unwrap_or_else(PoisonError::into_inner).sample(window, cpu)?;
     if let Some(pair) = Arc::into_inner(pair) {
         pair.stop().await;
     }
     Ok(sample)
 }
 
-/// When calls are counted that begin between.
+/// The measurement window: calls that start within it are counted.
 #[derive(Clone, Copy)]
-struct Time {
+struct Window {
     begin: Instant,
     end: Instant,
 }
 
-/// What all callers have done.
-struct Turns {
-    /// In nanoseconds, of the calls that came back.
+/// The combined statistics of all callers.
+struct CallStats {
+    /// The latencies of successful calls, in nanoseconds.
     latencies: Histogram<u64>,
     failed: u64,
     last: Instant,
 }
 
-impl Turns {
+impl CallStats {
     fn new(begin: Instant) -> anyhow::Result<Self> {
         let latencies = Histogram::new(3).context("three digits are possible")?;
         Ok(Self { latencies, failed: 0, last: begin })
     }
 
-    fn sample(&self, time: Time, cpu: Duration) -> anyhow::Result<Sample> {
+    fn sample(&self, window: Window, cpu: Duration) -> anyhow::Result<Sample> {
         let millis = |quantile| self.latencies.value_at_quantile(quantile) as f64 / 1e6;
         Ok(Sample {
             calls: self.latencies.len(),
             failed: self.failed,
-            seconds: self.last.saturating_duration_since(time.begin).as_secs_f64(),
+            seconds: self.last.saturating_duration_since(window.begin).as_secs_f64(),
             p50: millis(0.5),
             p99: millis(0.99),
             cpu_seconds: cpu.as_secs_f64(),
@@ -175,19 +175,19 @@ impl Turns {
     }
 }
 
-/// Makes one call after the other; gives up at the first that fails.
+/// Makes sequential calls, stopping at the first failure.
 #[expect(clippy::disallowed_methods, reason = "the bench measures time")]
-async fn call_in_turn<P: Pair>(
+async fn run_caller<P: Pair>(
     pair: Arc<P>,
-    turns: Arc<Mutex<Turns>>,
-    time: Time,
+    stats: Arc<Mutex<CallStats>>,
+    window: Window,
     size: usize,
-    mut draw: ChaCha8Rng,
+    mut rng: ChaCha8Rng,
 ) -> anyhow::Result<()> {
     let mut payload = vec![0; size];
     let mut start = Instant::now();
-    while start < time.end {
-        draw.fill_bytes(&mut payload);
+    while start < window.end {
+        rng.fill_bytes(&mut payload);
         start = Instant::now();
         let reply = pair.call(payload.clone()).await;
         let now = Instant::now();
@@ -196,17 +196,17 @@ async fn call_in_turn<P: Pair>(
             Ok(_) => Some("another reply".to_owned()),
             Err(error) => Some(format!("{error:#}")),
         };
-        let mut turns = turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stats = stats.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(problem) = problem {
             eprintln!("a call failed: {problem}");
-            turns.failed += 1;
+            stats.failed += 1;
             break;
         }
-        if start >= time.begin {
-            turns.latencies.record(u64::try_from((now - start).as_nanos())?)?;
-            turns.last = now;
+        if start >= window.begin {
+            stats.latencies.record(u64::try_from((now - start).as_nanos())?)?;
+            stats.last = now;
         }
-        drop(turns);
+        drop(stats);
         start = now;
     }
     Ok(())

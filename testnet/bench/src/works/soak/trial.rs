@@ -1,4 +1,4 @@
-//! One run.
+//! A single run of the soak test.
 
 use std::{
     future::Future,
@@ -22,58 +22,58 @@ use tokio::task::JoinSet;
 
 use crate::works::{consensus, ledger};
 
-/// How long a write may take.
+/// The maximum acceptable latency of a write.
 pub const LONGEST: Duration = Duration::from_secs(2);
-/// What the process may have in memory.
+/// The maximum acceptable resident memory of the process, in bytes.
 pub const MOST_MEMORY: u64 = 2 << 30;
-/// What the journals of one store may have.
+/// The maximum acceptable size of one store's journals, in bytes.
 pub const MOST_JOURNALS: u64 = 256 << 20;
 
-/// How often it is told how it goes.
-const TOLD: Duration = Duration::from_secs(10);
+/// The interval between progress reports.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What one run does. The program writes it for its own fresh process.
+/// The parameters of one run, passed to a fresh process of this program.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What is written to.
+    /// The target of the writes.
     pub subject: Subject,
-    /// For how long.
+    /// The duration, in seconds.
     pub seconds: u64,
-    /// What keys and values are drawn from.
+    /// The seed for keys and values.
     pub seed: u64,
 }
 
-/// What is written to.
+/// The target of the writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
-    /// The store alone: 8 writers of 1,000 rows each time.
+    /// The bare store: 8 writers, each writing 1,000 rows at a time.
     Store,
-    /// A map of a space: 64 writers of one put.
+    /// A map of a space: 64 writers, each making one put at a time.
     Space,
-    /// A group of four: 64 writers at each member, of one command.
+    /// A group of four: 64 writers per member, each submitting one command at a time.
     Group,
-    /// A ledger of four: 256 accounts that pay.
+    /// A ledger of four members: 256 accounts making payments.
     Ledger,
 }
 
-/// What one run measured.
+/// The measurements of one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub writes: u64,
-    /// How long it took.
+    /// The duration of the run, in seconds.
     pub seconds: f64,
-    /// The longest that a write took, in seconds.
+    /// The maximum write latency, in seconds.
     pub longest: f64,
-    /// The most that the process had in memory.
+    /// The peak resident memory of the process, in bytes.
     pub memory: u64,
-    /// The most that the journals of one engine had.
+    /// The peak size of one engine's journals, in bytes.
     pub journal: u64,
 }
 
 impl Sample {
-    /// The run in a few words.
+    /// Returns a short summary of the run.
     pub fn summary(&self) -> String {
         let Self { writes, seconds, longest, memory, journal } = self;
         let rate = *writes as f64 / seconds;
@@ -90,7 +90,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// What the writers have done, and since when each waits.
+/// Write statistics, and the start time of each writer's pending write.
 #[derive(Default)]
 struct Meter {
     writes: AtomicU64,
@@ -99,7 +99,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// The longest since it was asked last, that of those who still wait included.
+    /// Returns the maximum latency since the last call, including writes still pending.
     fn longest(&self) -> Duration {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let waits = waiting.iter().flatten().map(Instant::elapsed).max().unwrap_or_default();
@@ -112,7 +112,7 @@ impl Meter {
     }
 }
 
-/// Writers that run until the time is over.
+/// A set of writers that run until a deadline.
 struct Writers {
     meter: Arc<Meter>,
     until: Instant,
@@ -125,7 +125,7 @@ impl Writers {
         Self { meter: Arc::default(), until, tasks: JoinSet::new() }
     }
 
-    /// Adds a writer, which does the same again and again, so many writes each time.
+    /// Adds a writer that calls `write` in a loop. Each call counts as `count` writes.
     fn add<F>(&mut self, count: u64, mut write: impl FnMut() -> F + Send + 'static)
     where
         F: Future<Output = anyhow::Result<()>> + Send,
@@ -137,53 +137,53 @@ impl Writers {
         drop(waiting);
         self.tasks.spawn(async move {
             while now() < until {
-                let begun = now();
-                meter.set(own, Some(begun));
+                let started = now();
+                meter.set(own, Some(started));
                 write().await?;
                 meter.set(own, None);
                 meter.writes.fetch_add(count, Relaxed);
                 let mut longest = meter.longest.lock().unwrap_or_else(PoisonError::into_inner);
-                *longest = longest.max(begun.elapsed());
+                *longest = longest.max(started.elapsed());
             }
             Ok(())
         });
     }
 
-    /// Waits for all, and says how it goes.
+    /// Waits for all writers, reporting progress periodically.
     async fn run(mut self, folder: &Path) -> anyhow::Result<Sample> {
-        let (begun, mut all, mut before) = (now(), Sample::default(), 0);
-        let mut told = now();
+        let (started, mut all, mut before) = (now(), Sample::default(), 0);
+        let mut last_report = now();
         loop {
-            let next = tokio::time::timeout(TOLD, self.tasks.join_next()).await;
+            let next = tokio::time::timeout(REPORT_INTERVAL, self.tasks.join_next()).await;
             match next {
                 Ok(Some(ended)) => ended??,
                 Ok(None) => break,
                 Err(_) => {}
             }
-            if told.elapsed() < TOLD {
+            if last_report.elapsed() < REPORT_INTERVAL {
                 continue;
             }
             let writes = self.meter.writes.load(Relaxed);
-            let now_is = Sample {
+            let current = Sample {
                 writes: writes - before,
-                seconds: told.elapsed().as_secs_f64(),
+                seconds: last_report.elapsed().as_secs_f64(),
                 longest: self.meter.longest().as_secs_f64(),
                 memory: memory()?,
                 journal: journals(folder)?,
             };
-            eprintln!("  {:.0} s: {}", begun.elapsed().as_secs_f64(), now_is.summary());
-            (before, told) = (writes, now());
-            all.longest = all.longest.max(now_is.longest);
-            all.memory = all.memory.max(now_is.memory);
-            all.journal = all.journal.max(now_is.journal);
+            eprintln!("  {:.0} s: {}", started.elapsed().as_secs_f64(), current.summary());
+            (before, last_report) = (writes, now());
+            all.longest = all.longest.max(current.longest);
+            all.memory = all.memory.max(current.memory);
+            all.journal = all.journal.max(current.journal);
         }
         let longest = all.longest.max(self.meter.longest().as_secs_f64());
         let writes = self.meter.writes.load(Relaxed);
-        Ok(Sample { writes, seconds: begun.elapsed().as_secs_f64(), longest, ..all })
+        Ok(Sample { writes, seconds: started.elapsed().as_secs_f64(), longest, ..all })
     }
 }
 
-/// Bytes that this process has in memory.
+/// Returns the resident memory of this process, in bytes.
 fn memory() -> anyhow::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -192,7 +192,7 @@ fn memory() -> anyhow::Result<u64> {
     Ok(kib << 10)
 }
 
-/// The most bytes that the journals in one folder have.
+/// Returns the largest total size of the journals in any one folder under `folder`.
 fn journals(folder: &Path) -> anyhow::Result<u64> {
     let (mut most, mut folders) = (0, vec![PathBuf::from(folder)]);
     while let Some(folder) = folders.pop() {
@@ -203,7 +203,7 @@ fn journals(folder: &Path) -> anyhow::Result<u64> {
                 Ok(metadata) if entry.path().extension().is_some_and(|it| it == "jnl") => {
                     own += metadata.len();
                 }
-                // Others, and what has gone meanwhile.
+                // Skip other files, and files deleted during the scan.
                 _ => {}
             }
         }
@@ -212,7 +212,7 @@ fn journals(folder: &Path) -> anyhow::Result<u64> {
     Ok(most)
 }
 
-/// Makes one run.
+/// Runs one trial.
 pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     let folder = tempfile::tempdir_in(".")?;
     match trial.subject {
@@ -223,7 +223,7 @@ pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
     }
 }
 
-fn draw(rng: &mut ChaCha8Rng, len: usize) -> Vec<u8> {
+fn random_bytes(rng: &mut ChaCha8Rng, len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     rng.fill_bytes(&mut bytes);
     bytes
@@ -240,7 +240,7 @@ async fn store(trial: &Trial, folder: &Path) -> anyhow::Result<Sample> {
         writers.add(ROWS, move || {
             let mut batch = Batch::new();
             for _ in 0..ROWS {
-                batch.put(&rows, draw(&mut rng, 20), &draw(&mut rng, 100));
+                batch.put(&rows, random_bytes(&mut rng, 20), &random_bytes(&mut rng, 100));
             }
             let written = store.commit(batch, Durability::Synced);
             async move { Ok(written.await?) }
@@ -258,7 +258,8 @@ async fn space(trial: &Trial, folder: &Path) -> anyhow::Result<Sample> {
         let map = map.clone();
         let mut rng = ChaCha8Rng::seed_from_u64(trial.seed * 1000 + writer);
         writers.add(1, move || {
-            let (map, key, value) = (map.clone(), draw(&mut rng, 20), draw(&mut rng, 100));
+            let (map, key, value) =
+                (map.clone(), random_bytes(&mut rng, 20), random_bytes(&mut rng, 100));
             async move { Ok(map.put(&key, &Value::Bytes(value)).await.map(drop)?) }
         });
     }
@@ -275,7 +276,7 @@ async fn group(trial: &Trial, folder: &Path) -> anyhow::Result<Sample> {
         let group = mesh.groups[member].clone();
         let mut rng = ChaCha8Rng::seed_from_u64(trial.seed * 1000 + writer);
         writers.add(1, move || {
-            let (group, command) = (group.clone(), Value::Bytes(draw(&mut rng, 100)));
+            let (group, command) = (group.clone(), Value::Bytes(random_bytes(&mut rng, 100)));
             async move { Ok(group.submit(&command).await.map(drop)?) }
         });
     }

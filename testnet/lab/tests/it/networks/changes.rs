@@ -1,4 +1,4 @@
-//! Networks that change while nodes talk, and peers that vanish.
+//! Networks that change during traffic, and peers that disappear.
 
 use std::{
     fs, thread,
@@ -9,7 +9,8 @@ use aether_lab::hosts::{Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, sh, until, world};
 
-/// The longest silence before a line that there was a path for. `paths` says when one began anew.
+/// Returns the longest wait for a line while a network path existed. `paths` has the times at which
+/// a new path became available.
 fn silence(begun: Instant, read: &[Instant], paths: &[Instant]) -> Duration {
     let mut last = begun;
     let mut longest = Duration::ZERO;
@@ -42,7 +43,7 @@ fn two_homes_go_on_talking_when_their_networks_change() {
             thread::sleep(Duration::from_secs(2));
             world.move_home(&hosts[0]).unwrap();
             paths.push(Instant::now());
-            // The old connections have to be given up first, and then what was missed is asked for.
+            // The old connections must time out before the missed messages are requested.
             thread::sleep(Duration::from_secs(23));
             world.cut(&hosts[1]).unwrap();
             thread::sleep(Duration::from_secs(5));
@@ -59,7 +60,7 @@ fn two_homes_go_on_talking_when_their_networks_change() {
     assert_eq!(missing(&read, &["line"], count), [""; 0]);
 }
 
-/// Whether a node is connected to another, as far as it knows.
+/// Whether a node believes that it is connected to a peer.
 fn is_connected(node: &Node, peer: &str) -> bool {
     node.peers().iter().any(|known| known["peer"] == peer && known["connected"] == true)
 }
@@ -94,7 +95,7 @@ fn a_peer_that_vanished_is_soon_no_longer_connected() {
     assert_eq!(here.is_relayed(&gone[2].1), Some(true));
     let readers =
         [&by_tcp.1, &by_web.1, &by_relay.1, &here].map(|n| Reader::start(n, "news", 1 << 20));
-    // Much is on its way to them, so that nothing more can be sent.
+    // Queue so much data for these peers that nothing more can be sent.
     let long = "much ".repeat(8_000);
     thread::scope(|scope| {
         scope.spawn(|| publish(&public, "news", &long, 500, Duration::from_millis(20)));

@@ -1,4 +1,4 @@
-//! What operators are told of their networks, on hosts of their own.
+//! Network diagnostics for operators, tested on virtual hosts.
 
 use std::path::Path;
 
@@ -8,15 +8,15 @@ use serde_json::Value;
 use super::{Node, aether_on, until, world};
 
 impl Node {
-    /// Waits until the node says this of whether others get through to it.
-    fn says(&self, reachability: &str) {
+    /// Waits until the node reports this reachability.
+    fn until_reachability(&self, reachability: &str) {
         until(reachability, || {
             self.ask(&["status"]).filter(|is| is["reachability"] == reachability)
         });
     }
 
-    /// Waits until a peer is reached in this way, and `why` is among the reasons.
-    fn reaches(&self, peer: &str, path: &str, why: &str) -> Value {
+    /// Waits until a peer is reached by `path`, with `why` among the reasons.
+    fn until_path(&self, peer: &str, path: &str, why: &str) -> Value {
         until(&format!("{path} {why}"), || {
             let known = self.peers().into_iter().find(|known| known["peer"] == peer)?;
             let says = known["why_relayed"].as_str().unwrap_or_default();
@@ -25,7 +25,7 @@ impl Node {
     }
 }
 
-/// Two public nodes that listen by QUIC and each at some more addresses; and how each is reached.
+/// Starts two public nodes that listen on QUIC and on `also`. Returns them with their addresses.
 fn publics(world: &mut World, folder: &Path, also: [&[&str]; 2]) -> ([Node; 2], [String; 2]) {
     let mut start = |name, also: &[&str], seed: &[&str]| {
         let (host, ip) = world.public().unwrap();
@@ -48,23 +48,23 @@ fn finding<'a>(diagnosis: &'a Value, about: &str) -> &'a Value {
 fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
     let Some(mut world) = world() else { return };
     let folder = tempfile::tempdir().unwrap();
-    // A NAT shows by QUIC alone, and on a busy machine TCP would win the race.
+    // Only QUIC reveals a NAT, and on a busy machine TCP would win the race.
     let (publics, [seed, _]) = publics(&mut world, folder.path(), [&[]; 2]);
     let homes = [("ann", Nat::PortKeeping), ("bob", Nat::PortKeeping), ("cyd", Nat::Symmetric)];
     let [ann, bob, cyd] = homes.map(|(name, nat)| {
         let host = world.home(nat).unwrap();
         Node::start(&host, folder.path(), name, Some(&seed))
     });
-    publics[0].says("public");
-    ann.says("port-keeping");
-    cyd.says("symmetric");
-    ann.reaches(&publics[0].id(), "direct", "");
-    ann.reaches(&bob.id(), "punched", "");
-    let relayed = ann.reaches(&cyd.id(), "relayed", "the peer's network gives each connection");
+    publics[0].until_reachability("public");
+    ann.until_reachability("port-keeping");
+    cyd.until_reachability("symmetric");
+    ann.until_path(&publics[0].id(), "direct", "");
+    ann.until_path(&bob.id(), "punched", "");
+    let relayed = ann.until_path(&cyd.id(), "relayed", "the peer's network gives each connection");
     assert_eq!(relayed["relayed"], true);
     let relays = publics.each_ref().map(Node::id);
     assert!(relays.iter().any(|relay| relayed["relay"] == **relay), "{relayed:#}");
-    cyd.reaches(&ann.id(), "relayed", "this network gives each connection another port");
+    cyd.until_path(&ann.id(), "relayed", "this network gives each connection another port");
 
     for (node, code, words) in [
         (&publics[0], 0, "others reach this node directly"),
@@ -75,9 +75,9 @@ fn nodes_say_how_they_and_their_peers_are_reached_and_why_not_better() {
         let text = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.code() == Some(code) && text.contains(words), "{words}: {text}");
     }
-    let table = cyd.tell(&["peers"]);
+    let table = cyd.run(&["peers"]);
     assert!(table.contains("relayed by 12D3"), "{table}");
-    let table = cyd.tell(&["status"]);
+    let table = cyd.run(&["status"]);
     assert!(table.contains("behind a symmetric NAT"), "{table}");
 }
 
@@ -115,7 +115,7 @@ fn a_doctor_looks_around_where_no_node_runs() {
     let reach = finding(&found, "reach")["says"].as_str().unwrap();
     assert!(reach.contains("keeps ports"), "{found:#}");
 
-    // Elsewhere something else has its port.
+    // On this host, another process occupies the node's port.
     let office = world.home(Nat::PortKeeping).unwrap();
     let _other = Node::start(&office, folder.path(), "other", None);
     let (code, found) = doctor(&office, &seeds);

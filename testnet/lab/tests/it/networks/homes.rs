@@ -1,4 +1,4 @@
-//! What nodes at home do with each other, directly and through a relay.
+//! Nodes behind home routers, communicating directly and through a relay.
 
 use std::{fs, path::Path, time::Duration, time::Instant};
 
@@ -6,7 +6,7 @@ use aether_lab::hosts::{Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, until, world};
 
-/// Has three nodes at home, and a public one, do with each other all that nodes do.
+/// Exercises every feature among three nodes behind home routers and one public node.
 fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
     let count = full(1000, 100);
     let reader = Reader::start(bob, "news", count);
@@ -17,30 +17,30 @@ fn do_all(folder: &Path, public: &Node, [ann, bob, cleo]: [&Node; 3]) {
     let content: Vec<u8> = (0..full(64, 4) << 18).flat_map(|n| (n as u32).to_le_bytes()).collect();
     fs::write(&file, &content).unwrap();
     let begun = Instant::now();
-    let id = ann.tell(&["blob", "add", file.to_str().unwrap()]);
+    let id = ann.run(&["blob", "add", file.to_str().unwrap()]);
     let id = id.split_whitespace().next().expect("a blob has an id");
-    bob.tell(&["blob", "get", id, copy.to_str().unwrap()]);
+    bob.run(&["blob", "get", id, copy.to_str().unwrap()]);
     assert!(fs::read(&copy).unwrap() == content, "the copy is another");
     eprintln!("{} MiB in {:?}", content.len() >> 20, begun.elapsed());
 
-    // Who holds no part of such a map calls a service of those who do.
-    ann.tell(&["pmap", "create", "stock", "--partitions", "4"]);
-    ann.tell(&["pmap", "serve", "stock"]);
-    bob.tell(&["pmap", "join", &ann.tell(&["pmap", "ticket", "stock"])]);
-    until("a call", || bob.does(&["pmap", "put", "stock", "k", "5"]));
-    assert_eq!(bob.tell(&["pmap", "get", "stock", "k"]), "5");
+    // A node that stores no part of a partitioned map calls a service on the nodes that do.
+    ann.run(&["pmap", "create", "stock", "--partitions", "4"]);
+    ann.run(&["pmap", "serve", "stock"]);
+    bob.run(&["pmap", "join", &ann.run(&["pmap", "ticket", "stock"])]);
+    until("a call", || bob.try_run(&["pmap", "put", "stock", "k", "5"]));
+    assert_eq!(bob.run(&["pmap", "get", "stock", "k"]), "5");
 
-    ann.tell(&["space", "create", "notes"]);
-    bob.tell(&["space", "join", &ann.tell(&["space", "ticket", "notes"])]);
-    ann.tell(&["map", "put", "notes", "m", "k", "6"]);
+    ann.run(&["space", "create", "notes"]);
+    bob.run(&["space", "join", &ann.run(&["space", "ticket", "notes"])]);
+    ann.run(&["map", "put", "notes", "m", "k", "6"]);
     until("the space", || (bob.ask(&["map", "get", "notes", "m", "k"])? == 6).then_some(()));
 
-    let ticket = ann.tell(&["group", "create", "club"]);
+    let ticket = ann.run(&["group", "create", "club"]);
     for node in [bob, cleo, public] {
-        node.tell(&["group", "join", &ticket]);
+        node.run(&["group", "join", &ticket]);
     }
-    until("a decision", || cleo.does(&["group", "put", "club", "k", "7"]));
-    assert_eq!(bob.tell(&["group", "get", "club", "k"]), "7");
+    until("a decision", || cleo.try_run(&["group", "put", "club", "k", "7"]));
+    assert_eq!(bob.run(&["group", "get", "club", "k"]), "7");
 }
 
 fn at_home(world: &mut World, folder: &Path, seed: &str, name: &str, nat: Nat) -> Node {

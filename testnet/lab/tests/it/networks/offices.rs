@@ -1,4 +1,4 @@
-//! Many nodes in one place.
+//! Many nodes at one site.
 
 use std::{path::Path, thread, time::Duration};
 
@@ -6,7 +6,7 @@ use aether_lab::hosts::{Host, Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, until, world};
 
-/// All read what some of them publish at the same time.
+/// Checks that all nodes receive the messages that `writers` of them publish concurrently.
 fn all_read(nodes: &[Node], writers: usize, count: usize, pause: Duration) {
     let names: Vec<String> = (0..writers).map(|n| format!("node {n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -26,14 +26,14 @@ fn all_read(nodes: &[Node], writers: usize, count: usize, pause: Duration) {
 /// Starts a node on each host.
 fn start_all(hosts: &[Host], folder: &Path, args: &[&str]) -> Vec<Node> {
     let begin = |(n, host): (usize, &Host)| {
-        Node::begin(host, folder, &format!("node{n}"), args.iter().copied())
+        Node::spawn(host, folder, &format!("node{n}"), args.iter().copied())
     };
     let mut nodes: Vec<Node> = hosts.iter().enumerate().map(begin).collect();
     nodes.iter_mut().for_each(Node::wait);
     nodes
 }
 
-/// Waits until each knows all others.
+/// Waits until every node knows all others.
 fn until_known(nodes: &[Node]) {
     for node in nodes {
         let alive = || node.peers().iter().filter(|peer| peer["state"] == "alive").count();
@@ -41,10 +41,10 @@ fn until_known(nodes: &[Node]) {
     }
 }
 
-/// Kills a tenth of the nodes and cuts off another, one of each at least; and brings all back.
-fn strike(world: &mut World, nodes: &mut [Node], folder: &Path, args: &[&str]) {
+/// Kills a tenth of the nodes and disconnects another tenth, at least one each, then restores all.
+fn inject_faults(world: &mut World, nodes: &mut [Node], folder: &Path, args: &[&str]) {
     let each = (nodes.len() / 10).max(1);
-    // The first node is the one that others began with.
+    // Spare node 0, which is the seed for the others.
     let (killed, cut) = (1..=2 * each).partition::<Vec<usize>, _>(|n| *n <= each);
     for n in &killed {
         nodes[*n].kill();
@@ -76,7 +76,7 @@ fn an_office_behind_one_address_is_not_punished_for_it() {
     let mut nodes = start_all(&hosts, folder.path(), &args);
     nodes.extend([first, second]);
     until_known(&nodes);
-    // Five minutes, or a few seconds.
+    // Five minutes in a full run, otherwise a few seconds.
     let pause = Duration::from_millis(full(10_000, 200) as u64);
     all_read(&nodes, nodes.len(), 30, pause);
     let scores = nodes.iter().flat_map(Node::peers).filter_map(|peer| peer["score"].as_f64());
@@ -94,7 +94,7 @@ fn nodes_on_one_network_find_each_other_without_an_address() {
     let mut nodes = start_all(&hosts, folder.path(), &args);
     until_known(&nodes);
     all_read(&nodes, 5, 20, Duration::ZERO);
-    strike(&mut world, &mut nodes, folder.path(), &args);
+    inject_faults(&mut world, &mut nodes, folder.path(), &args);
     all_read(&nodes, 5, 20, Duration::ZERO);
 }
 
@@ -110,6 +110,6 @@ fn three_sites_that_began_with_one_address_survive_what_strikes_a_fifth() {
     nodes.extend(start_all(&sites.concat(), folder.path(), &args));
     until_known(&nodes);
     all_read(&nodes, 4, 20, Duration::ZERO);
-    strike(&mut world, &mut nodes, folder.path(), &args);
+    inject_faults(&mut world, &mut nodes, folder.path(), &args);
     all_read(&nodes, 4, 20, Duration::ZERO);
 }

@@ -1,8 +1,8 @@
-//! Amounts that no reader changes.
+//! Lossless JSON encoding of amounts.
 //!
-//! An amount has up to 64 bits. Readers whose numbers end at 2^53, such as JavaScript's, would show
-//! another one, and pay it. So each amount that is told is told twice: as a number, and as text. In
-//! what is asked for it may be either.
+//! Amounts have up to 64 bits. A client whose integers end at 2^53, such as JavaScript, would
+//! display and pay a rounded amount. Responses therefore carry each amount twice, as a number and
+//! as a string. Requests may use either form.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -17,15 +17,15 @@ use serde::{
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// An amount that is given.
+/// An amount in a request.
 #[derive(ToSchema)]
 #[schema(as = Amount)]
 #[expect(dead_code, reason = "it describes what `Amount` reads")]
 #[serde(untagged)]
 pub(crate) enum Given {
-    /// As a number: exact up to 2^53 only where a program writes it with JavaScript.
+    /// A number. From JavaScript, this is exact only up to 2^53.
     Number(u64),
-    /// As text: a whole number up to 18446744073709551615.
+    /// A string holding an integer up to 18446744073709551615.
     Text(String),
 }
 
@@ -33,14 +33,14 @@ pub(super) fn one<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     Amount::deserialize(from).map(|Amount(amount)| amount)
 }
 
-/// Who has how much. An address that comes twice is a mistake, and no part of it is left out.
+/// Deserializes amounts by address. A duplicate address is an error, so no amount is dropped.
 pub(super) fn each<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<Address, u64>, D::Error> {
-    from.deserialize_map(Each)
+    from.deserialize_map(BalancesVisitor)
 }
 
-struct Each;
+struct BalancesVisitor;
 
-impl<'de> Visitor<'de> for Each {
+impl<'de> Visitor<'de> for BalancesVisitor {
     type Value = BTreeMap<Address, u64>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -58,8 +58,8 @@ impl<'de> Visitor<'de> for Each {
     }
 }
 
-/// Amounts that are told as numbers, and beside that as text, which earlier releases don't tell.
-macro_rules! told_twice {
+/// Defines amounts that serialize as both a number and a string. Earlier releases omit the string.
+macro_rules! number_and_text {
     ($($name:ident $schema:ident $text:ident: $doc:literal)*) => { $(
         pub(crate) mod $name {
             use super::*;
@@ -68,7 +68,7 @@ macro_rules! told_twice {
             pub(crate) struct $schema {
                 #[doc = $doc]
                 $name: u64,
-                /// The same as text, which no reader changes.
+                /// The same amount as a string, which no client rounds.
                 #[serde(default)]
                 $text: String,
             }
@@ -84,7 +84,7 @@ macro_rules! told_twice {
     )* };
 }
 
-told_twice! {
+number_and_text! {
     amount LedgerAmount amount_text: "How much."
     coins LedgerCoins coins_text: "What it has, in coins."
     fee LedgerFee fee_text: "What a transaction pays, or has to pay at least, in coins."
@@ -97,10 +97,10 @@ pub(crate) mod tokens {
 
     #[derive(Serialize, Deserialize, ToSchema)]
     pub(crate) struct LedgerTokens {
-        /// What it has of each token.
+        /// The balance of each token.
         #[schema(value_type = BTreeMap<String, u64>)]
         tokens: BTreeMap<Symbol, u64>,
-        /// The same as text, which no reader changes.
+        /// The same balances as strings, which no client rounds.
         #[serde(default)]
         tokens_text: BTreeMap<String, String>,
     }
@@ -125,11 +125,10 @@ pub(crate) mod call {
 
     #[derive(Serialize, Deserialize, ToSchema)]
     pub(crate) struct LedgerCalled {
-        /// What it asked for, as `aether ledger call` takes it; nothing if this release can't read
-        /// it.
+        /// The call, in the format of `aether ledger call`; `null` if this release can't decode it.
         #[schema(value_type = Object)]
         call: Option<Call>,
-        /// The same with its amounts as text, which no reader changes. It is taken, too.
+        /// The same call with string amounts, which no client rounds. Also valid as input.
         #[serde(default)]
         #[schema(value_type = Object)]
         call_text: Value,
@@ -138,9 +137,9 @@ pub(crate) mod call {
     pub(crate) fn serialize<S: Serializer>(call: &Option<Call>, to: S) -> Result<S::Ok, S::Error> {
         let written = serde_json::to_value(call).map_err(serde::ser::Error::custom)?;
         let call_text = match call {
-            // It has numbers, and no amounts.
+            // An upgrade's numbers aren't amounts.
             Some(Call::Upgrade(_)) => written,
-            _ => texts(written),
+            _ => stringify(written),
         };
         LedgerCalled { call: call.clone(), call_text }.serialize(to)
     }
@@ -151,11 +150,11 @@ pub(crate) mod call {
         LedgerCalled::deserialize(from).map(|it| it.call)
     }
 
-    fn texts(value: Value) -> Value {
+    fn stringify(value: Value) -> Value {
         match value {
             Value::Number(number) => Value::String(number.to_string()),
-            Value::Array(all) => all.into_iter().map(texts).collect(),
-            Value::Object(all) => all.into_iter().map(|(key, it)| (key, texts(it))).collect(),
+            Value::Array(all) => all.into_iter().map(stringify).collect(),
+            Value::Object(all) => all.into_iter().map(|(key, it)| (key, stringify(it))).collect(),
             other => other,
         }
     }

@@ -1,4 +1,4 @@
-//! Tables as they are saved, and what becomes of them.
+//! Tests for importing tables in the forms that real programs save.
 
 use std::collections::BTreeMap;
 
@@ -7,29 +7,29 @@ use serde_json::json;
 use super::*;
 use crate::{
     cli::{Decimal, Encoding},
-    exact::cases::each,
+    exact_json::cases::each,
 };
 
 type Found = Result<(BTreeMap<String, Value>, Vec<String>), String>;
 
-/// What an import would put, and what it would say.
+/// Returns the entries that an import would write, and its messages.
 fn read(bytes: &[u8], format: Option<Format>, is_text: bool, columns: &Columns) -> Found {
-    let (source, doubts) =
-        Source::find(bytes, format, is_text, columns).map_err(|error| error.to_string())?;
-    let told = |wrong: Wrong| source.told(&wrong).to_string();
-    let keys = source.check().map_err(told)?;
-    let entries = source.entries().map_err(told)?;
+    let (source, warnings) =
+        Source::detect(bytes, format, is_text, columns).map_err(|error| error.to_string())?;
+    let message = |wrong: Diagnostic| source.to_error(&wrong).to_string();
+    let keys = source.check().map_err(message)?;
+    let entries = source.entries().map_err(message)?;
     let entries = entries.map(|entry| entry.map(|(_, MapEntry { key, value })| (key, value)));
-    let entries: BTreeMap<_, _> = entries.collect::<Result<_, _>>().map_err(told)?;
+    let entries: BTreeMap<_, _> = entries.collect::<Result<_, _>>().map_err(message)?;
     assert_eq!(entries.len(), keys);
-    Ok((entries, doubts))
+    Ok((entries, warnings))
 }
 
 fn table(text: &str) -> Found {
     read(text.as_bytes(), None, false, &Columns::default())
 }
 
-/// The same with flags: the columns of the key and of the value, if they are named.
+/// Like `read`, with a named key column and optionally a named value column.
 fn named(text: &str, key: &str, value: Option<&str>) -> Found {
     let columns = Columns {
         key_column: Some(key.to_owned()),
@@ -165,18 +165,18 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
 
 #[test]
 fn what_is_taken_in_one_of_several_ways_is_said() {
-    for (text, told) in [
+    for (text, message) in [
         ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is no number, so 36"),
         ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is taken for 1234570000000"),
         ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is put as a key"),
         ("Guests\nkey,value\nada,36\n", "line 2: the header is here"),
         ("key,value\n ada ,36\n", "line 2: blanks around keys"),
     ] {
-        let (_, doubts) = table(text).unwrap();
-        assert!(doubts.len() == 1 && doubts[0].starts_with(told), "{text:?}: {doubts:?}");
+        let (_, warnings) = table(text).unwrap();
+        assert!(warnings.len() == 1 && warnings[0].starts_with(message), "{text:?}: {warnings:?}");
     }
-    let (_, doubts) = table("key,value\nada,36\nsmith,1.5\nbob,1e+300\n").unwrap();
-    assert_eq!(doubts, Vec::<String>::new());
+    let (_, warnings) = table("key,value\nada,36\nsmith,1.5\nbob,1e+300\n").unwrap();
+    assert_eq!(warnings, Vec::<String>::new());
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn flags_name_the_columns_and_settle_what_a_table_leaves_open() {
 fn exported(entries: &[(&str, Value)], format: Format, is_text: bool) -> String {
     let file = NamedTempFile::new().unwrap();
     let out = Box::new(file.reopen().unwrap());
-    let mut sink = Sink::new(out, format, Form { format: None, text: is_text }).unwrap();
+    let mut sink = Sink::new(out, format, FormatArgs { format: None, text: is_text }).unwrap();
     for (key, value) in entries {
         sink.write(&MapEntry { key: (*key).to_owned(), value: value.clone() }).unwrap();
     }
@@ -218,7 +218,7 @@ fn exported(entries: &[(&str, Value)], format: Format, is_text: bool) -> String 
     fs::read_to_string(file.path()).unwrap()
 }
 
-/// Texts that spreadsheets, separators, quotes and blanks are hard on.
+/// Strings that are tricky for spreadsheets, separators, quoting and trimming.
 const TEXTS: [&str; 24] = [
     "",
     " ",
@@ -262,9 +262,9 @@ fn what_is_exported_is_imported_as_it_was() {
         let text = exported(entries, format, is_text);
         let expected: BTreeMap<_, _> =
             entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
-        let (found, doubts) =
+        let (found, warnings) =
             read(text.as_bytes(), Some(format), is_text, &Columns::default()).unwrap();
-        assert_eq!((found, doubts), (expected, Vec::new()), "{text}");
+        assert_eq!((found, warnings), (expected, Vec::new()), "{text}");
     }
 }
 
@@ -284,7 +284,7 @@ fn whatever_is_exported_is_imported_as_it_was() {
             let text = exported(&all, format, is_text);
             let (found, _) =
                 read(text.as_bytes(), Some(format), is_text, &Columns::default()).unwrap();
-            // Equal numbers may be written in two ways: 0.0 and -0.0 are equal.
+            // Compare as text, because equal numbers may differ in form: 0.0 equals -0.0.
             assert_eq!(json!(found).to_string(), json!(entries).to_string(), "{text}");
         }
     });

@@ -1,0 +1,166 @@
+//! Validator elections for ledgers without staking.
+//!
+//! [`Ballots`](Ballot) are carried in place of a call. They are free and belong to no account. Each
+//! member tallies them in memory; the state changes only when a single transaction carries the
+//! ballots of a quorum. A validator on an older release, which treats them as an unknown call,
+//! therefore has the same state as the others until a quorum has signed with a release that
+//! understands ballots. It may fall behind at that point, but cannot cause a fork.
+
+use std::cell::RefCell;
+
+use aether_consensus::{
+    Context, State, View,
+    proto::ballots::{Ballot, BallotError, Election},
+};
+use aether_core::{
+    SecretKey,
+    wire::{Reader, Writer},
+};
+use aether_light::{GroupId, Validators};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    address::Signers,
+    ledger::{Application, Ledger},
+    octets,
+    receipt::Receipt,
+    refused::Refused,
+    transaction::{CallTooLong, Transaction},
+};
+
+/// The row key of the latest election result.
+const ELECTION: &[u8] = b"v";
+/// The CBOR prefix of a call that carries ballots: a one-entry map and its key.
+const BALLOTS_PREFIX: &[u8] = b"\xa1\x67ballots";
+/// The maximum encoded length of a ballot.
+const MAX_BALLOT: usize = 256;
+
+/// The payload that carries ballots in place of a call.
+#[derive(Serialize, Deserialize)]
+struct BallotsCall {
+    /// The ballots, each prefixed with a 2-byte length.
+    #[serde(serialize_with = "bytes", deserialize_with = "octets::deserialize")]
+    ballots: Vec<u8>,
+}
+
+fn bytes<S: serde::Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_bytes(bytes)
+}
+
+/// An epoch and the ballots this member has received in it; `None` just after startup.
+pub(crate) type Tally = RefCell<Option<(u64, Election)>>;
+
+/// Creates a transaction that carries these ballots, in order. Any node may submit it.
+///
+/// # Errors
+/// The ballots do not fit in one transaction.
+pub fn tell_ballots(
+    chain: &GroupId,
+    ballots: &[Ballot],
+    by: &SecretKey,
+) -> Result<Transaction, CallTooLong> {
+    let mut writer = Writer::default();
+    for ballot in ballots {
+        writer.bytes16(&ballot.encode());
+    }
+    let call = BallotsCall { ballots: writer.finish() };
+    let mut transaction = Transaction::new(chain, Signers::one(by.public()), 0, &call)?;
+    transaction.sign(chain, by).expect("it is the signer's");
+    Ok(transaction)
+}
+
+/// Returns the ballots in a transaction, or `None` if it is not a ballot transaction.
+pub fn told_ballots(transaction: &Transaction) -> Option<Vec<Ballot>> {
+    if !transaction.call.starts_with(BALLOTS_PREFIX) {
+        return None;
+    }
+    let BallotsCall { ballots } = ciborium::from_reader(&transaction.call[..]).ok()?;
+    let (mut reader, mut decoded) = (Reader::new(&ballots), Vec::new());
+    while reader.clone().end().is_err() {
+        decoded.push(Ballot::decode(reader.bytes16(MAX_BALLOT).ok()?).ok()?);
+    }
+    Some(decoded)
+}
+
+fn stored_election(row: Option<Vec<u8>>) -> Election {
+    row.and_then(|row| Election::decode(&row).ok()).unwrap_or_default()
+}
+
+impl<A: Application> Ledger<A> {
+    /// Returns the ballots on the next validator set that this member has seen in `epoch`.
+    pub fn election(&self, view: &View<'_>, epoch: u64) -> Election {
+        match &*self.tally.borrow() {
+            Some((at, noted)) if *at == epoch => noted.clone(),
+            _ => stored_election(view.get(ELECTION)),
+        }
+    }
+
+    /// Whether this member has tallied ballots since it was opened. Earlier ballots must be read
+    /// from [blocks](told_ballots).
+    pub fn has_noted(&self) -> bool {
+        self.tally.borrow().is_some()
+    }
+
+    /// Tallies ballots cast before this member was opened, skipping invalid ones.
+    pub fn note(&self, view: &View<'_>, now: (u64, &Validators), ballots: &[Ballot]) {
+        let mut election = self.election(view, now.0);
+        for ballot in ballots {
+            let _ = election.note(&self.chain, now, *ballot);
+        }
+        *self.tally.borrow_mut() = Some((now.0, election));
+    }
+
+    /// Returns a transaction's ballots, unless it also decodes as an application call.
+    pub(crate) fn ballots(&self, transaction: &Transaction) -> Option<Vec<Ballot>> {
+        let ballots = told_ballots(transaction)?;
+        let is_call = ciborium::from_reader::<A::Call, _>(&transaction.call[..]).is_ok();
+        (!is_call).then_some(ballots)
+    }
+
+    pub(crate) fn check_ballots(&self, ballots: &[Ballot]) -> Result<(), Refused<A::Error>> {
+        if self.beginning().staking.is_some() {
+            return Err(Refused::Staked);
+        }
+        Ok(ballots.iter().try_for_each(|ballot| ballot.verify(&self.chain))?)
+    }
+
+    /// Changes the validator set if these ballots alone decide it, and tallies them otherwise.
+    pub(crate) fn elect(
+        &self,
+        context: &Context<'_>,
+        (transaction, ballots): (&Transaction, &[Ballot]),
+        state: &mut State<'_>,
+    ) -> Result<Receipt, Refused<A::Error>> {
+        if self.beginning().staking.is_some() {
+            return Err(Refused::Staked);
+        }
+        let (epoch, validators) = (context.epoch, state.validators().clone());
+        let (before, now) = (stored_election(state.get(ELECTION)), (epoch, &validators));
+        let mut election = before.clone();
+        for ballot in ballots {
+            if let Ok(Some(next)) = election.cast(&self.chain, now, *ballot) {
+                let (height, time) = (context.height, context.time);
+                let receipt = Receipt { id: transaction.id(&self.chain), height, time };
+                state.put(ELECTION, election.encode());
+                state.put(&Receipt::row(&receipt.id), receipt.value());
+                state.set_validators(next);
+                *self.tally.borrow_mut() = Some((epoch, election));
+                return Ok(receipt);
+            }
+        }
+        let mut noted = self.tally.borrow_mut();
+        let (at, election) = noted.get_or_insert_with(|| (epoch, before.clone()));
+        if *at != epoch {
+            (*at, *election) = (epoch, before);
+        }
+        let mut why = BallotError::Voter;
+        let mut is_counted = false;
+        for ballot in ballots {
+            match election.note(&self.chain, now, *ballot) {
+                Ok(()) | Err(BallotError::Again) => is_counted = true,
+                Err(error) => why = error,
+            }
+        }
+        Err(if is_counted { Refused::Undecided } else { why.into() })
+    }
+}

@@ -1,0 +1,114 @@
+//! The genesis configuration of a ledger.
+
+use aether_light::{Genesis, GenesisError};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    address::Address,
+    host::Params,
+    staking::{NodeKey, Staking},
+};
+
+/// A ledger's initial state and parameters, stored as CBOR in its group's genesis.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GenesisConfig {
+    /// The fee schedule.
+    pub prices: Prices,
+    /// The initial coin balances. No coins are ever minted later.
+    pub accounts: Vec<(Address, u64)>,
+    /// The staking parameters. With `None`, coins do not determine the validator set.
+    #[serde(default)]
+    pub staking: Option<Staking>,
+    /// The initial stakes: validator, owner and coins. These coins are in addition to the account
+    /// balances, and must match the voting weights in the genesis.
+    #[serde(default)]
+    pub stakes: Vec<(NodeKey, Address, u64)>,
+    /// The account that may schedule [upgrades](crate::Upgrade), ideally a multisig account. With
+    /// `None`, the rules never change.
+    #[serde(default)]
+    pub governor: Option<Address>,
+}
+
+/// The minimum transaction fees, in coins, and the work limit per block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Prices {
+    /// The fee per transaction.
+    pub base: u64,
+    /// The fee per byte of the transaction.
+    pub byte: u64,
+    /// The fee per unit of the call's [cost](crate::Application::cost).
+    pub work: u64,
+    /// The maximum units of work per block. Transactions beyond it must be resubmitted.
+    pub most_work: u64,
+}
+
+impl Default for Prices {
+    /// No fees and no work limit.
+    fn default() -> Self {
+        Self { base: 0, byte: 0, work: 0, most_work: u64::MAX }
+    }
+}
+
+impl Prices {
+    /// Returns the minimum fee for `len` bytes and `work` units. An overflow saturates to an
+    /// unaffordable fee.
+    pub fn least(&self, len: usize, work: u64) -> u64 {
+        let len = u64::try_from(len).unwrap_or(u64::MAX);
+        let bytes = self.byte.saturating_mul(len);
+        self.base.saturating_add(bytes).saturating_add(self.work.saturating_mul(work))
+    }
+}
+
+impl GenesisConfig {
+    /// Returns the parameters that call execution depends on.
+    pub(crate) const fn params(&self) -> Params {
+        Params { staking: self.staking, governor: self.governor, is_dry_run: false }
+    }
+
+    /// Encodes the configuration for a genesis.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(self, &mut bytes).expect("memory takes all of it");
+        bytes
+    }
+
+    /// Decodes the configuration stored in a genesis.
+    ///
+    /// # Errors
+    /// The genesis is not a ledger's, or the total coin supply overflows.
+    pub fn of(genesis: &Genesis) -> Result<Self, GenesisConfigError> {
+        Self::decode(&genesis.application)
+    }
+
+    /// Decodes the output of [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// As for [`of`](Self::of).
+    pub fn decode(bytes: &[u8]) -> Result<Self, GenesisConfigError> {
+        let read = ciborium::from_reader(bytes);
+        let beginning: Self = read.map_err(|_| GenesisConfigError::Other)?;
+        let stakes = beginning.stakes.iter().map(|(_, _, coins)| *coins);
+        let mut coins = beginning.accounts.iter().map(|(_, coins)| *coins).chain(stakes);
+        coins.try_fold(0, u64::checked_add).ok_or(GenesisConfigError::Coins)?;
+        Ok(beginning)
+    }
+}
+
+/// An error reading a ledger's configuration from a genesis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GenesisConfigError {
+    /// The genesis exceeds its limits.
+    #[error(transparent)]
+    Genesis(#[from] GenesisError),
+    /// The genesis belongs to another application.
+    #[error("the group isn't a ledger, or of a later release")]
+    Other,
+    /// The total coin supply overflows.
+    #[error("there can't be more than 18,446,744,073,709,551,615 coins in all")]
+    Coins,
+    /// The validator set does not match the initial stakes.
+    #[error("the genesis has other validators than what is at stake says")]
+    Validators,
+}

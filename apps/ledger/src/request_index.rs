@@ -1,0 +1,116 @@
+//! An in-memory index of the request ids that accounts have used.
+//!
+//! Every payment with an id must be checked against the account's earlier requests. The state
+//! stores no request ids, so a check against it scans the account's whole history. Blocks do
+//! contain them, so the index is built from the blocks on first use, and updated as transactions
+//! are applied.
+
+use std::{cell::RefCell, collections::BTreeMap, mem};
+
+use aether_consensus::{Group, SubmitError, View};
+use aether_light::GroupId;
+
+use crate::{
+    address::Signers,
+    ledger::{Application, Ledger},
+    receipt::{Receipt, transactions},
+    transaction::{Transaction, TransactionId},
+};
+
+/// The maximum number of indexed requests over all accounts, about 100 MB. An account with more is
+/// checked without the index.
+const MAX_REQUESTS: usize = 1 << 20;
+
+/// An account's requests: nonces and transaction ids, keyed by the expiry field.
+type Requests = BTreeMap<u64, Vec<(u64, TransactionId)>>;
+
+/// The requests of each account that has been looked up.
+pub(crate) type RequestIndex = RefCell<BTreeMap<Signers, Requests>>;
+
+/// The result of looking up a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestStatus {
+    /// The id is unused.
+    New,
+    /// The request took effect.
+    Applied(Receipt),
+    /// The account used the id for a different call.
+    Conflict(TransactionId),
+}
+
+impl<A: Application> Ledger<A> {
+    /// Adds a transaction that took effect to the index.
+    pub(crate) fn index_request(&self, transaction: &Transaction, id: TransactionId) {
+        let mut all = self.requests.borrow_mut();
+        if transaction.is_request()
+            && let Some(requests) = all.get_mut(&transaction.signers)
+        {
+            requests.entry(transaction.expires).or_default().push((transaction.nonce, id));
+        }
+    }
+
+    fn index_account(&self, signers: &Signers, requests: Requests) {
+        let mut all = self.requests.borrow_mut();
+        if all.values().map(Requests::len).sum::<usize>() + requests.len() > MAX_REQUESTS {
+            all.clear();
+        }
+        all.insert(signers.clone(), requests);
+    }
+
+    fn request_status(&self, view: &View<'_>, request: &Transaction) -> Option<RequestStatus> {
+        let all = self.requests.borrow();
+        let same = all.get(&request.signers)?.get(&request.expires);
+        let done = same.into_iter().flatten().find_map(|(nonce, id)| {
+            // Blocks also contain transactions that had no effect.
+            Some((*nonce, self.receipt(view, id)?))
+        });
+        Some(match done {
+            None => RequestStatus::New,
+            Some((nonce, receipt)) if matches_id(&self.chain, request, nonce, &receipt.id) => {
+                RequestStatus::Applied(receipt)
+            }
+            Some((_, receipt)) => RequestStatus::Conflict(receipt.id),
+        })
+    }
+}
+
+/// Whether `request` has this transaction id when given `nonce`.
+fn matches_id(chain: &GroupId, request: &Transaction, nonce: u64, id: &TransactionId) -> bool {
+    let mut like = request.clone();
+    like.nonce = nonce;
+    like.id(chain) == *id
+}
+
+/// Looks up a request. Returns `None` if blocks are missing or contain too many requests.
+pub(crate) async fn look_up<A: Application>(
+    group: &Group<Ledger<A>>,
+    request: &Transaction,
+) -> Result<Option<RequestStatus>, SubmitError> {
+    let (mut read, mut at) = (Requests::new(), 0);
+    loop {
+        let (asked, mut found) = (request.clone(), mem::take(&mut read));
+        let known = group.query_local(move |ledger, view| {
+            if view.height() == at && ledger.request_status(view, &asked).is_none() {
+                ledger.index_account(&asked.signers, mem::take(&mut found));
+            }
+            ledger.request_status(view, &asked).ok_or(found)
+        });
+        match known.await? {
+            Ok(known) => return Ok(Some(known)),
+            Err(found) => read = found,
+        }
+        let status = group.status().await?;
+        if status.begins_after > 0 || read.len() > MAX_REQUESTS {
+            return Ok(None);
+        }
+        let mut blocks = group.subscribe(at);
+        while at < status.height {
+            let block = blocks.next().await.ok_or(SubmitError::Closed)?;
+            at = block.header().height;
+            let own = transactions(&block).filter(|it| it.signers == request.signers);
+            for it in own.filter(Transaction::is_request) {
+                read.entry(it.expires).or_default().push((it.nonce, it.id(&group.id())));
+            }
+        }
+    }
+}

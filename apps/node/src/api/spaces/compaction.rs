@@ -1,0 +1,64 @@
+//! Space compaction.
+
+use aether_crdt::{CompactError, Compacted, WriteFailed};
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::StatusCode,
+};
+use serde::Deserialize;
+
+use super::{open, write_problem};
+use crate::{
+    api::{Api, Problem, SpaceCompacted},
+    output::error_chain,
+};
+
+/// Query parameters for compacting a space.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::api) struct CompactQuery {
+    dry_run: bool,
+}
+
+/// Discards, on all nodes, the payloads of entries whose values were overwritten or removed. The
+/// visible state doesn't change. Only an owner's node can compact. Reads the whole space, and
+/// responds once the decision is durable; the payloads are dropped afterwards.
+#[utoipa::path(post, path = "/v1/spaces/{space}/compact",
+    params(
+        ("space" = String, Path, description = "Its id, or its name if no other has it."),
+        ("dry_run" = Option<bool>, Query, description = "Only tell what would go."),
+    ),
+    responses(
+        (status = 200, body = SpaceCompacted),
+        (status = 403, description = "This node isn't an owner.", body = Problem),
+        (status = 404, description = "There is none.", body = Problem),
+        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 507, description = "It can't be written down.", body = Problem),
+    ))]
+pub(in crate::api) async fn compact(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+    Query(query): Query<CompactQuery>,
+) -> Result<Json<SpaceCompacted>, Problem> {
+    let space = open(&api, &space).await?;
+    let _permit = api.work_permit().await?;
+    let compacted = match query.dry_run {
+        true => space.compactable(|_| {}).await,
+        false => space.compact(|_| {}).await,
+    };
+    let Compacted { entries, bytes } = compacted.map_err(compact_problem)?;
+    Ok(Json(SpaceCompacted { entries, bytes }))
+}
+
+fn compact_problem(error: CompactError) -> Problem {
+    let status = match error {
+        CompactError::Owner => StatusCode::FORBIDDEN,
+        CompactError::Closed => StatusCode::SERVICE_UNAVAILABLE,
+        CompactError::Write(WriteFailed::Left) => StatusCode::CONFLICT,
+        CompactError::Write(failed) => return write_problem(failed.into()),
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Problem::new(status, error_chain(&error))
+}

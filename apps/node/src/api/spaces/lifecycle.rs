@@ -1,0 +1,69 @@
+//! Routes that close, reopen and delete spaces.
+
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+
+use super::{describe, open_problem};
+use crate::api::{Api, Problem, Space};
+
+/// Closes a space: the node stops participating, also across restarts, but retains its data.
+/// Succeeds if the space is already closed.
+#[utoipa::path(post, path = "/v1/spaces/{space}/close",
+    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    responses(
+        (status = 204),
+        (status = 404, description = "There is none.", body = Problem),
+        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 503, description = "The node is stopping.", body = Problem),
+        (status = 507, description = "It can't be written down.", body = Problem),
+    ))]
+pub(in crate::api) async fn close(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<StatusCode, Problem> {
+    let id = api.spaces().find(&space).await.map_err(open_problem)?;
+    api.spaces().close(id).await.map_err(open_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Reopens a closed space. Succeeds if the space is already open.
+#[utoipa::path(post, path = "/v1/spaces/{space}/open",
+    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    responses(
+        (status = 200, body = Space),
+        (status = 404, description = "There is none.", body = Problem),
+        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 503, description = "The node is stopping.", body = Problem),
+        (status = 507, description = "It can't be written down.", body = Problem),
+    ))]
+pub(in crate::api) async fn open_again(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<Json<Space>, Problem> {
+    let id = api.spaces().find(&space).await.map_err(open_problem)?;
+    let space = api.spaces().open_again(id).await.map_err(open_problem)?;
+    Ok(Json(describe(&space).await?))
+}
+
+/// Deletes this node's copy of an open or closed space. Other nodes retain theirs; data held only
+/// by this node is lost.
+#[utoipa::path(delete, path = "/v1/spaces/{space}",
+    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    responses(
+        (status = 204),
+        (status = 404, description = "There is none.", body = Problem),
+        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 503, description = "The node is stopping.", body = Problem),
+        (status = 507, description = "It can't be written down.", body = Problem),
+    ))]
+pub(in crate::api) async fn delete(
+    State(api): State<Api>,
+    Path(space): Path<String>,
+) -> Result<StatusCode, Problem> {
+    let id = api.spaces().find(&space).await.map_err(open_problem)?;
+    api.spaces().delete(id).await.map_err(open_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,3 @@
+//! Changes of the validator set.
+
+pub(crate) mod proto;

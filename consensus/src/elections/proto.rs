@@ -1,0 +1,4 @@
+//! [`ballots`] choose the next validator set, and [`epochs`] decide when it takes over.
+
+pub mod ballots;
+pub mod epochs;

@@ -1,0 +1,95 @@
+//! Errors of opening and using a group.
+
+use aether_light::GenesisError;
+use aether_store::{CommitError, KeyspaceError, LogError, ReadError};
+
+use crate::simplex::proto::record::RecordError;
+
+/// An error opening a group.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The group belongs to another mesh.
+    #[error("the group is of another mesh than the node")]
+    Mesh,
+    /// The group is already open in this program.
+    #[error("the group is open in this program already")]
+    Taken,
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Closed,
+    /// The genesis is out of bounds.
+    #[error("the group has no such genesis")]
+    Genesis(#[from] GenesisError),
+    /// A keyspace can't be opened.
+    #[error("the group's rows can't be opened")]
+    Keyspace(#[from] KeyspaceError),
+    /// The vote log can't be read. Without it, the member does not know how it voted.
+    #[error("the log of votes can't be opened")]
+    Log(#[from] LogError),
+    /// The vote log contains an invalid record.
+    #[error("the log of votes can't be read")]
+    Record(#[from] RecordError),
+    /// Rows can't be read.
+    #[error("the group's rows can't be read")]
+    Read(#[from] ReadError),
+    /// Rows can't be written.
+    #[error("the group's rows can't be written")]
+    Store(#[from] CommitError),
+    /// A row is corrupt.
+    #[error(
+        "a row of the group, its {row}, isn't what was written: restore a backup of the data folder"
+    )]
+    Row {
+        /// The kind of row.
+        row: &'static str,
+    },
+    /// The driver thread can't be spawned.
+    #[error("the group's thread can't be started")]
+    Thread(#[source] std::io::Error),
+}
+
+/// An error submitting a command or running a query.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SubmitError {
+    /// The command can't be encoded. It was not accepted.
+    #[error("the command can't be encoded: {reason}")]
+    Encode {
+        /// The reason.
+        reason: String,
+    },
+    /// The command is too long. It was not accepted.
+    #[error("a command has at most 65,536 bytes, not {len}")]
+    Long {
+        /// Length in bytes.
+        len: usize,
+    },
+    /// The state machine refused the command. It was not accepted.
+    #[error("refused: {reason}")]
+    Refused {
+        /// The reason.
+        reason: String,
+    },
+    /// Too many commands are pending. The command was not accepted: try again later.
+    #[error("too many commands wait to be agreed on: try again later")]
+    Busy,
+    /// The command expired before it was seen to be final. Its outcome is unknown.
+    #[error("the group did not agree in time: a quorum of validators has to be up and linked")]
+    Expired,
+    /// The state machine does not make this row provable.
+    #[error("rows with such a key aren't proved by this state machine")]
+    Unproved,
+    /// The state can't be read.
+    #[error("the state can't be read: {reason}")]
+    Read {
+        /// The reason.
+        reason: String,
+    },
+    /// The member's store failed. The command's outcome is unknown.
+    #[error("the group's store failed")]
+    Store(#[from] CommitError),
+    /// The member has stopped. The command's outcome is unknown.
+    #[error("the group was left")]
+    Closed,
+}

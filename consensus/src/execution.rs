@@ -1,0 +1,11 @@
+//! The path of a command: from the pool, through deduplication, to the state machine.
+
+#[cfg(feature = "net")]
+pub(crate) mod executor;
+#[cfg(feature = "net")]
+pub(crate) mod machine;
+#[cfg(feature = "net")]
+pub(crate) mod pool;
+pub mod proto;
+#[cfg(feature = "net")]
+pub(crate) mod replies;

@@ -1,0 +1,277 @@
+//! The replicated state machine and its rows.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use aether_core::PublicKey;
+use aether_light::{Evidence, Validators};
+use aether_store::ReadError;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::storage::rows::{Changes, Rows, overlay, with_prefix};
+
+/// The application that a group replicates.
+///
+/// All members apply the same commands in the same order, and must reach the same rows.
+/// [`apply`](Self::apply) may therefore depend only on its arguments and the rows it reads: no
+/// clock, no randomness, no hash map iteration order. Members whose rows diverge detect that at a
+/// later block and don't vote for it; the group halts unless a quorum has the same state.
+/// [`conformance`](crate::conformance) tests for this.
+///
+/// ```
+/// use aether_consensus::{Context, State, StateMachine};
+///
+/// /// Adds numbers up.
+/// struct Counter;
+///
+/// impl StateMachine for Counter {
+///     type Command = u64;
+///     type Reply = u64;
+///
+///     fn apply(&self, _: &Context<'_>, add: u64, state: &mut State<'_>) -> u64 {
+///         let total = state.read::<u64>(b"total").unwrap_or(0) + add;
+///         state.write(b"total", &total);
+///         total
+///     }
+/// }
+/// ```
+pub trait StateMachine: Send + 'static {
+    /// A command that members submit. Encoded as CBOR, at most 64 KiB.
+    type Command: Serialize + DeserializeOwned + Send + 'static;
+    /// The result returned to a command's submitter. It is never sent: each member computes its
+    /// own.
+    type Reply: Send + 'static;
+
+    /// Checks against this member's latest state that a command may be proposed. Called before
+    /// submitting a command and before accepting one from a peer. This only avoids wasted work: a
+    /// command that passes may still fail when it is applied.
+    ///
+    /// # Errors
+    /// The reason for refusal, which is returned to the submitter.
+    fn check(&self, command: &Self::Command, state: &View<'_>) -> Result<(), String> {
+        let _ = (command, state);
+        Ok(())
+    }
+
+    /// Returns a hook for stateless work on commands ahead of execution, such as verifying
+    /// signatures. The hook receives commands from other members, batched as they arrived during
+    /// its previous call, and may run on several threads. The state machine may cache its results,
+    /// but must behave the same without them.
+    fn prepare(&self) -> Option<Prepare<Self::Command>> {
+        None
+    }
+
+    /// Whether the row with this key can be [proved](crate::Group::prove_row) to clients without a
+    /// node. The result must depend only on the key, on all members and for all time.
+    ///
+    /// With `n` provable rows, each change costs about log₁₆ `n` extra reads and writes of up to 1
+    /// KiB, partly shared within a block. Use it for data such as accounts and names, not for rows
+    /// that are only read locally.
+    fn is_proved(&self, key: &[u8]) -> bool {
+        let _ = key;
+        false
+    }
+
+    /// Checks that this program can apply the next block. It may refuse a block for which the
+    /// members have agreed on rules that it does not support.
+    ///
+    /// # Errors
+    /// The reason for refusal. This member halts before the block, and resumes from it when
+    /// reopened with a state machine that supports it.
+    fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
+        let _ = (context, state);
+        Ok(())
+    }
+
+    /// Called at the start of each block, before its commands.
+    fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
+        let _ = (context, state);
+    }
+
+    /// Applies a command.
+    fn apply(
+        &self,
+        context: &Context<'_>,
+        command: Self::Command,
+        state: &mut State<'_>,
+    ) -> Self::Reply;
+
+    /// Called when a validator is proved to have equivocated: once per validator and epoch, after
+    /// the block's commands.
+    fn punish(
+        &self,
+        context: &Context<'_>,
+        offender: &PublicKey,
+        proof: &Evidence,
+        state: &mut State<'_>,
+    ) {
+        let _ = (context, offender, proof, state);
+    }
+}
+
+/// A hook that [prepares](StateMachine::prepare) commands for execution.
+pub type Prepare<C> = Arc<dyn Fn(&[C]) + Send + Sync>;
+
+/// Information about the block being applied.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    /// The block height, starting at 1.
+    pub height: u64,
+    /// The block's epoch, starting at 0.
+    pub epoch: u64,
+    /// The agreed block time, in milliseconds since 1970. It never decreases, and is at most a few
+    /// seconds ahead of most members' clocks.
+    pub time: u64,
+    /// The proposer's key.
+    pub proposer: &'a PublicKey,
+}
+
+/// A read-only view of the application's rows.
+///
+/// If a disk read fails, the row appears to be missing, and no result that depends on it is
+/// returned or written.
+#[derive(Debug)]
+pub struct View<'a> {
+    rows: &'a Rows,
+    height: u64,
+    failed: std::cell::RefCell<Option<ReadError>>,
+}
+
+impl<'a> View<'a> {
+    pub(crate) const fn new(rows: &'a Rows, height: u64) -> Self {
+        Self { rows, height, failed: std::cell::RefCell::new(None) }
+    }
+
+    /// Returns the height of the last applied block, or 0 before the first.
+    pub const fn height(&self) -> u64 {
+        self.height
+    }
+
+    /// Returns the value of a row.
+    pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.ok_or_record(self.rows.get(key)).flatten()
+    }
+
+    /// Decodes a row stored by [`State::write`]; `None` if it is missing or not a `T`.
+    pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
+        ciborium::from_reader(&self.get(key)?[..]).ok()
+    }
+
+    /// Collects all rows with this key prefix into memory, in ascending order.
+    pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        self.ok_or_record(self.rows.scan(prefix)).unwrap_or_default()
+    }
+
+    /// Returns the first `most` rows of a range, in ascending order.
+    pub fn first(&self, range: Range<&[u8]>, most: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.ok_or_record(self.rows.range(range, most, false)).unwrap_or_default()
+    }
+
+    /// Returns the last `most` rows of a range, in descending order.
+    pub fn last(&self, range: Range<&[u8]>, most: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.ok_or_record(self.rows.range(range, most, true)).unwrap_or_default()
+    }
+
+    fn ok_or_record<T>(&self, read: Result<T, ReadError>) -> Option<T> {
+        match read {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.failed.borrow_mut().get_or_insert(error);
+                None
+            }
+        }
+    }
+
+    /// Returns the message of the first read error, if any.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failed.borrow().as_ref().map(ToString::to_string)
+    }
+
+    pub(crate) fn into_error(self) -> Option<ReadError> {
+        self.failed.into_inner()
+    }
+}
+
+/// Mutable access to the application's rows and the validator set. A block's changes are stored
+/// atomically.
+#[derive(Debug)]
+pub struct State<'a> {
+    view: View<'a>,
+    changes: Changes,
+    validators: &'a Validators,
+    elected: Option<Validators>,
+}
+
+impl<'a> State<'a> {
+    pub(crate) const fn new(rows: &'a Rows, height: u64, validators: &'a Validators) -> Self {
+        let view = View::new(rows, height);
+        Self { view, changes: Changes::new(), validators, elected: None }
+    }
+
+    /// Returns the set last passed to [`set_validators`](Self::set_validators), or else the current
+    /// epoch's validators.
+    pub fn validators(&self) -> &Validators {
+        self.elected.as_ref().unwrap_or(self.validators)
+    }
+
+    /// Changes the validator set a few blocks from now. The epoch ends with the first block whose
+    /// proposer has applied this block, and the next epoch has these validators. The last call
+    /// wins.
+    ///
+    /// Make sure that a quorum of the new set is running: otherwise the group halts, and no other
+    /// node can continue it. A new validator must have the group open.
+    pub fn set_validators(&mut self, validators: Validators) {
+        self.elected = Some(validators);
+    }
+
+    /// Returns the value of a row.
+    pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        match self.changes.get(key) {
+            Some(value) => value.clone(),
+            None => self.view.get(key),
+        }
+    }
+
+    /// Decodes a row stored by [`write`](Self::write); `None` if it is missing or not a `T`.
+    pub fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
+        ciborium::from_reader(&self.get(key)?[..]).ok()
+    }
+
+    /// Collects all rows with this key prefix into memory, in ascending order.
+    pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        let mut found = self.view.scan(prefix);
+        overlay(&mut found, with_prefix(&self.changes, prefix));
+        found
+    }
+
+    /// Sets a row. A key has at most 1,024 bytes.
+    ///
+    /// # Panics
+    /// If the key is longer. This is an application bug, and affects all members alike.
+    pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
+        assert!(key.len() <= 1024, "a row's key has at most 1,024 bytes, not {}", key.len());
+        self.changes.insert(key.to_vec(), Some(value));
+    }
+
+    /// Sets a row to the CBOR encoding of `value`.
+    ///
+    /// # Panics
+    /// If the key is too long, or the value can't be encoded.
+    pub fn write<T: Serialize>(&mut self, key: &[u8], value: &T) {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(value, &mut bytes).expect("the application writes what has a form");
+        self.put(key, bytes);
+    }
+
+    /// Removes a row.
+    pub fn remove(&mut self, key: &[u8]) {
+        self.changes.insert(key.to_vec(), None);
+    }
+
+    /// Returns the changed rows and the requested validator set.
+    pub(crate) fn finish(self) -> Result<(Changes, Option<Validators>), ReadError> {
+        match self.view.into_error() {
+            None => Ok((self.changes, self.elected)),
+            Some(error) => Err(error),
+        }
+    }
+}

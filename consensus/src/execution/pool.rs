@@ -1,0 +1,418 @@
+//! The pool of pending commands, and the callers waiting for them.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use aether_core::{
+    Hash, merkle,
+    wire::{Reader, WireError, Writer},
+};
+use aether_light::GroupId;
+use aether_store::CommitError;
+use prometheus_client::metrics::histogram::Histogram;
+use tokio::time::Instant;
+
+use super::{
+    executor::Execution,
+    machine::StateMachine,
+    proto::Skipped,
+    replies::{Completion, QueryFn, Reply},
+};
+use crate::{
+    env::now,
+    error::SubmitError,
+    simplex::proto::{
+        block::Block,
+        compact::{Compact, ShortId, name},
+        item::{CommandBatchId, Commands, Item, MAX_LOT, Session},
+        replica::Peer,
+    },
+};
+
+/// The maximum bytes of commands resent at once.
+const MAX_RESEND: usize = 1 << 20;
+/// The target size of a command frame, in bytes.
+const FRAME_BYTES: usize = 256 << 10;
+
+/// The source of a command: this member, another validator, or any follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Local,
+    Validator(Peer),
+    Follower,
+}
+
+/// The pool's byte budget, split evenly: one share per validator and one for all followers.
+/// Commands that one member accepts thus fit in the other pools, and no source can use another's
+/// share. If a member accepted more, blocks would have to be sent in full, and throughput would
+/// fall as load rises.
+#[derive(Debug)]
+struct Quota {
+    max_bytes: usize,
+    used: BTreeMap<Source, usize>,
+}
+
+impl Quota {
+    fn fits(&self, source: Source, len: usize, validators: usize) -> bool {
+        let taken = self.used.get(&source).copied().unwrap_or_default();
+        taken.saturating_add(len) <= self.max_bytes / (validators + 1)
+    }
+
+    fn reserve(&mut self, source: Source, len: usize) {
+        *self.used.entry(source).or_default() += len;
+    }
+
+    fn release(&mut self, source: Source, len: usize) {
+        *self.used.get_mut(&source).expect("it was taken") -= len;
+    }
+}
+
+struct Entry {
+    source: Source,
+    bytes: Vec<u8>,
+    /// The item's Merkle leaf hash.
+    leaf: Hash,
+    expires: u64,
+    /// The arrival time.
+    since: Instant,
+    order: u64,
+}
+
+pub(crate) struct Pool<S: StateMachine> {
+    session: Session,
+    next: u64,
+    quota: Quota,
+    entries: BTreeMap<CommandBatchId, Entry>,
+    /// The entries in arrival order.
+    order: BTreeMap<u64, CommandBatchId>,
+    short_ids: BTreeMap<ShortId, CommandBatchId>,
+    count: u64,
+    /// Local commands that are not batched yet.
+    submitted: Vec<(Vec<u8>, Reply<S>, Instant)>,
+    /// Local items that have not been sent to any peer.
+    unsent: VecDeque<CommandBatchId>,
+    /// The reply channel and submission time of each command in a batch, in order.
+    replies: BTreeMap<CommandBatchId, Vec<(Reply<S>, Instant)>>,
+    queries: BTreeMap<CommandBatchId, Vec<QueryFn<S>>>,
+    /// The barrier shared by concurrent queries.
+    barrier: Option<CommandBatchId>,
+    /// The latency of local commands.
+    finality: Histogram,
+}
+
+impl<S: StateMachine> Pool<S> {
+    pub(crate) const fn new(session: Session, max_bytes: usize, finality: Histogram) -> Self {
+        Self {
+            session,
+            next: 0,
+            quota: Quota { max_bytes, used: BTreeMap::new() },
+            entries: BTreeMap::new(),
+            order: BTreeMap::new(),
+            short_ids: BTreeMap::new(),
+            count: 0,
+            submitted: Vec::new(),
+            unsent: VecDeque::new(),
+            replies: BTreeMap::new(),
+            queries: BTreeMap::new(),
+            barrier: None,
+            finality,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Checks that a local command fits this member's share of the pool.
+    pub(crate) fn check_quota(&self, len: usize, validators: usize) -> Result<(), SubmitError> {
+        self.quota.fits(Source::Local, len, validators).then_some(()).ok_or(SubmitError::Busy)
+    }
+
+    fn next_id(&mut self) -> CommandBatchId {
+        self.next += 1;
+        CommandBatchId { session: self.session, number: self.next }
+    }
+
+    /// Adds a local command.
+    pub(crate) fn submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
+        self.quota.reserve(Source::Local, bytes.len());
+        self.submitted.push((bytes, reply, now()));
+    }
+
+    /// Packs the commands submitted since the last call into batches.
+    fn seal_batches(&mut self, expires: u64) {
+        let (mut batch, mut replies) = (Vec::new(), Vec::new());
+        let submitted = std::mem::take(&mut self.submitted);
+        let last = submitted.len().saturating_sub(1);
+        for (at, (bytes, reply, since)) in submitted.into_iter().enumerate() {
+            self.quota.release(Source::Local, bytes.len());
+            Commands::push(&mut batch, &bytes);
+            replies.push((reply, since));
+            if at == last || batch.len() > MAX_LOT / 2 {
+                let id = self.next_id();
+                let commands = Commands::read(&batch).expect("it was just written");
+                let item = Item::Lot { id, expires, commands }.encode();
+                self.insert(Source::Local, id, expires, item);
+                self.replies.insert(id, std::mem::take(&mut replies));
+                self.unsent.push_back(id);
+                batch.clear();
+            }
+        }
+    }
+
+    /// Adds a local query, to run once a barrier sent after this call is final.
+    pub(crate) fn barrier(&mut self, expires: u64, query: QueryFn<S>) {
+        let id = match self.barrier {
+            Some(id) => id,
+            None => {
+                let id = self.next_id();
+                self.barrier = Some(id);
+                self.unsent.push_back(id);
+                self.insert(Source::Local, id, expires, Item::Barrier { id, expires }.encode());
+                id
+            }
+        };
+        self.queries.entry(id).or_default().push(query);
+    }
+
+    fn insert(&mut self, source: Source, id: CommandBatchId, expires: u64, bytes: Vec<u8>) {
+        let since = now();
+        self.quota.reserve(source, bytes.len());
+        let leaf = merkle::leaf_hash(&bytes);
+        self.order.insert(self.count, id);
+        self.short_ids.insert(name(&leaf), id);
+        self.entries.insert(id, Entry { source, bytes, leaf, expires, since, order: self.count });
+        self.count += 1;
+    }
+
+    /// Adds a peer's commands. Drops a batch if the state machine refuses all its commands, or if
+    /// it exceeds the quota; the peer will resend it.
+    pub(crate) fn on_commands(
+        &mut self,
+        (from, validators): (Peer, usize),
+        bytes: &[u8],
+        execution: &Execution<S>,
+        time: u64,
+    ) -> Result<(), WireError> {
+        let votes = usize::try_from(from.0).is_ok_and(|place| place < validators);
+        let source = if votes { Source::Validator(from) } else { Source::Follower };
+        for item in items(bytes) {
+            let (bytes, item) = item?;
+            let Some((id, expires)) = item.id() else { return Err(WireError::TooShort) };
+            let is_new = !self.entries.contains_key(&id)
+                && execution.check_id(&id, expires, time) != Err(Skipped::Again);
+            // Pending items are resent repeatedly, but checked only once.
+            if !is_new || !self.quota.fits(source, bytes.len(), validators) {
+                continue;
+            }
+            let is_taken = match &item {
+                Item::Lot { commands, .. } => {
+                    commands.iter().any(|command| execution.check(command).is_ok())
+                }
+                Item::Barrier { .. } | Item::Evidence(_) => true,
+            };
+            if is_taken {
+                self.insert(source, id, expires, bytes.to_vec());
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the local commands that have not been sent yet, as frames.
+    pub(crate) fn take_unsent(&mut self, expires: u64) -> Vec<Vec<u8>> {
+        self.seal_batches(expires);
+        self.barrier = None;
+        let ids = std::mem::take(&mut self.unsent);
+        frames(ids.iter().filter_map(|id| self.entries.get(id)))
+    }
+
+    /// Returns frames with the oldest commands that have waited at least `least`, up to a limit.
+    pub(crate) fn resend_frames(&self, least: Duration) -> Vec<Vec<u8>> {
+        let (mut bytes, now) = (0, now());
+        let oldest = self.order.values().filter_map(|id| self.entries.get(id));
+        frames(oldest.take_while(|entry| {
+            bytes += entry.bytes.len();
+            now.duration_since(entry.since) >= least && bytes <= MAX_RESEND
+        }))
+    }
+
+    /// Iterates over the pending items in arrival order: id, expiry, bytes and leaf hash.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&CommandBatchId, u64, &[u8], Hash)> {
+        self.order.values().filter_map(|id| {
+            let entry = self.entries.get(id)?;
+            Some((id, entry.expires, &entry.bytes[..], entry.leaf))
+        })
+    }
+
+    /// Reconstructs the block of a compact proposal, if all its commands are in the pool.
+    pub(crate) fn reconstruct(&self, group: &GroupId, compact: &Compact) -> Option<Arc<Block>> {
+        compact.block(group, |name| {
+            let entry = self.entries.get(self.short_ids.get(name)?)?;
+            Some((&entry.bytes[..], entry.leaf))
+        })
+    }
+
+    fn remove(&mut self, id: &CommandBatchId) {
+        if let Some(entry) = self.entries.remove(id) {
+            self.quota.release(entry.source, entry.bytes.len());
+            self.order.remove(&entry.order);
+            self.short_ids.remove(&name(&entry.leaf));
+        }
+    }
+
+    /// Removes a finalized batch, and returns the reply channels of its commands, in order.
+    pub(crate) fn finish_batch(
+        &mut self,
+        id: &CommandBatchId,
+    ) -> impl Iterator<Item = Reply<S>> + use<S> {
+        self.remove(id);
+        let replies = self.replies.remove(id).unwrap_or_default();
+        let now = now();
+        for (_, since) in &replies {
+            self.finality.observe(now.duration_since(*since).as_secs_f64());
+        }
+        replies.into_iter().map(|(reply, _)| reply)
+    }
+
+    /// Removes a finalized barrier, and returns the queries waiting for it.
+    pub(crate) fn finish_barrier(&mut self, id: &CommandBatchId) -> Option<Completion<S>> {
+        self.remove(id);
+        if self.barrier == Some(*id) {
+            self.barrier = None;
+        }
+        self.queries.remove(id).map(Completion::Queries)
+    }
+
+    /// Removes expired items after a grace period, since block time may lag. Returns whether any
+    /// belonged to the current session.
+    pub(crate) fn expire(&mut self, time: u64) -> bool {
+        const GRACE: u64 = 2_000;
+        let old = self.entries.iter().filter(|(_, it)| it.expires.saturating_add(GRACE) < time);
+        let old: Vec<CommandBatchId> = old.map(|(id, _)| *id).collect();
+        for id in &old {
+            self.remove(id);
+            self.reply_error(id, &SubmitError::Expired);
+        }
+        old.iter().any(|id| id.session == self.session)
+    }
+
+    /// Starts a new session, which restarts the numbering.
+    pub(crate) const fn start_session(&mut self, session: Session) {
+        (self.session, self.next) = (session, 0);
+    }
+
+    /// Fails all local requests, because nothing more will be finalized.
+    pub(crate) fn fail(&mut self, error: &CommitError) {
+        self.seal_batches(0);
+        let waiting: Vec<CommandBatchId> =
+            self.replies.keys().chain(self.queries.keys()).copied().collect();
+        for id in waiting {
+            self.remove(&id);
+            self.reply_error(&id, &error.clone().into());
+        }
+    }
+
+    fn reply_error(&mut self, id: &CommandBatchId, error: &SubmitError) {
+        for (reply, _) in self.replies.remove(id).into_iter().flatten() {
+            // The submitter may have dropped the receiver.
+            let _ = reply.send(Err(error.clone()));
+        }
+        for query in self.queries.remove(id).into_iter().flatten() {
+            query(Err(error.clone()));
+        }
+    }
+}
+
+/// Iterates over the items of a command frame, stopping at the first error.
+pub(crate) fn items(bytes: &[u8]) -> impl Iterator<Item = Result<(&[u8], Item<'_>), WireError>> {
+    let mut reader = Reader::new(bytes);
+    let mut next = move || {
+        let len = usize::try_from(reader.u32()?).map_err(|_| WireError::TooShort)?;
+        let bytes = reader.slice(len)?;
+        let item = Item::decode(bytes).map_err(|_| WireError::TooShort)?;
+        Ok((bytes, item, reader.clone().end().is_ok()))
+    };
+    let mut is_over = bytes.is_empty();
+    std::iter::from_fn(move || {
+        if is_over {
+            return None;
+        }
+        let item = next();
+        is_over = item.as_ref().map_or(true, |(_, _, is_last)| *is_last);
+        Some(item.map(|(bytes, item, _)| (bytes, item)))
+    })
+}
+
+/// Packs commands into as few frame bodies as possible.
+fn frames<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Vec<u8>> {
+    let (mut frames, mut writer, mut len) = (Vec::new(), Writer::default(), 0);
+    for entry in entries {
+        if len + entry.bytes.len() > FRAME_BYTES && len > 0 {
+            frames.push(std::mem::take(&mut writer).finish());
+            len = 0;
+        }
+        writer.u32(u32::try_from(entry.bytes.len()).expect("a command is short"));
+        writer.slice(&entry.bytes);
+        len += 4 + entry.bytes.len();
+    }
+    if len > 0 {
+        frames.push(writer.finish());
+    }
+    frames
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::execution::machine::{Context, State};
+
+    struct Silent;
+
+    impl StateMachine for Silent {
+        type Command = ();
+        type Reply = ();
+
+        fn apply(&self, _: &Context<'_>, (): (), _: &mut State<'_>) {}
+    }
+
+    #[test]
+    fn what_has_expired_doesn_t_hold_up_what_is_counted_after_it() {
+        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+        let submit = |pool: &mut Pool<Silent>| {
+            let (reply, answer) = oneshot::channel();
+            pool.submit(vec![1], reply);
+            assert_eq!(pool.take_unsent(10).len(), 1);
+            answer
+        };
+        let mut answer = submit(&mut pool);
+        assert!(!pool.expire(2_010), "blocks may lag");
+        assert!(pool.expire(2_011));
+        assert!(matches!(answer.try_recv(), Ok(Err(SubmitError::Expired))));
+        pool.start_session([2; 16]);
+        let _answer = submit(&mut pool);
+        let waiting: Vec<CommandBatchId> = pool.order.into_values().collect();
+        assert_eq!(waiting, [CommandBatchId { session: [2; 16], number: 1 }]);
+    }
+
+    #[test]
+    fn nobody_takes_the_quota_of_others() {
+        let mut quota = Quota { max_bytes: 500, used: BTreeMap::new() };
+        // The four validators get a fifth each, and the followers share a fifth.
+        let others = [Source::Validator(Peer(1)), Source::Follower];
+        assert!(!quota.fits(Source::Local, 101, 4) && quota.fits(Source::Local, 100, 4));
+        quota.reserve(Source::Local, 100);
+        assert!(!quota.fits(Source::Local, 1, 4));
+        assert!(others.into_iter().all(|other| quota.fits(other, 100, 4)));
+        quota.release(Source::Local, 30);
+        assert!(quota.fits(Source::Local, 30, 4) && !quota.fits(Source::Local, 31, 4));
+    }
+}

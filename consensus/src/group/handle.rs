@@ -1,0 +1,277 @@
+//! The public handle to a group.
+
+use std::sync::Arc;
+
+use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
+use aether_mesh::{Node, Running};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    options::Options,
+    status::Status,
+    task::{self, requests::Request},
+};
+use crate::{
+    error::{OpenError, SubmitError},
+    execution::{
+        machine::{StateMachine, View},
+        replies::Applied,
+    },
+    simplex::proto::{block::Block, item::MAX_COMMAND},
+};
+
+/// The capacity of the driver's request channel.
+const MAX_REQUESTS: usize = 4096;
+
+/// A handle to a member of a group. The group's validators agree on an order of commands, and each
+/// member applies them to its own [`StateMachine`].
+///
+/// A node whose key is in the validator set votes; any other node follows, and may also submit. The
+/// [`Genesis`] lists the initial validators, and the state machine may [change
+/// them](crate::State::set_validators). Cloning is cheap; when the last handle is dropped, the node
+/// leaves the group until it is reopened. Handles keep the node running, and shutting the node down
+/// also stops the group.
+///
+/// **Guarantee.** All members apply the same commands in the same order, each once, as long as
+/// validators that are Byzantine or have lost their data hold less than a third of the stake. An
+/// acknowledged command is on the disks of a quorum. Commands are finalized while a quorum of
+/// validators can communicate; without a quorum there is no progress, but nothing is lost.
+///
+/// **Cost.** A command is final three message delays and three syncs after it reaches the leader.
+/// With `n` validators, a view takes about `2n²` messages of about 150 bytes, and one signature
+/// verification per message. A snapshot of the state is written to the node's blobs whenever new
+/// blocks total four times the last snapshot's size, and at least 4 MiB. A late joiner fetches that
+/// snapshot and the blocks since.
+#[derive(Debug)]
+pub struct Group<S: StateMachine> {
+    /// Dropped first: if that stops the node, the group stops as part of its shutdown.
+    node: Running,
+    id: GroupId,
+    requests: mpsc::Sender<Request<S>>,
+}
+
+impl<S: StateMachine> Clone for Group<S> {
+    fn clone(&self) -> Self {
+        Self { node: self.node.clone(), id: self.id, requests: self.requests.clone() }
+    }
+}
+
+/// A handle to a command that was [sent](Group::send). Dropping it does not cancel the command.
+#[derive(Debug)]
+pub struct Sent<R> {
+    answer: oneshot::Receiver<Result<Applied<R>, SubmitError>>,
+}
+
+impl<R> Sent<R> {
+    /// Waits until the command is finalized and applied on this member.
+    ///
+    /// # Errors
+    /// The command was not accepted, or its outcome is unknown.
+    pub async fn wait(self) -> Result<Applied<R>, SubmitError> {
+        self.answer.await.map_err(|_| SubmitError::Closed)?
+    }
+}
+
+impl<S: StateMachine> Group<S> {
+    /// Opens a group, resuming from the node's store or starting from the genesis. The node must be
+    /// able to reach the validators by their ids.
+    ///
+    /// # Errors
+    /// The genesis is for another mesh, the group is already open, or storage fails.
+    pub async fn open(
+        node: &Node,
+        genesis: &Genesis,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let id = genesis.id()?;
+        if genesis.mesh != node.mesh() {
+            return Err(OpenError::Mesh);
+        }
+        let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
+        task::start(node, genesis.clone(), machine, options, receiver).await?;
+        Ok(Self { node: node.running(), id, requests })
+    }
+
+    /// Returns the group's globally unique id.
+    pub const fn id(&self) -> GroupId {
+        self.id
+    }
+
+    /// Submits a command, and waits until it is finalized and applied on this member.
+    ///
+    /// **Consistency.** Linearizable: the command takes effect once, at a single point between the
+    /// call and its return. Unless an error states that the command was not accepted, it may have
+    /// taken effect or may still do so: block time lags behind the clock while there is no quorum.
+    ///
+    /// # Errors
+    /// The command was not accepted, or its outcome is unknown.
+    pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
+        self.send(command).await?.wait().await
+    }
+
+    /// Like [`submit`](Self::submit), but waits only until the command is queued. Commands sent one
+    /// after another are finalized in that order, unless a member fails or the group is overloaded.
+    ///
+    /// # Errors
+    /// The command was not accepted.
+    pub async fn send(&self, command: &S::Command) -> Result<Sent<S::Reply>, SubmitError> {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(command, &mut bytes)
+            .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
+        if bytes.len() > MAX_COMMAND {
+            return Err(SubmitError::Long { len: bytes.len() });
+        }
+        let (reply, answer) = oneshot::channel();
+        let request = Request::Submit { bytes, reply };
+        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
+        Ok(Sent { answer })
+    }
+
+    /// Queries a state that includes everything finalized before the call.
+    ///
+    /// **Consistency.** Linearizable: the query sees every command acknowledged anywhere before the
+    /// call. It costs as much as an empty command, and concurrent queries share that cost.
+    ///
+    /// # Errors
+    /// The group couldn't agree in time, or the member stopped.
+    pub async fn query<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
+    ) -> Result<T, SubmitError> {
+        self.run_query(false, ask).await
+    }
+
+    /// Queries this member's current state.
+    ///
+    /// **Consistency.** A prefix of the agreed order: later queries on this member never see less,
+    /// but other members may be ahead. Involves no other node.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn query_local<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
+    ) -> Result<T, SubmitError> {
+        self.run_query(true, ask).await
+    }
+
+    async fn run_query<T: Send + 'static>(
+        &self,
+        is_local: bool,
+        ask: impl FnOnce(&S, &View<'_>) -> T + Send + 'static,
+    ) -> Result<T, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        let run = Box::new(move |asked: Result<(&S, &View<'_>), SubmitError>| {
+            let answer = asked.and_then(|(machine, view)| {
+                let answer = ask(machine, view);
+                view.failure().map_or(Ok(answer), |reason| Err(SubmitError::Read { reason }))
+            });
+            // The caller may have dropped the receiver.
+            let _ = reply.send(answer);
+        });
+        let request = Request::Query { is_local, run };
+        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
+        answer.await.map_err(|_| SubmitError::Closed)?
+    }
+
+    /// Subscribes to the finalized blocks above a height, in order: first the stored blocks, then
+    /// each new one. A subscriber that falls 256 blocks behind continues from disk.
+    ///
+    /// A late joiner may have started from a snapshot, and has no blocks below it
+    /// ([`Status::begins_after`]). The first block is then higher than requested.
+    pub fn subscribe(&self, after: u64) -> Blocks<S> {
+        Blocks { group: self.clone(), after, ready: Vec::new(), pending: None }
+    }
+
+    /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
+    /// is at [`Applied::height`] and [`Applied::index`]. Verifying the proof needs the validator
+    /// set, but no node. Reads the block.
+    ///
+    /// # Errors
+    /// The block can't be read, or the member stopped.
+    pub async fn prove(&self, height: u64, index: u32) -> Result<Option<Proof>, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::Prove { height, index, reply };
+        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
+        answer.await.map_err(|_| SubmitError::Closed)?
+    }
+
+    /// Returns a proof of the value, or absence, of a row that the application declares
+    /// [provable](StateMachine::is_proved). Verifying the proof needs the validator set, but no
+    /// node.
+    ///
+    /// **Consistency.** The proof reflects everything finalized on this member before the call. A
+    /// finalized block must first commit to that state, so this waits for the next block. An idle
+    /// group produces that block on its own, but only with a quorum.
+    ///
+    /// # Errors
+    /// The row is not provable or can't be read, or the member stopped.
+    pub async fn prove_row(&self, key: &[u8]) -> Result<RowProof, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::ProveRow { key: key.to_vec(), reply };
+        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
+        answer.await.map_err(|_| SubmitError::Closed)?
+    }
+
+    /// Returns the handovers that take a [light client](aether_light::LightClient::follow) from the
+    /// genesis to the current validator set: one per finished epoch, a few kilobytes each.
+    ///
+    /// # Errors
+    /// The handovers can't be read, or the member stopped.
+    pub async fn handovers(&self) -> Result<Vec<Handover>, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.send(Request::Handovers(reply)).await.map_err(|_| SubmitError::Closed)?;
+        answer.await.map_err(|_| SubmitError::Closed)?
+    }
+
+    /// Returns the group's status.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn status(&self) -> Result<Status, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.send(Request::Status(reply)).await.map_err(|_| SubmitError::Closed)?;
+        answer.await.map_err(|_| SubmitError::Closed)
+    }
+
+    /// Shuts down gracefully. On return, pending writes are on disk and the group can be reopened.
+    pub async fn shutdown(self) {
+        let (reply, answer) = oneshot::channel();
+        if self.requests.send(Request::Shutdown(reply)).await.is_ok() {
+            let _ = answer.await;
+        }
+    }
+}
+
+/// A subscription to finalized blocks, in order.
+#[derive(Debug)]
+pub struct Blocks<S: StateMachine> {
+    group: Group<S>,
+    after: u64,
+    ready: Vec<Arc<Block>>,
+    /// The reply to the outstanding request.
+    pending: Option<oneshot::Receiver<Vec<Arc<Block>>>>,
+}
+
+impl<S: StateMachine> Blocks<S> {
+    /// Waits for the next block. Returns `None` once the member has stopped. Cancel safe: the next
+    /// call resumes a dropped one, and no block is lost.
+    pub async fn next(&mut self) -> Option<Arc<Block>> {
+        if self.ready.is_empty() {
+            if self.pending.is_none() {
+                let permit = self.group.requests.reserve().await.ok()?;
+                let (reply, answer) = oneshot::channel();
+                permit.send(Request::Blocks { after: self.after, reply });
+                self.pending = Some(answer);
+            }
+            let answer = self.pending.as_mut()?.await;
+            self.pending = None;
+            self.ready = answer.ok()?;
+            self.ready.reverse();
+        }
+        let block = self.ready.pop()?;
+        self.after = block.header().height;
+        Some(block)
+    }
+}

@@ -1,0 +1,436 @@
+//! Links between members: one stream per pair of validators, and one from each follower to each
+//! validator.
+//!
+//! Between two validators, the one with the lower index opens the stream. A member that reaches no
+//! validator, because those it knows left long ago, links to any member until it has caught up.
+//! Each frame has a 4-byte big-endian length prefix:
+//!
+//! | first byte | rest |
+//! |---|---|
+//! | 0 | a [message](crate::proto::message::Message) |
+//! | 1 | pending commands: [items](crate::proto::item::Item), each prefixed with its length (4) |
+//! | 2 | an [offer](crate::snapshots::Offer) of a snapshot |
+//! | 3 | a [compact](crate::proto::compact::Compact) proposal |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use aether_core::PublicKey;
+use aether_light::{GroupId, Validators};
+use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
+use futures::{SinkExt as _, StreamExt as _};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
+    task::JoinSet,
+};
+use tokio_util::{
+    bytes::Bytes,
+    codec::{Framed, LengthDelimitedCodec},
+    sync::CancellationToken,
+};
+
+use crate::{
+    simplex::proto::{
+        message::MAX_MESSAGE,
+        replica::{Peer, To},
+    },
+    storage::short_id,
+};
+
+/// The first byte of a frame with a message.
+pub(super) const MESSAGE: u8 = 0;
+/// The first byte of a frame with commands.
+pub(super) const COMMANDS: u8 = 1;
+/// The first byte of a frame with an offer of a snapshot.
+pub(super) const OFFER: u8 = 2;
+/// The first byte of a frame with a compact proposal.
+pub(super) const COMPACT: u8 = 3;
+
+/// The maximum frame length.
+pub(super) const MAX_FRAME: usize = 1 + MAX_MESSAGE;
+/// The maximum frames, and bytes, queued for a peer. A peer that falls further behind is
+/// disconnected, and requests what it missed on its next link.
+const MAX_UNSENT: (usize, usize) = (4096, 16 << 20);
+/// The maximum bytes from one peer queued for the driver. Reading pauses at the limit.
+const MAX_INBOUND: usize = 2 * MAX_FRAME;
+/// The maximum command frames awaiting preparation. Reading from the peer pauses at the limit.
+const MAX_UNPREPARED: usize = 64;
+/// The maximum number of links to followers.
+const MAX_FOLLOWERS: usize = 64;
+/// The maximum number of nodes probed for membership per round.
+const MAX_PROBES: usize = 16;
+/// The initial and maximum reconnection delay.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+pub(super) fn frame(kind: u8, bytes: &[u8]) -> Bytes {
+    [&[kind], bytes].concat().into()
+}
+
+/// Returns the name of a group's streams.
+pub(super) fn stream_name(group: &GroupId) -> String {
+    format!("group/1/{}", short_id(group))
+}
+
+/// An event from a link to the driver.
+#[derive(Debug)]
+pub(super) enum Event {
+    Up {
+        peer: PeerId,
+        link: Link,
+    },
+    /// A received frame. Dropping the permit after handling it frees its buffer capacity.
+    Frame {
+        peer: PeerId,
+        number: u64,
+        bytes: Bytes,
+        _permit: OwnedSemaphorePermit,
+    },
+    Down {
+        peer: PeerId,
+        number: u64,
+    },
+}
+
+/// The driver's end of a link.
+#[derive(Debug)]
+pub(super) struct Link {
+    /// The number that distinguishes this link from others to the same peer.
+    number: u64,
+    frames: mpsc::Sender<Bytes>,
+    /// The number of bytes queued.
+    unsent: Arc<AtomicUsize>,
+}
+
+impl Link {
+    /// Queues a frame. Returns `false` if there is no capacity for it.
+    fn send(&self, bytes: &Bytes) -> bool {
+        let before = self.unsent.fetch_add(bytes.len(), Relaxed);
+        before <= MAX_UNSENT.1 && self.frames.try_send(bytes.clone()).is_ok()
+    }
+}
+
+/// A hook that preprocesses command frames before the driver sees them. It may be slow.
+pub(super) type Prepare = Arc<dyn Fn(&[&[u8]]) + Send + Sync>;
+
+/// The destination of link events.
+#[derive(Clone)]
+pub(super) struct EventSink {
+    pub(super) events: mpsc::Sender<Event>,
+    pub(super) prepare: Option<Prepare>,
+}
+
+/// The task that opens outgoing links and accepts incoming ones.
+pub(super) struct Links {
+    node: Node,
+    name: String,
+    me: PublicKey,
+    targets: watch::Receiver<LinkTargets>,
+    inbound: EventSink,
+}
+
+/// The driver's description of the links it needs.
+#[derive(Clone, Debug)]
+pub(super) struct LinkTargets {
+    /// The current validator set.
+    pub(super) validators: Validators,
+    /// Whether this member needs a link and has none.
+    pub(super) is_alone: bool,
+}
+
+/// Returns the validators that this node dials.
+fn peers_to_dial(set: &Validators, me: &PublicKey) -> impl Iterator<Item = PeerId> {
+    let is_one = set.index(me).is_some();
+    let others = set.iter().filter(move |other| if is_one { other.key > *me } else { true });
+    others.map(|other| peer_id(&other.key))
+}
+
+impl Links {
+    pub(super) fn new(
+        node: Node,
+        name: String,
+        targets: watch::Receiver<LinkTargets>,
+        inbound: EventSink,
+    ) -> Self {
+        let me = node.secret_key().public();
+        Self { node, name, me, targets, inbound }
+    }
+
+    pub(super) async fn run(mut self, incoming: Incoming, ended: CancellationToken) {
+        tokio::select! {
+            () = self.maintain(incoming) => {}
+            () = ended.cancelled() => {}
+        }
+    }
+
+    async fn maintain(&mut self, mut incoming: Incoming) {
+        let (mut tasks, mut dialing) = (JoinSet::new(), BTreeSet::new());
+        let mut number = 0_u64;
+        tasks.spawn(self.dialer(self.node.id()).discover());
+        loop {
+            let set = self.targets.borrow_and_update().validators.clone();
+            for peer in peers_to_dial(&set, &self.me).filter(|peer| dialing.insert(*peer)) {
+                tasks.spawn(self.dialer(peer).run());
+            }
+            tokio::select! {
+                stream = incoming.next() => {
+                    let Some(stream) = stream else { return };
+                    // Incoming links have odd numbers, outgoing links even ones.
+                    number += 2;
+                    let carried = run_link(stream, number + 1, self.inbound.clone());
+                    tasks.spawn(async move { carried.await; None });
+                }
+                Some(ended) = tasks.join_next(), if !tasks.is_empty() => {
+                    if let Ok(Some(peer)) = ended {
+                        dialing.remove(&peer);
+                    }
+                }
+                // The validator set changed. An error means that the driver has stopped.
+                Ok(()) = self.targets.changed() => {}
+            }
+        }
+    }
+
+    fn dialer(&self, peer: PeerId) -> Dialer {
+        let (node, name, me) = (self.node.clone(), self.name.clone(), self.me);
+        let (targets, inbound) = (self.targets.clone(), self.inbound.clone());
+        Dialer { node, name, me, peer, targets, inbound }
+    }
+}
+
+/// A task that maintains an outgoing link to another member.
+struct Dialer {
+    node: Node,
+    name: String,
+    me: PublicKey,
+    peer: PeerId,
+    targets: watch::Receiver<LinkTargets>,
+    inbound: EventSink,
+}
+
+impl Dialer {
+    /// Reconnects to a validator for as long as this node is the dialing side, then returns the
+    /// peer. An open link survives a change of the validator set.
+    async fn run(self) -> Option<PeerId> {
+        let (mut wait, mut number) = (BACKOFF.0, 0);
+        let opens = || {
+            let targets = self.targets.borrow();
+            peers_to_dial(&targets.validators, &self.me).any(|peer| peer == self.peer)
+        };
+        while !self.inbound.events.is_closed() && opens() {
+            match self.node.open_stream(self.peer, &self.name).await {
+                Ok(stream) => {
+                    number += 2;
+                    wait = BACKOFF.0;
+                    run_link(stream, number, self.inbound.clone()).await;
+                }
+                Err(error) => {
+                    tracing::debug!(peer = %self.peer, %error, "no link to a member of a group");
+                }
+            }
+            tokio::time::sleep(wait).await;
+            wait = (wait * 2).min(BACKOFF.1);
+        }
+        Some(self.peer)
+    }
+
+    /// Probes the mesh's live nodes, a few at a time, whenever there is no link.
+    async fn discover(mut self) -> Option<PeerId> {
+        let mut probed = 0;
+        while self.targets.wait_for(|targets| targets.is_alone).await.is_ok() {
+            let members = self.node.members().await.ok()?;
+            let next = members.iter().cycle().skip(probed).take(members.len().min(MAX_PROBES));
+            probed = (probed + MAX_PROBES) % members.len().max(1);
+            for other in next {
+                if !self.targets.borrow().is_alone {
+                    break;
+                }
+                if let Ok(stream) = self.node.open_stream(other.peer, &self.name).await {
+                    run_link(stream, 0, self.inbound.clone()).await;
+                }
+            }
+            tokio::time::sleep(BACKOFF.1).await;
+        }
+        None
+    }
+}
+
+/// Forwards frames both ways until the peer disconnects or the driver drops its sender.
+async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: EventSink) {
+    let peer = stream.peer();
+    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_FRAME).new_codec();
+    let (mut sink, mut source) = Framed::new(stream, codec).split();
+    let (frames, mut unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
+    let waiting = Arc::new(AtomicUsize::new(0));
+    let link = Link { number, frames, unsent: Arc::clone(&waiting) };
+    if events.send(Event::Up { peer, link }).await.is_err() {
+        return;
+    }
+    let writing = async {
+        while let Some(bytes) = unsent.recv().await {
+            let mut next = Some(bytes);
+            while let Some(bytes) = next {
+                let len = bytes.len();
+                sink.feed(bytes).await?;
+                waiting.fetch_sub(len, Relaxed);
+                next = unsent.try_recv().ok();
+            }
+            sink.flush().await?;
+        }
+        sink.close().await
+    };
+    let capacity = Arc::new(Semaphore::new(MAX_INBOUND));
+    // Commands have their own queue, so that preparing them does not delay votes.
+    let (slow, mut commands) = mpsc::channel(MAX_UNPREPARED);
+    let reading = async {
+        while let Some(Ok(bytes)) = source.next().await {
+            let len = u32::try_from(bytes.len()).expect("a frame is short");
+            let Ok(_permit) = Arc::clone(&capacity).acquire_many_owned(len).await else { return };
+            let is_slow = prepare.is_some() && bytes.first() == Some(&COMMANDS);
+            let event = Event::Frame { peer, number, bytes: bytes.freeze(), _permit };
+            let next = if is_slow { &slow } else { &events };
+            if next.send(event).await.is_err() {
+                return;
+            }
+        }
+    };
+    let preparing = async {
+        let mut waiting = Vec::new();
+        while commands.recv_many(&mut waiting, MAX_UNPREPARED).await > 0 {
+            let Some(prepare) = prepare.clone() else { return };
+            let frames = std::mem::take(&mut waiting);
+            let prepared = tokio::task::spawn_blocking(move || {
+                let bytes = frames.iter().filter_map(|event| match event {
+                    Event::Frame { bytes, .. } => Some(&bytes[1..]),
+                    _ => None,
+                });
+                prepare(&bytes.collect::<Vec<_>>());
+                frames
+            });
+            let Ok(frames) = prepared.await else { return };
+            for event in frames {
+                if events.send(event).await.is_err() {
+                    return;
+                }
+            }
+        }
+    };
+    tokio::select! {
+        result = writing => if let Err(error) = result {
+            tracing::debug!(%peer, %error, "a link of a group broke");
+        },
+        () = reading => {}
+        () = preparing => {}
+    }
+    let _ = events.send(Event::Down { peer, number }).await;
+}
+
+/// The driver's table of open links.
+#[derive(Debug)]
+pub(super) struct Peers {
+    validators: BTreeMap<PublicKey, Peer>,
+    links: BTreeMap<Peer, (PublicKey, Link)>,
+    followers: BTreeMap<PublicKey, Peer>,
+    next: u32,
+}
+
+impl Peers {
+    pub(super) fn new(set: &Validators) -> Self {
+        let places = (0..).map(Peer::validator);
+        let validators = set.iter().zip(places).map(|(it, peer)| (it.key, peer)).collect();
+        let next = u32::try_from(set.len()).expect("at most 256 validators");
+        Self { validators, links: BTreeMap::new(), followers: BTreeMap::new(), next }
+    }
+
+    /// Renumbers all peers for a new validator set.
+    pub(super) fn set_validators(&mut self, set: &Validators) {
+        let links = std::mem::replace(self, Self::new(set)).links;
+        for (key, link) in links.into_values() {
+            self.on_up(key, link);
+        }
+    }
+
+    fn number(&self, key: &PublicKey) -> Option<Peer> {
+        self.validators.get(key).or_else(|| self.followers.get(key)).copied()
+    }
+
+    /// Registers a link, replacing any older one. Returns `None` if there are too many followers.
+    pub(super) fn on_up(&mut self, key: PublicKey, link: Link) -> Option<Peer> {
+        let peer = match self.number(&key) {
+            Some(peer) => peer,
+            None if self.followers.len() >= MAX_FOLLOWERS => return None,
+            None => {
+                let peer = Peer(self.next);
+                self.next = self.next.wrapping_add(1).max(256);
+                self.followers.insert(key, peer);
+                peer
+            }
+        };
+        self.links.insert(peer, (key, link));
+        Some(peer)
+    }
+
+    /// Returns the peer of a link, or `None` if the link was replaced.
+    pub(super) fn find(&self, key: &PublicKey, number: u64) -> Option<Peer> {
+        let peer = self.number(key)?;
+        self.links.get(&peer).is_some_and(|(_, link)| link.number == number).then_some(peer)
+    }
+
+    pub(super) fn on_down(&mut self, key: &PublicKey, number: u64) {
+        if let Some(peer) = self.find(key, number) {
+            self.disconnect(peer);
+        }
+    }
+
+    /// Closes the link to a peer.
+    pub(super) fn disconnect(&mut self, peer: Peer) {
+        if let Some((key, _)) = self.links.remove(&peer) {
+            self.followers.remove(&key);
+        }
+    }
+
+    pub(super) fn send(&mut self, to: To, bytes: &Bytes) {
+        let is_meant = |peer: &Peer, key: &PublicKey| match to {
+            To::Everybody => true,
+            To::Validators => self.validators.contains_key(key),
+            To::Followers => !self.validators.contains_key(key),
+            To::Peer(one) => one == *peer,
+        };
+        let meant = self.links.iter().filter(|(peer, (key, _))| is_meant(peer, key));
+        let full = meant.filter(|(_, (_, link))| !link.send(bytes));
+        let full: Vec<Peer> = full.map(|(peer, _)| *peer).collect();
+        for peer in full {
+            tracing::debug!(?peer, "a member is too slow, or gone: its link ends");
+            self.disconnect(peer);
+        }
+    }
+
+    /// Whether there is no link although other validators exist.
+    pub(super) fn is_alone(&self, me: Option<u16>) -> bool {
+        self.links.is_empty() && self.validators.len() > usize::from(me.is_some())
+    }
+
+    /// Returns any linked peer.
+    pub(super) fn first(&self) -> Option<Peer> {
+        self.links.keys().next().copied()
+    }
+
+    /// Returns the ids of all linked nodes, starting with `first`.
+    pub(super) fn nodes(&self, first: Peer) -> Vec<PeerId> {
+        let mut links: Vec<_> = self.links.iter().collect();
+        links.sort_by_key(|(peer, _)| **peer != first);
+        links.into_iter().map(|(_, (key, _))| peer_id(key)).collect()
+    }
+
+    /// Returns the indexes of the linked validators, and the number of linked followers.
+    pub(super) fn linked(&self) -> (Vec<u16>, usize) {
+        let linked = self.links.iter().filter(|(_, (key, _))| self.validators.contains_key(key));
+        let linked = linked.filter_map(|(peer, _)| u16::try_from(peer.0).ok()).collect();
+        (linked, self.followers.len())
+    }
+}

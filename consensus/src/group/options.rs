@@ -1,0 +1,38 @@
+//! A member's options.
+
+use std::time::Duration;
+
+use crate::simplex::proto::pace::Pacing;
+
+/// A member's options for a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The bounds of the view timeout.
+    pub pacing: Pacing,
+    /// The interval at which a validator has its peers record a new incarnation number. A restored
+    /// copy of its data folder that is older than this is detected, and the validator then abstains
+    /// for some views.
+    pub renewal: Duration,
+    /// The time after which a command submitted here expires, at most an hour. No block with a
+    /// later time applies it.
+    pub expiry: Duration,
+    /// The maximum bytes of pending commands. Each validator gets an equal share, and all followers
+    /// together get one. Submissions beyond a member's share are [refused](crate::SubmitError).
+    pub max_waiting: usize,
+    /// Whether to retain all blocks. Otherwise, blocks before the second-latest checkpoint, which
+    /// no peer needs to catch up, are pruned. This member then cannot prove their items, and
+    /// subscribers [start](crate::Status::begins_after) at the remaining blocks.
+    pub archives: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            pacing: Pacing::default(),
+            renewal: Duration::from_secs(10),
+            expiry: Duration::from_secs(60),
+            max_waiting: 64 << 20,
+            archives: true,
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! The driver, which connects the protocol to links, disk, clock and application.
+//!
+//! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
+//! record wait until it is synced, while the protocol keeps running.
+
+mod catch_up;
+mod frames;
+mod outputs;
+mod persistence;
+mod proposal_pacing;
+mod proposals;
+mod readers;
+pub(super) mod requests;
+mod vote_log;
+
+use std::{thread, time::Duration};
+
+use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature, Time};
+use aether_light::{Genesis, Strict, Verify};
+use aether_mesh::{AcceptError, Node};
+use aether_store::{Batch, CommitError, Durability, Store};
+use tokio::{
+    runtime,
+    sync::{mpsc, oneshot, watch},
+    time::Instant,
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::{
+    frames::preparer,
+    persistence::{ChainWriter, Unsynced, next_commit},
+    proposal_pacing::ProposalPacing,
+    proposals::Proposals,
+    readers::Readers,
+    requests::Request,
+    vote_log::VoteLog,
+};
+use super::{
+    links::{self, Event, LinkTargets, Peers},
+    metrics::Metrics,
+    options::Options,
+};
+use crate::{
+    env::{now, random_nonce, wall},
+    error::OpenError,
+    execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    simplex::proto::{
+        record::LogState,
+        replica::{Config, Input, Scheme, Simplex, To},
+    },
+    snapshots::Snapshots,
+    storage::chain::Chain,
+};
+
+/// The interval for rechecking overdue commands and blocks that arrived early.
+const TICK: Duration = Duration::from_secs(1);
+/// The age at which a pending command is sent again, in case the peers' pools were full. A busy
+/// group takes a few seconds, and cannot afford to receive everything twice.
+const RESEND_AFTER: Duration = Duration::from_secs(5);
+/// The capacity of the link event channel.
+const MAX_EVENTS: usize = 1024;
+
+/// Signs with the node's key.
+#[derive(Debug)]
+struct Signer(SecretKey);
+
+impl Verify for Signer {
+    fn verify(&self, key: &PublicKey, digest: &Hash, signature: &Signature) -> bool {
+        Strict.verify(key, digest, signature)
+    }
+}
+
+impl Scheme for Signer {
+    fn sign(&self, digest: &Hash) -> Signature {
+        self.0.sign(digest)
+    }
+}
+
+struct Driver<S: StateMachine> {
+    simplex: Simplex<Signer>,
+    execution: Execution<S>,
+    chain: Chain,
+    pool: Pool<S>,
+    peers: Peers,
+    /// Publishes the peers that the link tasks should connect to.
+    targets: watch::Sender<LinkTargets>,
+    snapshots: Snapshots,
+    metrics: Metrics,
+    store: Store,
+    log: VoteLog<S>,
+    writer: ChainWriter,
+    readers: Readers,
+    genesis: Genesis,
+    /// This node's public key.
+    key: PublicKey,
+    config: Config,
+    options: Options,
+    proposals: Proposals,
+    pacing: ProposalPacing,
+    /// Whether a block is needed even though no command is pending.
+    wants_block: bool,
+    failed: Option<CommitError>,
+    started: Instant,
+    next_tick: Instant,
+}
+
+/// Opens the stored state and starts the driver thread and links. They also stop with the node.
+pub(crate) async fn start<S: StateMachine>(
+    node: &Node,
+    genesis: Genesis,
+    machine: S,
+    options: Options,
+    requests: mpsc::Receiver<Request<S>>,
+) -> Result<(), OpenError> {
+    let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
+    let incoming = node.accept_streams(&name).await.map_err(|error| match error {
+        AcceptError::Taken { .. } => OpenError::Taken,
+        _ => OpenError::Closed,
+    })?;
+    let (events, events_rx) = mpsc::channel(MAX_EVENTS);
+    let (started, opened) = oneshot::channel();
+    let wanted = LinkTargets { validators: genesis.validators.clone(), is_alone: false };
+    let (wants, wanted) = watch::channel(wanted);
+    let prepare = preparer(&machine);
+    let (own, group, main) = (node.clone(), genesis.clone(), runtime::Handle::current());
+    let ended = CancellationToken::new();
+    let guard = ended.clone().drop_guard();
+    let run = move || {
+        let driver = match Driver::open(&own, group, machine, options, (main, wants)) {
+            Ok(driver) => driver,
+            // Report the error, unless the caller is gone.
+            Err(error) => return drop(started.send(Err(error))),
+        };
+        match runtime::Builder::new_current_thread().enable_time().build() {
+            Ok(runtime) => {
+                let _ = started.send(Ok(()));
+                runtime.block_on(driver.run(requests, events_rx, guard, &own));
+            }
+            Err(error) => drop(started.send(Err(OpenError::Thread(error)))),
+        }
+    };
+    let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
+    thread.map_err(OpenError::Thread)?;
+    opened.await.map_err(|_| OpenError::Closed)??;
+    let links = links::Links::new(node, name, wanted, links::EventSink { events, prepare });
+    #[expect(clippy::disallowed_methods, reason = "it ends with the driver, by the token")]
+    tokio::spawn(links.run(incoming, ended));
+    Ok(())
+}
+
+impl<S: StateMachine> Driver<S> {
+    fn open(
+        node: &Node,
+        genesis: Genesis,
+        machine: S,
+        options: Options,
+        (main, targets): (runtime::Handle, watch::Sender<LinkTargets>),
+    ) -> Result<Self, OpenError> {
+        let (store, key) = (node.store().clone(), node.secret_key().clone());
+        let group = genesis.id()?;
+        let (log, records) = VoteLog::open(&store, &group)?;
+        let chain = Chain::open(&store, group, &genesis)?;
+        // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
+        store.commit(Batch::new(), Durability::Synced).wait()?;
+        let execution = Execution::open(machine, &chain, &genesis)?;
+        let validators = execution.elections().validators().clone();
+        targets.send_modify(|targets| targets.validators.clone_from(&validators));
+        let config = Config {
+            group,
+            epoch: execution.elections().epoch(),
+            me: validators.index(&key.public()),
+            validators,
+            pacing: options.pacing,
+            renewal: options.renewal,
+        };
+        let memory = LogState::replay(config.epoch, &records);
+        let (nonce, session) = (random_nonce(), random_nonce());
+        let (newest, public) = (chain.newest(), key.public());
+        let writer = ChainWriter::new(chain.height());
+        let simplex = Simplex::new(config.clone(), Signer(key), memory, newest, nonce);
+        let now = now();
+        let metrics = Metrics::new(node, &group);
+        Ok(Self {
+            simplex,
+            execution,
+            chain,
+            pool: Pool::new(session, options.max_waiting, metrics.finality.clone()),
+            metrics,
+            peers: Peers::new(&config.validators),
+            targets,
+            snapshots: Snapshots::new(group, node.clone(), main),
+            store,
+            log,
+            writer,
+            readers: Readers::default(),
+            genesis,
+            key: public,
+            config,
+            options,
+            proposals: Proposals::new(group),
+            pacing: ProposalPacing::default(),
+            wants_block: false,
+            failed: None,
+            started: now,
+            next_tick: now + TICK,
+        })
+    }
+
+    async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<Request<S>>,
+        mut events: mpsc::Receiver<Event>,
+        // Stops the links when the driver exits.
+        links: DropGuard,
+        node: &Node,
+    ) {
+        self.build_snapshot();
+        self.drain_outputs();
+        let mut stopping = std::pin::pin!(node.stopping());
+        let mut handled = 0;
+        loop {
+            // Don't let busy links starve requests and timers. Events that were already queued are
+            // handled first, since a timer may be waiting for one of them.
+            let is_others_turn = handled >= MAX_EVENTS;
+            if is_others_turn {
+                handled = 0;
+                if self.deadline() <= now() {
+                    self.on_timeout();
+                    self.drain_outputs();
+                }
+            }
+            let deadline = self.deadline();
+            tokio::select! {
+                biased;
+                () = &mut stopping => break,
+                result = next_commit(&mut self.log.commits) => self.on_log_synced(result),
+                result = next_commit(&mut self.writer.commits) => self.on_committed(result),
+                done = self.snapshots.next() => self.on_snapshot(done),
+                event = events.recv(), if !is_others_turn || requests.is_empty() => match event {
+                    Some(event) => {
+                        self.on_event(event);
+                        handled += 1;
+                        // Handle queued events together, so that their outputs are batched.
+                        for _ in 0..64 {
+                            let Ok(event) = events.try_recv() else { break };
+                            self.on_event(event);
+                            handled += 1;
+                        }
+                    }
+                    None => break,
+                },
+                request = requests.recv() => match request {
+                    Some(request) => {
+                        let mut next = Some(request);
+                        while let Some(request) = next {
+                            if let Request::Shutdown(done) = request {
+                                self.finish().await;
+                                drop((self, links));
+                                // The group can be reopened once all links have closed.
+                                while events.recv().await.is_some() {}
+                                // The caller may have dropped the receiver.
+                                let _ = done.send(());
+                                return;
+                            }
+                            self.on_request(request);
+                            next = requests.try_recv().ok();
+                        }
+                        self.broadcast_commands();
+                    }
+                    None => break,
+                },
+                () = tokio::time::sleep_until(deadline) => self.on_timeout(),
+            }
+            self.drain_outputs();
+        }
+        self.finish().await;
+    }
+
+    /// Syncs finalized blocks and waits for pending writes.
+    async fn finish(&mut self) {
+        self.snapshots.stop();
+        if let Some(Unsynced { view, .. }) = self.writer.unsynced.take() {
+            self.sync(view, false);
+            self.drain_outputs();
+        }
+        self.finish_writing().await;
+    }
+
+    fn clock(&self) -> Time {
+        let micros = now().duration_since(self.started).as_micros();
+        Time::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the time used for command expiry, in milliseconds since 1970: the wall clock, or the
+    /// latest block's time if clocks were set back.
+    fn time(&self) -> u64 {
+        wall().max(self.simplex.tip().time)
+    }
+
+    fn deadline(&self) -> Instant {
+        if self.failed.is_some() {
+            return self.next_tick;
+        }
+        let due = self.simplex.poll_timeout();
+        let due = due.map(|due| self.started + due.since(Time::ZERO));
+        let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
+        let others = [self.proposals.due(), self.pacing.due()];
+        [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
+    }
+
+    fn step(&mut self, input: Input) {
+        if self.failed.is_none() {
+            let now = self.clock();
+            self.simplex.handle(now, input);
+        }
+    }
+
+    fn on_timeout(&mut self) {
+        if now() >= self.next_tick {
+            self.next_tick = now() + TICK;
+            self.poll_snapshot();
+            self.metrics.update(&self.status());
+            let is_alone = self.peers.is_alone(self.config.me);
+            self.targets.send_if_modified(|wanted| {
+                std::mem::replace(&mut wanted.is_alone, is_alone) != is_alone
+            });
+            if self.pool.expire(self.time()) {
+                // The expired number leaves a gap that would soon block the session.
+                self.pool.start_session(random_nonce());
+            }
+            self.send_commands(To::Validators, self.pool.resend_frames(RESEND_AFTER));
+            self.verify_pending();
+            // Under load blocks come anyway.
+            self.wants_block = self.execution.wants_block();
+            self.update_work();
+        }
+        if let Some(Unsynced { view, .. }) = self.writer.unsynced.take_if(|it| now() >= it.at) {
+            self.sync(view, false);
+        }
+        for (peer, message) in self.proposals.take_requests() {
+            self.send(To::Peer(peer), links::frame(links::MESSAGE, &message.encode()));
+        }
+        self.step(Input::Timeout);
+    }
+}

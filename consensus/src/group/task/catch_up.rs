@@ -1,0 +1,193 @@
+//! Catch-up: serving blocks and snapshots to lagging peers, installing snapshots, and entering the
+//! next epoch.
+
+use std::time::Duration;
+
+use aether_light::Handover;
+use aether_store::{Batch, Durability};
+use tokio_util::bytes::Bytes;
+
+use super::{Driver, persistence::OnCommit};
+use crate::{
+    env::now,
+    error::OpenError,
+    execution::machine::StateMachine,
+    group::links,
+    simplex::proto::{
+        message::Message,
+        replica::{Config, Epoch, Input, Peer},
+    },
+    snapshots::{Offer, SnapshotEvent, proto::checkpoints::SnapshotMeta},
+    storage::chain::Chain,
+};
+
+/// The delay before a failed snapshot build is retried.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
+
+impl<S: StateMachine> Driver<S> {
+    /// Returns the catch-up frame for a peer at height `after`: the next blocks, or a snapshot
+    /// offer if the peer is behind the second-latest checkpoint.
+    pub(super) fn serve(&self, after: u64) -> Result<Option<Bytes>, OpenError> {
+        if let Some(agreed) = self.execution.checkpoints().agreed()
+            && (after <= agreed.before || after < self.chain.base_height())
+            && self.snapshots.has(&agreed.snapshot)
+            && let Some(finality) = self.chain.finality(agreed.named)?
+        {
+            let handovers = self.chain.handovers(after)?;
+            let handovers = handovers.into_iter();
+            let until = |it: &Handover| it.header.height < agreed.named;
+            let handovers = handovers.take_while(until).collect();
+            let offer = Offer { size: agreed.size, handovers, finality }.encode();
+            if offer.len() < links::MAX_FRAME {
+                return Ok(Some(links::frame(links::OFFER, &offer)));
+            }
+        }
+        let chunk = self.chain.chunk(after)?;
+        Ok(chunk.map(|chunk| links::frame(links::MESSAGE, &Message::Chunk(chunk).encode())))
+    }
+
+    /// Prunes blocks that are no longer served, since peers missing them get a snapshot.
+    pub(super) fn prune(&mut self) {
+        let Some(agreed) = self.execution.checkpoints().agreed() else { return };
+        let has_old = agreed.before > self.chain.base_height();
+        if self.options.archives || !has_old || !self.snapshots.has(&agreed.snapshot) {
+            return;
+        }
+        if let Err(error) = self.chain.prune(agreed.before, &mut self.writer.batch) {
+            tracing::error!(%error, group = %self.config.group, "old blocks can't be read");
+        }
+    }
+
+    /// Handles a snapshot offer, which includes proof that a quorum certified the snapshot.
+    pub(super) fn on_offer(&mut self, from: Peer, offer: Offer) {
+        if self.snapshots.is_fetching() {
+            return;
+        }
+        let Config { group, validators, epoch, .. } = &self.config;
+        match offer.verify(group, (*epoch, validators)) {
+            Err(error) => self.penalize(from, &error.to_string()),
+            Ok(header) => {
+                if header.height > self.chain.height() {
+                    self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_snapshot(&mut self, done: SnapshotEvent) {
+        if let SnapshotEvent::Fetched(offer, result) = done {
+            self.snapshots.on_fetched();
+            match result {
+                Ok(_) if self.failed.is_none() => self.install(&offer),
+                Ok(_) => {}
+                Err(error) => tracing::warn!(%error, "a snapshot didn't come"),
+            }
+        }
+        self.poll_snapshot();
+    }
+
+    /// Collects a finished snapshot build, or starts the build that is due.
+    pub(super) fn poll_snapshot(&mut self) {
+        if self.snapshots.is_done() {
+            match self.snapshots.wait() {
+                Some((at, Ok(meta))) => self.on_snapshot_built(at, meta, self.chain.height()),
+                Some((_, Err(error))) => {
+                    let error: &(dyn std::error::Error + 'static) = &error;
+                    tracing::error!(error, "a snapshot can't be made: it is tried again later");
+                    self.snapshots.retry_at = now() + SNAPSHOT_RETRY;
+                }
+                None => {}
+            }
+        } else {
+            self.build_snapshot();
+        }
+    }
+
+    /// Starts building the snapshot that is due, once the state at its height is on disk.
+    pub(super) fn build_snapshot(&mut self) {
+        let wanted = self.execution.checkpoints().wanted();
+        let wanted = wanted.filter(|height| *height <= self.writer.written_through);
+        if let Some(height) = wanted
+            && !self.snapshots.is_building()
+            && self.failed.is_none()
+            && now() >= self.snapshots.retry_at
+        {
+            self.snapshots.build(height, self.chain.rows.clone());
+        }
+    }
+
+    /// Blocks until the pending snapshot is built, because a finalized block refers to it. The wait
+    /// is short unless this member is catching up.
+    pub(super) fn wait_for_snapshot(
+        &mut self,
+        written: u64,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        self.store.commit(Batch::new(), Durability::Buffered).wait()?;
+        (self.writer.written_through, self.snapshots.retry_at) = (written, now());
+        self.build_snapshot();
+        match self.snapshots.wait() {
+            Some((at, meta)) => {
+                self.on_snapshot_built(at, meta?, written);
+                Ok(())
+            }
+            None => Err("no thread makes it".into()),
+        }
+    }
+
+    pub(super) fn on_snapshot_built(&mut self, at: u64, meta: SnapshotMeta, written: u64) {
+        let mut batch = Batch::new();
+        self.execution.on_snapshot_built(at, meta, &mut batch);
+        self.commit(batch, Durability::Buffered, OnCommit::Written { height: written });
+        self.verify_pending();
+    }
+
+    /// Installs a fetched snapshot and resumes from it.
+    pub(super) fn install(&mut self, offer: &Offer) {
+        // A snapshot still being built belongs to the state that is being replaced.
+        drop(self.snapshots.wait());
+        self.write();
+        let installed = self.snapshots.install(offer, &self.chain);
+        let opened = match installed {
+            Ok(false) => return,
+            Ok(true) => Chain::open(&self.store, self.config.group, &self.genesis),
+            Err(error) => return self.fail("a snapshot can't be taken", &error),
+        };
+        let loaded = opened.and_then(|chain| {
+            self.chain = chain;
+            self.execution.load(&self.chain)
+        });
+        if let Err(error) = loaded {
+            return self.fail("what a snapshot held can't be read", &error);
+        }
+        let (tip, _) = self.chain.newest();
+        self.writer.written_through = tip.height;
+        tracing::info!(group = %self.config.group, height = tip.height, "went on from a snapshot");
+        self.resume();
+        // Peers have blocks above the snapshot.
+        if let Some(from) = self.peers.first() {
+            let message = Message::Certificate(offer.finality.finalization.clone());
+            self.step(Input::Message { from, message });
+        }
+        self.readers.serve_blocks(&self.chain);
+        self.update_work();
+    }
+
+    /// Resumes the protocol from the stored state, in the epoch of the next block.
+    pub(super) fn resume(&mut self) {
+        let elections = self.execution.elections();
+        let epoch = (elections.epoch() != self.config.epoch).then(|| {
+            let validators = elections.validators().clone();
+            let me = validators.index(&self.key);
+            Epoch { number: elections.epoch(), validators, me }
+        });
+        if let Some(Epoch { number, validators, me }) = epoch.clone() {
+            tracing::info!(group = %self.config.group, epoch = number, "an epoch begins");
+            self.peers.set_validators(&validators);
+            self.proposals.clear();
+            self.targets.send_modify(|wanted| wanted.validators.clone_from(&validators));
+            self.config = Config { epoch: number, validators, me, ..self.config.clone() };
+        }
+        let (tip, finalization) = self.chain.newest();
+        self.step(Input::Resumed { epoch, tip, finalization });
+    }
+}

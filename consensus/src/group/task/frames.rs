@@ -1,0 +1,124 @@
+//! Frames to and from other members.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_mesh::identity::public_key;
+use tokio_util::bytes::Bytes;
+
+use super::Driver;
+use crate::{
+    execution::{machine::StateMachine, pool},
+    group::links::{self, Event},
+    simplex::proto::{
+        compact::Compact,
+        item::Item,
+        message::Message,
+        replica::{Input, Peer, To},
+    },
+    snapshots::Offer,
+};
+
+impl<S: StateMachine> Driver<S> {
+    pub(super) fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Up { peer, link } => {
+                let Some(key) = public_key(&peer) else { return };
+                if let Some(peer) = self.peers.on_up(key, link) {
+                    self.step(Input::Connected(peer));
+                    self.send_commands(To::Peer(peer), self.pool.resend_frames(Duration::ZERO));
+                }
+            }
+            Event::Frame { peer, number, bytes, _permit } => {
+                let Some(key) = public_key(&peer) else { return };
+                if let Some(peer) = self.peers.find(&key, number)
+                    && !self.is_behind()
+                {
+                    self.on_frame(peer, &bytes);
+                }
+            }
+            Event::Down { peer, number } => {
+                if let Some(key) = public_key(&peer) {
+                    self.peers.on_down(&key, number);
+                }
+            }
+        }
+    }
+
+    fn on_frame(&mut self, from: Peer, bytes: &[u8]) {
+        match bytes.split_first() {
+            Some((&links::MESSAGE, bytes)) => match Message::decode(&self.config.group, bytes) {
+                Ok(Message::Block(block)) => {
+                    let message = self.proposals.on_block(from, block);
+                    self.step(Input::Message { from, message });
+                }
+                Ok(message) => self.step(Input::Message { from, message }),
+                Err(error) => self.penalize(from, &error.to_string()),
+            },
+            Some((&links::COMMANDS, bytes)) => {
+                let (time, from_of) = (self.time(), (from, self.config.validators.len()));
+                if self.pool.on_commands(from_of, bytes, &self.execution, time).is_err() {
+                    self.penalize(from, "its commands can't be read");
+                }
+                for (from, message) in
+                    self.proposals.complete(&self.pool, self.simplex.tip().height)
+                {
+                    self.step(Input::Message { from, message });
+                }
+                self.update_work();
+            }
+            Some((&links::COMPACT, bytes)) => match Compact::decode(bytes) {
+                Ok(compact) => {
+                    let (vote, set) = (compact.vote, &self.config.validators);
+                    let is_own = from == Peer::validator(vote.signer);
+                    // Only of validators proposals are held. Others lie, or are in another epoch.
+                    let message = match set.get(vote.signer).filter(|_| is_own) {
+                        Some(_) => self.proposals.on_compact(from, compact, &self.pool),
+                        None => Some(Message::Vote(vote)),
+                    };
+                    if let Some(message) = message {
+                        self.step(Input::Message { from, message });
+                    }
+                }
+                Err(error) => self.penalize(from, &error.to_string()),
+            },
+            Some((&links::OFFER, bytes)) => match Offer::decode(bytes) {
+                Ok(offer) => self.on_offer(from, offer),
+                Err(error) => self.penalize(from, &error.to_string()),
+            },
+            _ => self.penalize(from, "its frame is of no kind"),
+        }
+    }
+
+    /// Closes the link to a peer that violated the protocol. The peer may reconnect.
+    pub(super) fn penalize(&mut self, peer: Peer, why: &str) {
+        self.metrics.faults.inc();
+        tracing::warn!(?peer, why, group = %self.config.group, "a member misbehaved");
+        self.peers.disconnect(peer);
+    }
+
+    pub(super) fn send(&mut self, to: To, bytes: Bytes) {
+        if self.failed.is_none() {
+            self.peers.send(to, &bytes);
+        }
+    }
+
+    pub(super) fn send_commands(&mut self, to: To, bodies: Vec<Vec<u8>>) {
+        for body in bodies {
+            self.send(to, links::frame(links::COMMANDS, &body));
+        }
+    }
+}
+
+/// Wraps the state machine's prepare hook, if any, to run on frames before the driver gets them.
+pub(super) fn preparer<S: StateMachine>(machine: &S) -> Option<links::Prepare> {
+    let prepare = machine.prepare()?;
+    Some(Arc::new(move |frames| {
+        let mut all: Vec<S::Command> = Vec::new();
+        // The driver reports malformed frames.
+        for (_, item) in frames.iter().flat_map(|bytes| pool::items(bytes).map_while(Result::ok)) {
+            let Item::Lot { commands, .. } = item else { continue };
+            all.extend(commands.iter().flat_map(ciborium::from_reader::<S::Command, _>));
+        }
+        prepare(&all);
+    }))
+}

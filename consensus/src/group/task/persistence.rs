@@ -1,0 +1,177 @@
+//! Persistence of finalized blocks, and the actions that wait for it.
+//!
+//! The changes of finalized blocks are written to the store and synced every few seconds; until
+//! then they can be recovered from the [vote log](super::vote_log). Consecutive blocks often change
+//! the same rows, which are thus written only once.
+//!
+//! When the disk is full, writes wait for space, and so do the messages that depend on them. Votes
+//! are small and may use the store's reserve, so a member keeps voting for a while. It then ignores
+//! incoming frames until there is space.
+
+use std::{collections::VecDeque, ops::Range, time::Duration};
+
+use aether_store::{Batch, CommitError, Durability, Ticket};
+use rand::RngExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::Driver;
+use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica::Input};
+
+/// The maximum number of pending commits before a member ignores incoming frames. Each holds a few
+/// seconds of changes, or the rows of 8 MiB of blocks.
+const MAX_BEHIND: usize = 16;
+
+/// The interval for checking disk space during shutdown.
+const SPACE_CHECK: Duration = Duration::from_millis(200);
+
+/// The range of the delay before finalized blocks are synced, in milliseconds. Until then, the log
+/// holds enough to finalize them again.
+const SYNC_DELAY: Range<u64> = 1_000..3_000;
+/// The maximum bytes of finalized blocks that may be unsynced.
+const MAX_UNSYNCED: usize = 8 << 20;
+
+/// The action to take when a chain commit completes.
+#[derive(Debug)]
+pub(super) enum OnCommit {
+    /// Everything up to this height is written.
+    Written { height: u64 },
+    /// Everything up to this view is synced. `ends` is set if that ends the epoch.
+    Stored { epoch: u64, view: u64, ends: bool },
+}
+
+/// Finalized blocks that are not synced yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unsynced {
+    /// The last view covered.
+    pub(super) view: u64,
+    /// The deadline for the sync.
+    pub(super) at: Instant,
+    /// The total size of the blocks.
+    bytes: usize,
+}
+
+/// The progress of applied blocks from memory to disk.
+pub(super) struct ChainWriter {
+    /// Block changes other than rows that have not been committed to the store yet.
+    pub(super) batch: Batch,
+    pub(super) commits: VecDeque<(Ticket, OnCommit)>,
+    /// The height up to which the state is in the store.
+    pub(super) written_through: u64,
+    pub(super) unsynced: Option<Unsynced>,
+}
+
+impl ChainWriter {
+    pub(super) fn new(written_through: u64) -> Self {
+        Self { batch: Batch::new(), commits: VecDeque::new(), written_through, unsynced: None }
+    }
+
+    /// Schedules the sync of `bytes` more bytes of blocks, up to `view`.
+    pub(super) fn schedule_sync(&mut self, view: u64, bytes: usize) {
+        let (at, bytes) = match self.unsynced {
+            Some(before) => (before.at, before.bytes + bytes),
+            None => (now() + sync_delay(), bytes),
+        };
+        let at = if bytes > MAX_UNSYNCED { now() } else { at };
+        self.unsynced = Some(Unsynced { view, at, bytes });
+    }
+}
+
+impl<S: StateMachine> Driver<S> {
+    /// Syncs everything up to `view`. `ends` is set if that ends the epoch.
+    pub(super) fn sync(&mut self, view: u64, ends: bool) {
+        let after = OnCommit::Stored { epoch: self.config.epoch, view, ends };
+        self.commit(Batch::new(), Durability::Synced, after);
+    }
+
+    /// Commits the changes of applied blocks.
+    pub(super) fn write(&mut self) {
+        let mut batch = std::mem::take(&mut self.writer.batch);
+        self.execution.write(&mut batch);
+        if !batch.is_empty() {
+            let (height, _) = self.execution.state();
+            batch.wait_for_room();
+            let ticket = self.store.commit(batch, Durability::Buffered);
+            self.writer.commits.push_back((ticket, OnCommit::Written { height }));
+        }
+    }
+
+    /// Commits `batch` after everything applied so far. Does nothing once the group has halted:
+    /// memory may hold a partly applied block, which the log has in full.
+    pub(super) fn commit(&mut self, mut batch: Batch, durability: Durability, after: OnCommit) {
+        if self.failed.is_some() {
+            return;
+        }
+        self.write();
+        batch.wait_for_room();
+        let ticket = self.store.commit(batch, durability);
+        self.writer.commits.push_back((ticket, after));
+    }
+
+    /// Whether the disk is too far behind for more blocks.
+    pub(super) fn is_behind(&self) -> bool {
+        self.writer.commits.len() > MAX_BEHIND
+    }
+
+    /// Waits for pending commits, unless the disk is full.
+    pub(super) async fn finish_writing(&mut self) {
+        while !self.writer.commits.is_empty() || !self.log.commits.is_empty() {
+            tokio::select! {
+                result = next_commit(&mut self.log.commits) => self.on_log_synced(result),
+                result = next_commit(&mut self.writer.commits) => self.on_committed(result),
+                () = sleep(SPACE_CHECK) => if let Err(error) = self.store.check_room(1) {
+                    tracing::warn!(%error, "what the log has is written when the group is opened");
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Halts this member until the group is reopened.
+    pub(super) fn fail(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) {
+        let group = self.config.group;
+        tracing::error!(error, %group, "{what}: the group stops here");
+        self.pool.fail(&CommitError::Closed);
+        self.failed = Some(CommitError::Closed);
+    }
+
+    /// Halts the member after a disk failure. No more messages may be sent.
+    pub(super) fn on_disk_error(&mut self, error: CommitError) {
+        tracing::error!(%error, group = %self.config.group, "the group stops: reopen it");
+        self.pool.fail(&error);
+        self.failed = Some(error);
+    }
+
+    pub(super) fn on_committed(&mut self, result: Result<OnCommit, CommitError>) {
+        match result {
+            Ok(OnCommit::Written { height }) => {
+                self.execution.on_written(height);
+                self.chain.on_written(height);
+                self.writer.written_through = self.writer.written_through.max(height);
+                self.build_snapshot();
+                self.readers.serve_blocks(&self.chain);
+            }
+            Ok(OnCommit::Stored { epoch, view, ends }) => {
+                self.step(Input::Stored { epoch, view });
+                if ends {
+                    self.resume();
+                    self.update_work();
+                }
+            }
+            Err(error) => self.on_disk_error(error),
+        }
+    }
+}
+
+/// Waits for the oldest commit. Never resolves if there is none.
+pub(super) async fn next_commit<T>(commits: &mut VecDeque<(Ticket, T)>) -> Result<T, CommitError> {
+    let Some((ticket, _)) = commits.front_mut() else { return std::future::pending().await };
+    let result = ticket.await;
+    let (_, after) = commits.pop_front().expect("it was there");
+    result.map(|()| after)
+}
+
+/// Returns the delay before the next sync, with jitter so that members don't all sync at once.
+#[expect(clippy::disallowed_methods, reason = "the driver draws entropy")]
+fn sync_delay() -> Duration {
+    Duration::from_millis(rand::rng().random_range(SYNC_DELAY))
+}

@@ -1,0 +1,87 @@
+//! Requests that wait for a later block: subscriptions and row proofs.
+
+use std::sync::Arc;
+
+use aether_light::{Finality, RowProof};
+use tokio::sync::oneshot;
+
+use crate::{
+    error::SubmitError,
+    execution::{executor::Execution, machine::StateMachine},
+    light::proto::TreeError,
+    simplex::proto::block::Block,
+    storage::chain::Chain,
+};
+
+/// The maximum number of blocks in one reply to a subscriber.
+const MAX_BLOCKS: usize = 256;
+
+/// The reply channel of a row proof request.
+pub(crate) type RowReply = oneshot::Sender<Result<RowProof, SubmitError>>;
+
+#[derive(Default)]
+pub(super) struct Readers {
+    /// Pending block requests, each with the height that its subscriber has reached.
+    pub(super) blocks: Vec<(u64, oneshot::Sender<Vec<Arc<Block>>>)>,
+    /// Pending row proof requests, each with the minimum height of the state to prove.
+    pub(super) proofs: Vec<(u64, Vec<u8>, RowReply)>,
+}
+
+impl Readers {
+    /// Serves each row proof request once the latest finalized block commits to a state at least as
+    /// new as the request.
+    pub(super) fn serve_proofs<S: StateMachine>(
+        &mut self,
+        chain: &Chain,
+        execution: &Execution<S>,
+    ) {
+        let Some(finality) = chain.newest_finality() else { return };
+        let named = finality.headers[0].applied.height;
+        for (asked, key, reply) in std::mem::take(&mut self.proofs) {
+            let proof =
+                if named < asked { Ok(None) } else { prove_row(chain, execution, &key, &finality) };
+            match proof.transpose() {
+                Some(answer) => drop(reply.send(answer)),
+                None if reply.is_closed() => {}
+                None => self.proofs.push((asked, key, reply)),
+            }
+        }
+    }
+
+    pub(super) fn serve_blocks(&mut self, chain: &Chain) {
+        let tip = chain.height();
+        for (after, reply) in std::mem::take(&mut self.blocks) {
+            if after >= tip {
+                if !reply.is_closed() {
+                    self.blocks.push((after, reply));
+                }
+                continue;
+            }
+            match chain.read(after, MAX_BLOCKS) {
+                // The blocks are still being written.
+                Ok(blocks) if blocks.is_empty() => self.blocks.push((after, reply)),
+                Ok(blocks) => drop(reply.send(blocks)),
+                // A read error ends the subscription.
+                Err(error) => tracing::error!(%error, "final blocks can't be read"),
+            }
+        }
+    }
+}
+
+/// Proves a row against the state that a block commits to. Returns `None` if this member lost
+/// that state in a restart.
+fn prove_row<S: StateMachine>(
+    chain: &Chain,
+    execution: &Execution<S>,
+    key: &[u8],
+    by: &Finality,
+) -> Result<Option<RowProof>, SubmitError> {
+    let height = by.headers[0].applied.height;
+    let Some(root) = execution.root_at(height, chain) else { return Ok(None) };
+    let proved = execution.prove(height, key);
+    let read = |error: TreeError<_>| SubmitError::Read { reason: error.to_string() };
+    let (presence, value) = proved.map_err(read)?;
+    let is_whole = presence.root(key, value.as_deref()) == Some(root.rows);
+    let (finality, history) = (by.clone(), root.history);
+    Ok(is_whole.then_some(RowProof { finality, history, presence, value }))
+}

@@ -1,0 +1,134 @@
+//! Requests from group handles to the driver.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_light::{Handover, Proof};
+use tokio::sync::oneshot;
+
+use super::{Driver, readers::RowReply};
+use crate::{
+    error::{OpenError, SubmitError},
+    execution::{
+        machine::StateMachine,
+        proto::LASTING,
+        replies::{QueryFn, Reply},
+    },
+    group::status::Status,
+    simplex::proto::{block::Block, replica::To},
+};
+
+/// A request from a handle to the driver.
+pub(crate) enum Request<S: StateMachine> {
+    Submit { bytes: Vec<u8>, reply: Reply<S> },
+    Query { is_local: bool, run: QueryFn<S> },
+    Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
+    Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
+    ProveRow { key: Vec<u8>, reply: RowReply },
+    Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
+    Status(oneshot::Sender<Status>),
+    Shutdown(oneshot::Sender<()>),
+}
+
+impl<S: StateMachine> std::fmt::Debug for Request<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Submit { .. } => "Submit",
+            Self::Query { .. } => "Query",
+            Self::Blocks { .. } => "Blocks",
+            Self::Prove { .. } => "Prove",
+            Self::ProveRow { .. } => "ProveRow",
+            Self::Handovers(_) => "Handovers",
+            Self::Status(_) => "Status",
+            Self::Shutdown(_) => "Shutdown",
+        })
+    }
+}
+
+impl<S: StateMachine> Driver<S> {
+    pub(super) fn on_request(&mut self, request: Request<S>) {
+        match request {
+            Request::Submit { bytes, reply } => self.on_submit(bytes, reply),
+            Request::Query { is_local: true, run } => self.execution.query(run),
+            Request::Query { is_local: false, run } => match &self.failed {
+                Some(error) => run(Err(error.clone().into())),
+                None => self.pool.barrier(self.expiry(), run),
+            },
+            Request::Blocks { after, reply } => {
+                self.readers.blocks.push((after, reply));
+                self.readers.serve_blocks(&self.chain);
+            }
+            Request::Prove { height, index, reply } => {
+                let proof = self.chain.prove(height, index);
+                let proof = proof.map_err(|it| SubmitError::Read { reason: it.to_string() });
+                let _ = reply.send(proof);
+            }
+            Request::ProveRow { key, reply } => {
+                if self.execution.is_proved(&key) {
+                    self.readers.proofs.push((self.execution.last_nonempty(), key, reply));
+                    self.readers.serve_proofs(&self.chain, &self.execution);
+                } else {
+                    let _ = reply.send(Err(SubmitError::Unproved));
+                }
+            }
+            Request::Handovers(reply) => {
+                let handovers = self.chain.handovers(0);
+                let read = |it: OpenError| SubmitError::Read { reason: it.to_string() };
+                let _ = reply.send(handovers.map_err(read));
+            }
+            // The caller may have dropped the receiver.
+            Request::Status(reply) => drop(reply.send(self.status())),
+            Request::Shutdown(_) => {}
+        }
+    }
+
+    pub(super) fn on_submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
+        let refused = match &self.failed {
+            Some(error) => Err(error.clone().into()),
+            None if self.is_behind() => self.store.check_room(1).map_err(SubmitError::from),
+            None => Ok(()),
+        };
+        let refused = refused.and_then(|()| self.execution.check(&bytes));
+        let validators = self.config.validators.len();
+        let taken = refused.and_then(|()| self.pool.check_quota(bytes.len(), validators));
+        match taken {
+            Ok(()) => self.pool.submit(bytes, reply),
+            // The submitter may have dropped the receiver.
+            Err(error) => drop(reply.send(Err(error))),
+        }
+    }
+
+    pub(super) fn expiry(&self) -> u64 {
+        let most = Duration::from_millis(LASTING - 60_000);
+        let expiry = self.options.expiry.min(most);
+        self.time().saturating_add(u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Sends newly submitted commands to the validators.
+    pub(super) fn broadcast_commands(&mut self) {
+        let unsent = self.pool.take_unsent(self.expiry());
+        self.send_commands(To::Validators, unsent);
+        self.update_work();
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let (tip, view) = (self.simplex.tip(), self.simplex.view());
+        let (linked, followers) = self.peers.linked();
+        Status {
+            height: tip.height,
+            block: tip.hash,
+            epoch: self.config.epoch,
+            validators: self.config.validators.clone(),
+            view,
+            leader: self.simplex.leader(view),
+            place: self.config.me,
+            is_voting: self.simplex.is_voting(),
+            linked,
+            followers,
+            waiting: self.pool.len(),
+            root: self.execution.state().1.hash(),
+            begins_after: self.chain.base_height(),
+            checkpoint: self.execution.checkpoints().agreed().map_or(0, |it| it.height),
+            offenders: self.execution.offenders(),
+        }
+    }
+}

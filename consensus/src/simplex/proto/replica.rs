@@ -1,0 +1,614 @@
+//! Simplex (Chan and Pass, "Simplex Consensus: A Simple and Fast Consensus Protocol", 2023): the
+//! protocol of one epoch, as one validator or follower sees it.
+//!
+//! # The rules
+//!
+//! An epoch is a sequence of views, numbered from 1, each with a [leader](super::leaders). `Q` is a
+//! [quorum](Validators::quorum).
+//!
+//! 1. **Propose.** The leader proposes a child of the latest block that `Q` notarized, provided
+//!    that `Q` nullified every view in between. It does so when there is something to agree on, or
+//!    when a notarized block is still not final after half the timeout.
+//! 2. **Notarize.** A validator notarizes the leader's first proposal in its current view if it has
+//!    that notarization and those nullifications, has the parent, and its application accepts the
+//!    block, unless it has nullified the view.
+//! 3. **Nullify.** On timeout, a validator nullifies its current view, unless it has voted to
+//!    finalize in it.
+//! 4. **Next.** A notarization or nullification of the current or a later view ends the view. A
+//!    leader sends the certificates that ended the preceding views with its proposal. Other members
+//!    forward the latest after a quarter of the timeout, and to any peer seen to be behind.
+//! 5. **Finalize.** A validator votes to finalize a block that `Q` notarized if it has the block,
+//!    has accepted it, and did not nullify the view.
+//! 6. **Final.** A block that `Q` finalized is final, as are all its ancestors.
+//! 7. **End.** A block that commits to the next epoch's validators is the last of its epoch:
+//!    nothing is built on it. While it is notarized but not final, leaders re-propose it unchanged,
+//!    and a validator notarizes it in any view in which rule 2 would allow notarizing a child of
+//!    it.
+//!
+//! A proposal is also the leader's notarize vote, with a single signature. Blocks therefore follow
+//! every two message delays, and each is final one delay later.
+//!
+//! # Safety: at most one final block per height
+//!
+//! Suppose `Q` finalized `b` in view `v`. No quorum nullified `v`, since the two quorums would
+//! share an honest validator, which never casts both votes (3, 5). No quorum notarized another
+//! block in `v` (2). So by rule 2, every block notarized in a later view extends `b`: its ancestors
+//! are notarized, and `v` cannot be among the views they skip. If `b` is an epoch's last block,
+//! that later block is `b` itself (7), so all members end the epoch with the same block, whichever
+//! view's finalization they see. This holds across crashes, because no signature is sent before its
+//! [record](super::record) is on disk ([`Output::Persist`]), and a validator that has lost its log
+//! abstains.
+//!
+//! # Resource bounds
+//!
+//! Votes and proposals are accepted for views from the last finalized one to [`WINDOW`] above the
+//! current one. One vote of each kind is stored per validator and view, and one proposal per view.
+//! Higher views are entered only through certificates, which no minority can produce. At most
+//! [`MAX_BACKLOG`] non-empty blocks follow a block whose state is not agreed yet.
+//!
+//! # Epochs
+//!
+//! Once an epoch's last block is on disk, [`Input::Resumed`] starts the next epoch: the validator
+//! set changes, views restart at 1, and earlier votes are discarded. Each validator requests
+//! permission to vote from the new set, under a fresh incarnation number. A member that sees a
+//! later epoch requests the blocks in between, and one that sees a peer in an earlier epoch sends
+//! it the latest finalization.
+//!
+//! # Idle groups
+//!
+//! A validator runs no view timer unless its application has something to agree on, a notarized
+//! block is not final, or validators with more than the tolerated faulty stake have voted in this
+//! or a later view. An idle group therefore sends no messages.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use aether_core::{Hash, Protocol, Signature, Time};
+use aether_light::{Applied, Certificate, Evidence, GroupId, Validators, Verify};
+
+use super::{
+    block::{Block, Payload},
+    leaders::Leaders,
+    message::Message,
+    pace::{Pacemaker, Pacing},
+    permit::VotingPermit,
+    record::{LogState, Nonce, Record},
+    round::{Round, Verifier},
+};
+use epochs::PeerAhead;
+
+mod catch_up;
+mod certificates;
+mod epochs;
+mod incarnations;
+mod voting;
+
+/// The number of views above its current one for which a validator accepts votes.
+pub const WINDOW: u64 = 16;
+
+/// The maximum number of non-empty blocks after the last block whose state is agreed.
+pub const MAX_BACKLOG: u64 = 8;
+
+/// The local number of a peer in this group. Validators use their index; the driver assigns higher
+/// numbers to followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Peer(pub u32);
+
+impl Peer {
+    /// Returns the peer number of a validator.
+    pub const fn validator(place: u16) -> Self {
+        Self(place as u32)
+    }
+}
+
+/// A signature scheme for votes.
+pub trait Scheme: Verify {
+    /// Signs a digest with this validator's key. Signing must be deterministic.
+    fn sign(&self, digest: &Hash) -> Signature;
+}
+
+/// A member's configuration for one epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Config {
+    /// The group.
+    pub group: GroupId,
+    /// The epoch number.
+    pub epoch: u64,
+    /// The epoch's validator set.
+    pub validators: Validators,
+    /// This node's validator index, or `None` for a follower.
+    pub me: Option<u16>,
+    /// The bounds of the view timeout.
+    pub pacing: Pacing,
+    /// The interval at which a voting validator has its peers record a new incarnation number. A
+    /// restored copy of its log that is older than this is detected.
+    pub renewal: Duration,
+}
+
+/// The parameters of a new epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Epoch {
+    /// The epoch number.
+    pub number: u64,
+    /// The epoch's validator set.
+    pub validators: Validators,
+    /// This node's validator index, or `None` for a follower.
+    pub me: Option<u16>,
+}
+
+/// The latest finalized block in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Tip {
+    /// The view that finalized the block, or 0 if it ended the previous epoch.
+    pub view: u64,
+    /// The block height.
+    pub height: u64,
+    /// The block hash, or the group id before the first block.
+    pub hash: Hash,
+    /// The block time.
+    pub time: u64,
+    /// The height of the state that the block commits to.
+    pub applied: u64,
+}
+
+/// The contents of a block to be proposed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Draft {
+    /// The time by the proposer's clock, in milliseconds since 1970.
+    pub time: u64,
+    /// The latest state that this member has applied.
+    pub applied: Applied,
+    /// The items to agree on.
+    pub payload: Payload,
+    /// The hash of the next epoch's validator set, if this block is to end the epoch.
+    pub next: Option<Hash>,
+}
+
+/// An input to the protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Input {
+    /// A message arrived over an authenticated link.
+    Message {
+        /// The sender.
+        from: Peer,
+        /// The message.
+        message: Message,
+    },
+    /// The deadline from `poll_timeout` has passed.
+    Timeout,
+    /// Whether the application has something to agree on.
+    Work(bool),
+    /// The reply to [`Output::Build`].
+    Draft {
+        /// The view of the request.
+        view: u64,
+        /// The block, or `None` if there is nothing to propose after all.
+        draft: Option<Draft>,
+    },
+    /// The reply to [`Output::Verify`]. All members must reach the same verdict, except on a block
+    /// whose time is still in the future.
+    Verdict {
+        /// The block hash.
+        block: Hash,
+        /// Whether the application accepts the block.
+        is_valid: bool,
+    },
+    /// All blocks finalized up to this view are on disk.
+    Stored {
+        /// The view's epoch.
+        epoch: u64,
+        /// The view.
+        view: u64,
+    },
+    /// The store is ahead of the protocol: a whole epoch is on disk, so the next may start, or the
+    /// application has installed a snapshot of a later block.
+    Resumed {
+        /// The epoch of the next block, if it is a later one.
+        epoch: Option<Epoch>,
+        /// The latest stored block.
+        tip: Tip,
+        /// The certificate that finalized the block, if known.
+        finalization: Option<Certificate>,
+    },
+    /// A link to a peer was established.
+    Connected(Peer),
+}
+
+/// The recipients of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum To {
+    /// All other validators.
+    Validators,
+    /// All followers.
+    Followers,
+    /// All connected peers.
+    Everybody,
+    /// A single peer.
+    Peer(Peer),
+}
+
+/// A protocol violation that no honest peer commits. The peer's link may be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Fault {
+    /// A signature that doesn't verify.
+    Signature,
+    /// An invalid certificate.
+    Certificate,
+    /// A vote or proposal on behalf of another, or a nonexistent, validator.
+    Impostor,
+    /// Finalized blocks that do not form a chain, or do not extend the known chain.
+    Chunk,
+    /// Invalid evidence.
+    Evidence,
+}
+
+/// An action for the driver. Outputs take effect in order: nothing that follows a
+/// [`Persist`](Self::Persist) may be sent before the record is synced.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Output {
+    /// Append a record to the log. All later outputs wait until it is on disk.
+    Persist(Record),
+    /// Send a message.
+    Send {
+        /// The recipients.
+        to: To,
+        /// The message.
+        message: Message,
+    },
+    /// Build a block to propose, and reply with [`Input::Draft`].
+    Build {
+        /// The view in which the block would be proposed.
+        view: u64,
+        /// The unfinalized ancestors, oldest first. Their items must not be proposed again.
+        ancestors: Vec<Arc<Block>>,
+        /// Whether to build even an empty block, because its ancestors are not final yet.
+        even_empty: bool,
+    },
+    /// Check whether the application accepts a block, and reply with [`Input::Verdict`].
+    Verify {
+        /// The block.
+        block: Arc<Block>,
+        /// The unfinalized ancestors, oldest first.
+        ancestors: Vec<Arc<Block>>,
+    },
+    /// A block is final. Blocks are output in order, once per incarnation; report [`Input::Stored`]
+    /// when they are on disk. A block that commits to the next epoch's validators is the last;
+    /// report [`Input::Resumed`] when it is on disk.
+    Finalized {
+        /// The block.
+        block: Arc<Block>,
+        /// The certificate, or `None` if finality follows from a descendant that is output next.
+        finalization: Option<Certificate>,
+    },
+    /// A validator equivocated. Output once per offender.
+    Evidence(Evidence),
+    /// A peer misbehaved.
+    Penalize {
+        /// The peer.
+        peer: Peer,
+        /// The violation.
+        fault: Fault,
+    },
+    /// Send a peer a [chunk](super::message::Chunk) of the finalized blocks above a height, if any.
+    Serve {
+        /// The recipient.
+        to: Peer,
+        /// The height.
+        after: u64,
+    },
+}
+
+/// The application's verdict on a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Validity {
+    /// No verdict has been requested.
+    Unknown,
+    /// A verdict has been requested.
+    Pending,
+    Valid,
+    Invalid,
+}
+
+/// A block that is not final, but may still become so.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Candidate {
+    block: Arc<Block>,
+    validity: Validity,
+}
+
+/// The protocol state of one member. See the [module](self) for the rules.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Simplex<S> {
+    config: Arc<Config>,
+    leaders: Arc<Leaders>,
+    scheme: S,
+    log: LogState,
+    permit: VotingPermit,
+    /// The time at which a quorum last recorded this validator's incarnation.
+    renewed: Time,
+    pacemaker: Pacemaker,
+    tip: Tip,
+    /// The tip's finalization, if known. At the start of an epoch, it is from the previous one.
+    finalization: Option<Certificate>,
+    /// Whether the tip ends its epoch, and the next epoch has not started.
+    is_epoch_over: bool,
+    /// A peer that is in a later epoch.
+    ahead: Option<PeerAhead>,
+    view: u64,
+    /// The view timer: its start if running, its timeout, how often it fired, and when it is due.
+    since: Option<Time>,
+    timeout: Duration,
+    stage: u32,
+    due: Time,
+    /// The time of the next request for missing finalized blocks. Independent of the view timer,
+    /// because the others may advance without this node faster than that timer fires.
+    fetch_at: Option<Time>,
+    /// Whether to propose even an empty block.
+    propose_empty: bool,
+    /// Whether the application had nothing to propose at the last request.
+    has_declined: bool,
+    has_work: bool,
+    rounds: BTreeMap<u64, Round>,
+    blocks: BTreeMap<Hash, Candidate>,
+    /// The votes received for already finalized views: view, signer and kind.
+    late: BTreeSet<(u64, u16, u8)>,
+    offenders: BTreeSet<u16>,
+    /// A counter that rotates requests among peers.
+    turn: u16,
+    now: Time,
+    outputs: VecDeque<Output>,
+}
+
+impl<S: Scheme> Simplex<S> {
+    /// Creates a member from its replayed log, its latest finalized block, and that block's
+    /// certificate (none at genesis). `start` must be random for each start.
+    pub fn new(
+        config: Config,
+        scheme: S,
+        log: LogState,
+        (tip, finalization): (Tip, Option<Certificate>),
+        start: Nonce,
+    ) -> Self {
+        let leaders = Arc::new(Leaders::new(&config.validators));
+        let pacemaker = Pacemaker::new(config.pacing);
+        let mut simplex = Self {
+            config: Arc::new(config),
+            leaders,
+            scheme,
+            log,
+            permit: VotingPermit::new((1, start), start),
+            renewed: Time::ZERO,
+            timeout: pacemaker.timeout(),
+            pacemaker,
+            tip,
+            finalization,
+            is_epoch_over: false,
+            ahead: None,
+            view: tip.view + 1,
+            since: None,
+            stage: 0,
+            due: Time::ZERO,
+            fetch_at: None,
+            propose_empty: false,
+            has_declined: false,
+            has_work: false,
+            rounds: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+            late: BTreeSet::new(),
+            offenders: BTreeSet::new(),
+            turn: 0,
+            now: Time::ZERO,
+            outputs: VecDeque::new(),
+        };
+        simplex.recover();
+        simplex.start(start);
+        simplex
+    }
+
+    /// Restores this epoch's blocks, certificates and votes from the log.
+    fn recover(&mut self) {
+        let floor = self.tip.view;
+        for block in self.log.blocks().filter(|block| block.header().view > floor) {
+            let candidate = Candidate { block: Arc::clone(block), validity: Validity::Unknown };
+            self.blocks.insert(*block.hash(), candidate);
+        }
+        for certificate in self.log.certificates() {
+            let view = certificate.vote().view;
+            if view > floor {
+                self.rounds.entry(view).or_default().insert(certificate.clone());
+                self.view = self.view.max(view + 1);
+            }
+        }
+        for (view, voted) in self.log.views().filter(|(view, _)| *view > floor) {
+            let round = self.rounds.entry(view).or_default();
+            round.proposal = round.proposal.or(voted.notarized);
+        }
+        for vote in self.own_votes() {
+            let signed = self.sign(vote);
+            self.rounds.entry(vote.view).or_default().count_own(signed);
+        }
+    }
+
+    /// Returns the latest finalized block.
+    pub const fn tip(&self) -> &Tip {
+        &self.tip
+    }
+
+    /// Returns the current view.
+    pub const fn view(&self) -> u64 {
+        self.view
+    }
+
+    /// Returns the validator index of a view's leader.
+    pub fn leader(&self, view: u64) -> u16 {
+        self.leaders.of(view)
+    }
+
+    /// Returns the current incarnation number, and whether a quorum has recorded it.
+    pub const fn life(&self) -> (u64, bool) {
+        (self.permit.incarnation().0, !self.permit.is_pending())
+    }
+
+    /// Whether this validator votes: a quorum has confirmed that this start is its latest.
+    pub fn is_voting(&self) -> bool {
+        self.config.me.is_some() && self.permit.is_accepted()
+    }
+
+    /// Returns the state of the log, including records about to be written.
+    pub const fn memory(&self) -> &LogState {
+        &self.log
+    }
+
+    /// Returns the number of unfinalized views and blocks in memory.
+    pub fn held(&self) -> (usize, usize) {
+        (self.rounds.len(), self.blocks.len())
+    }
+
+    fn verifier(&self) -> Verifier<'_, S> {
+        let Config { group, validators, .. } = &*self.config;
+        Verifier { group, set: validators, scheme: &self.scheme }
+    }
+
+    fn send(&mut self, to: To, message: Message) {
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    fn send_to(&mut self, to: Peer, message: Message) {
+        self.send(To::Peer(to), message);
+    }
+
+    fn penalize(&mut self, peer: Peer, fault: Fault) {
+        self.outputs.push_back(Output::Penalize { peer, fault });
+    }
+
+    fn persist(&mut self, record: Record) {
+        self.log.apply(&record);
+        self.outputs.push_back(Output::Persist(record));
+    }
+
+    /// Whether the view timer should be running.
+    fn is_busy(&self) -> bool {
+        let set = &self.config.validators;
+        let starts = self.config.me.is_some() && self.permit.is_pending();
+        let open = || self.rounds.values().any(|round| round.notarized().is_some());
+        // The others may have finalized a block without this node: a Byzantine validator can
+        // withhold the vote that would have shown it.
+        let others = || {
+            let mut rounds = self.rounds.range(self.view..);
+            rounds.any(|(_, round)| round.voted_stake(set) > set.faulty())
+        };
+        let waits = self.has_work || starts || self.ahead.is_some() || open() || others();
+        waits && !self.is_epoch_over
+    }
+
+    /// Starts or stops the view and fetch timers.
+    fn update_timers(&mut self) {
+        self.fetch_at = match self.fetch_at {
+            _ if !self.is_behind() => None,
+            None => Some(self.now + self.pacemaker.timeout() / 4),
+            set => set,
+        };
+        if !self.is_busy() {
+            self.since = None;
+        } else if self.since.is_none() {
+            (self.since, self.stage) = (Some(self.now), 0);
+            self.timeout = self.pacemaker.timeout();
+            self.due = self.now + self.timeout / 4;
+        }
+    }
+
+    fn on_timeout(&mut self) {
+        if self.fetch_at.is_some_and(|at| at <= self.now) {
+            self.fetch_at = Some(self.now + self.pacemaker.timeout());
+            self.turn = self.turn.wrapping_add(1);
+            self.fetch_final();
+        }
+        if self.since.is_none() || self.now < self.due {
+            return;
+        }
+        self.stage = self.stage.saturating_add(1);
+        self.turn = self.turn.wrapping_add(1);
+        self.due = self.now
+            + match self.stage {
+                1 => self.timeout / 4,
+                2 => self.timeout / 2,
+                _ => self.timeout,
+            };
+        match self.stage {
+            1 => {
+                self.broadcast_latest();
+                self.fetch();
+            }
+            2 => (self.propose_empty, self.has_declined) = (true, false),
+            _ => {
+                self.nullify();
+                self.rebroadcast();
+                self.fetch();
+            }
+        }
+    }
+
+    fn on_message(&mut self, from: Peer, message: Message) {
+        match message {
+            Message::Proposal { vote, block } => self.on_proposal(from, vote, block),
+            Message::Vote(vote) => self.on_vote(from, vote),
+            Message::Certificate(certificate) => self.on_certificate(from, certificate),
+            Message::Evidence(evidence) => self.on_evidence(from, evidence),
+            Message::Hello { epoch, number, nonce, start } => {
+                if self.check_epoch(from, epoch) {
+                    self.on_hello(from, (number, nonce), start);
+                }
+            }
+            Message::Welcome { epoch, number, start, known, latest } => {
+                if self.check_epoch(from, epoch) {
+                    self.on_welcome(from, (number, start), known, latest);
+                }
+            }
+            Message::Ask { after } => self.on_ask(from, after),
+            Message::Want { block } => self.on_want(from, &block),
+            Message::Block(block) => self.on_block(block),
+            Message::Range { after } => {
+                self.outputs.push_back(Output::Serve { to: from, after });
+            }
+            Message::Chunk(chunk) => self.on_chunk(from, chunk),
+        }
+    }
+}
+
+impl<S: Scheme> Protocol for Simplex<S> {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: Input) {
+        self.now = now;
+        match input {
+            Input::Message { from, message } => self.on_message(from, message),
+            Input::Timeout => self.on_timeout(),
+            Input::Work(has_work) => (self.has_work, self.has_declined) = (has_work, false),
+            Input::Draft { view, draft } => self.on_draft(view, draft),
+            Input::Verdict { block, is_valid } => self.on_verdict(&block, is_valid),
+            Input::Stored { epoch, view } => self.on_stored((epoch, view)),
+            Input::Resumed { epoch, tip, finalization } => {
+                self.on_resumed(epoch, (tip, finalization));
+            }
+            Input::Connected(peer) => self.on_connected(peer),
+        }
+        self.try_propose();
+        self.update_timers();
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    fn poll_timeout(&self) -> Option<Time> {
+        let view = self.since.map(|_| self.due);
+        [view, self.fetch_at].into_iter().flatten().min()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,133 @@
+//! The incarnation handshake at startup. The module `permit` explains why it is needed.
+
+use aether_light::Certificate;
+
+use super::{Fault, Peer, Scheme, Simplex, To};
+use crate::simplex::proto::{
+    message::Message,
+    permit::{Verdict, VotingPermit},
+    record::{Nonce, Record},
+};
+
+impl<S: Scheme> Simplex<S> {
+    /// Requests permission to vote: in the log's latest incarnation if no quorum is known to have
+    /// recorded it, and otherwise in the next.
+    pub(super) fn start(&mut self, start: Nonce) {
+        let Some(me) = self.config.me else { return };
+        match self.log.incarnation() {
+            Some(incarnation) if self.log.known(me) != Some(incarnation) => {
+                self.permit = VotingPermit::new(incarnation, start);
+                self.request_permit(me);
+            }
+            _ => self.start_incarnation(self.log.incarnations(), start),
+        }
+    }
+
+    /// Logs the incarnation after `above`, and requests permission to vote in it.
+    fn start_incarnation(&mut self, above: u64, start: Nonce) {
+        let Some(me) = self.config.me else { return };
+        let incarnation = (above.saturating_add(1), start);
+        self.permit = VotingPermit::new(incarnation, start);
+        self.persist_incarnation(me);
+    }
+
+    /// Increments the running incarnation's number, if a renewal is due.
+    pub(super) fn renew_incarnation(&mut self) {
+        let Some(me) = self.config.me else { return };
+        if self.permit.is_pending() || self.now < self.renewed + self.config.renewal {
+            return;
+        }
+        self.permit.renew();
+        self.persist_incarnation(me);
+    }
+
+    fn persist_incarnation(&mut self, me: u16) {
+        let (number, nonce) = self.permit.incarnation();
+        self.persist(Record::Life { epoch: self.config.epoch, number, nonce });
+        self.request_permit(me);
+    }
+
+    fn request_permit(&mut self, me: u16) {
+        self.send_hello(To::Validators);
+        let left = self.view - 1;
+        self.on_permit_reply(me, None, left);
+    }
+
+    pub(super) fn send_hello(&mut self, to: To) {
+        let ((number, nonce), start) = (self.permit.incarnation(), self.permit.start());
+        let epoch = self.config.epoch;
+        self.send(to, Message::Hello { epoch, number, nonce, start });
+    }
+
+    /// Records a validator's incarnation, unless a later one is already recorded.
+    pub(super) fn on_hello(&mut self, from: Peer, (number, nonce): (u64, Nonce), start: Nonce) {
+        let place = u16::try_from(from.0).ok();
+        let place = place.filter(|place| self.config.validators.get(*place).is_some());
+        let (Some(place), true) = (place, self.config.me.is_some()) else { return };
+        let (epoch, before) = (self.config.epoch, self.log.known(place));
+        let is_same = before == Some((number, nonce));
+        let known = before.filter(|(known, _)| *known >= number && !is_same);
+        if known.is_none() && !is_same {
+            self.persist(Record::Known { epoch, validator: place, number, nonce });
+        }
+        let known = known.map(|(known, _)| known);
+        let latest = self.latest().cloned();
+        self.send_to(from, Message::Welcome { epoch, number, start, known, latest });
+        if self.permit.is_waiting_for(place) {
+            // The peer may have been offline when this node sent its own hello.
+            self.send_hello(To::Peer(from));
+        }
+    }
+
+    pub(super) fn on_welcome(
+        &mut self,
+        from: Peer,
+        (number, start): (u64, Nonce),
+        known: Option<u64>,
+        latest: Option<Certificate>,
+    ) {
+        let place = u16::try_from(from.0).ok();
+        let place = place.filter(|place| self.config.validators.get(*place).is_some());
+        let Some(place) = place else { return };
+        let is_answer = number == self.permit.incarnation().0 && start == self.permit.start();
+        if self.config.me.is_none() || !is_answer || !self.permit.is_pending() {
+            return;
+        }
+        let left = match latest {
+            None => 0,
+            Some(latest) => {
+                let of = self.verifier();
+                let is_own = latest.vote().epoch == self.config.epoch;
+                if !is_own || latest.verify(of.group, of.set, of.scheme).is_err() {
+                    return self.penalize(from, Fault::Certificate);
+                }
+                let view = latest.vote().view;
+                self.on_certificate(from, latest);
+                view
+            }
+        };
+        self.on_permit_reply(place, known, left);
+    }
+
+    fn on_permit_reply(&mut self, by: u16, known: Option<u64>, left: u64) {
+        let was_voting = self.permit.is_accepted();
+        match self.permit.on_reply(by, known, left, &self.config.validators) {
+            Verdict::Pending => {}
+            Verdict::Granted => {
+                self.renewed = self.now;
+                let (number, nonce) = self.permit.incarnation();
+                let me = self.config.me.expect("only validators are let vote");
+                let epoch = self.config.epoch;
+                self.persist(Record::Known { epoch, validator: me, number, nonce });
+                if !was_voting {
+                    self.resend_votes(To::Validators);
+                    self.make_progress();
+                }
+            }
+            Verdict::Lost { known, through } => {
+                self.persist(Record::Abstain { through: (self.config.epoch, through) });
+                self.start_incarnation(known, self.permit.start());
+            }
+        }
+    }
+}

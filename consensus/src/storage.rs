@@ -1,0 +1,9 @@
+//! A group's data in the node's store: finalized blocks and state rows.
+
+pub(crate) mod chain;
+pub(crate) mod rows;
+
+/// Returns the abbreviated group id used in the store and on the wire.
+pub(crate) fn short_id(group: &aether_light::GroupId) -> String {
+    group.to_string()[..32].to_owned()
+}

@@ -1,0 +1,393 @@
+//! Storage of finalized blocks.
+//!
+//! Blocks have their own keyspace, because they arrive in order and are never rewritten. The rest
+//! of a group's data is in a second keyspace.
+//!
+//! | key, after the group id | value |
+//! |---|---|
+//! | 1, height (8) | view (8), [root](StateRoot), length of the certificate or 0 (2), certificate, block |
+//! | 2, session (16) | the deduplication state of a session |
+//! | 3, epoch (8), index (2) | empty: the validator equivocated, and the application was notified |
+//! | 4, 0, key | an application row |
+//! | 4, 1, key | a page of the [tree](crate::proto::tree) over the provable rows |
+//! | 5 | the checkpoint state |
+//! | 6 | the head of the snapshot being built |
+//! | 7, 0 or 1, key | the pre-image of a row or page changed during that build (0, or 1 and the value) |
+//! | 8 | header of the block whose state this member started from (182 or 214), [root](StateRoot) |
+//! | 9 | empty: the data is unusable, because a snapshot was being installed over it |
+//! | 10 | the validator sets: see [`Elections`](crate::proto::elections::Elections) |
+//! | 11, epoch (8) | the [handover](Handover) to this epoch |
+//!
+//! Integers are big endian. The blocks finalized by one certificate are written together with all
+//! rows that they change.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use aether_core::{
+    Hash,
+    wire::{Reader, Writer},
+};
+use aether_light::{Certificate, Finality, Genesis, GroupId, Handover, Header, Proof, StateRoot};
+use aether_store::{Batch, Durability, Keyspace, ReadError, Store};
+
+use crate::{
+    error::OpenError,
+    simplex::proto::{
+        block::Block,
+        message::{Chunk, MAX_CHUNK, MAX_MESSAGE},
+        replica::Tip,
+    },
+};
+
+const BLOCKS: u8 = 1;
+pub(crate) const SESSIONS: u8 = 2;
+pub(crate) const OFFENDERS: u8 = 3;
+pub(crate) const ROWS: u8 = 4;
+/// The prefixes within [`ROWS`]: application rows, and the pages of their tree.
+pub(crate) const APP: u8 = 0;
+pub(crate) const PAGES: u8 = 1;
+pub(crate) const CHECKPOINTS: u8 = 5;
+pub(crate) const HEAD: u8 = 6;
+pub(crate) const PREIMAGES: u8 = 7;
+pub(crate) const BASE: u8 = 8;
+pub(crate) const RESTORING: u8 = 9;
+pub(crate) const ELECTIONS: u8 = 10;
+pub(crate) const HANDOVERS: u8 = 11;
+
+/// The target number of blocks per chunk. A chunk extends to the next certificate.
+const CHUNK_BLOCKS: usize = 64;
+/// The target size of a chunk in bytes, extended in the same way.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The number of rows removed per commit when wiping.
+const WIPE_BATCH: usize = 4096;
+/// The maximum number of blocks pruned at once.
+const PRUNE_BATCH: usize = 64;
+
+/// A finalized block, its finalizing view, and its certificate unless a descendant has it.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredBlock {
+    pub(crate) view: u64,
+    pub(crate) finalization: Option<Certificate>,
+    pub(crate) block: Arc<Block>,
+}
+
+impl StoredBlock {
+    pub(crate) fn height(&self) -> u64 {
+        self.block.header().height
+    }
+}
+
+/// Encodes the base of a chain: a header and the state root after it.
+pub(crate) fn encode_base(header: &Header, root: &StateRoot) -> Vec<u8> {
+    let mut writer = Writer::default();
+    header.write(&mut writer);
+    root.write(&mut writer);
+    writer.finish()
+}
+
+/// Decodes the output of [`encode_base`].
+fn decode_base(group: &GroupId, bytes: &[u8]) -> Option<(Tip, StateRoot)> {
+    let mut reader = Reader::new(bytes);
+    let header = Header::read(&mut reader).ok()?;
+    let root = StateRoot::read(&mut reader).ok()?;
+    reader.end().ok()?;
+    Some((tip_of(&header, header.view, header.hash(group)), root))
+}
+
+fn tip_of(header: &Header, view: u64, hash: Hash) -> Tip {
+    // View numbers restart after an epoch's last block.
+    let view = if header.next.is_some() { 0 } else { view };
+    let (height, time, applied) = (header.height, header.time, header.applied.height);
+    Tip { view, height, hash, time, applied }
+}
+
+pub(crate) struct Chain {
+    group: GroupId,
+    blocks: Keyspace,
+    pub(crate) rows: Keyspace,
+    base: Tip,
+    newest: Option<StoredBlock>,
+    root: StateRoot,
+    /// Finalized blocks that are not applied yet.
+    unapplied: Vec<StoredBlock>,
+    /// Applied blocks that are not on disk yet, each with the resulting state root.
+    unwritten: VecDeque<(StoredBlock, StateRoot)>,
+}
+
+/// Returns the store key of one of a group's rows.
+pub(crate) fn row(group: &GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
+    [group.as_hash().as_ref(), &[kind], rest].concat()
+}
+
+impl Chain {
+    pub(crate) fn open(
+        store: &Store,
+        group: GroupId,
+        genesis: &Genesis,
+    ) -> Result<Self, OpenError> {
+        let blocks = store.keyspace("group-blocks")?;
+        let rows = store.keyspace("groups")?;
+        let (hash, time) = (*group.as_hash(), genesis.time);
+        let begin = Tip { view: 0, height: 0, hash, time, applied: 0 };
+        let root = StateRoot::first(&group);
+        let (newest, unapplied, unwritten) = (None, Vec::new(), VecDeque::new());
+        let mut chain =
+            Self { group, blocks, rows, base: begin, newest, root, unapplied, unwritten };
+        let mark = row(&group, RESTORING, &[]);
+        if chain.has_missed_an_election()? {
+            tracing::warn!(%group, "an earlier release ran here, and couldn't read who is elected");
+            let mut batch = Batch::new();
+            batch.put(&chain.rows, mark.clone(), &[]);
+            store.commit(batch, Durability::Synced).wait()?;
+        }
+        if chain.rows.get(&mark)?.is_some() {
+            tracing::warn!(%group, "what is here isn't whole: the group begins anew");
+            chain.wipe(store)?;
+            let mut batch = Batch::new();
+            batch.remove(&chain.rows, mark);
+            store.commit(batch, Durability::Synced).wait()?;
+        }
+        if let Some(base) = chain.rows.get(&row(&group, BASE, &[]))? {
+            (chain.base, chain.root) =
+                decode_base(&group, &base).ok_or(OpenError::Row { row: "beginning" })?;
+        }
+        let last = chain.blocks.prefix(&row(&group, BLOCKS, &[])).next_back().transpose()?;
+        if let Some((_, value)) = last {
+            let (stored, root) = chain.decode(&value)?;
+            (chain.newest, chain.root) = (Some(stored), root);
+        }
+        Ok(chain)
+    }
+
+    fn decode(&self, value: &[u8]) -> Result<(StoredBlock, StateRoot), OpenError> {
+        let torn = OpenError::Row { row: "block" };
+        let mut reader = Reader::new(value);
+        let mut read = || {
+            let (view, root) = (reader.u64().ok()?, StateRoot::read(&mut reader).ok()?);
+            let certificate = reader.bytes16(usize::from(u16::MAX)).ok()?;
+            let finalization = match certificate {
+                [] => None,
+                bytes => Some(Certificate::decode(bytes).ok()?),
+            };
+            let block = Arc::new(Block::decode(&self.group, reader.rest()).ok()?);
+            Some((StoredBlock { view, finalization, block }, root))
+        };
+        read().ok_or(torn)
+    }
+
+    pub(crate) fn height(&self) -> u64 {
+        self.newest.as_ref().map_or(self.base.height, StoredBlock::height)
+    }
+
+    /// Prunes a batch of the oldest blocks up to `through`, and advances the chain's base.
+    pub(crate) fn prune(&mut self, through: u64, batch: &mut Batch) -> Result<(), OpenError> {
+        let mut last = None;
+        for item in self.above(self.base.height).take(PRUNE_BATCH) {
+            let (stored, root) = item?;
+            if stored.height() > through {
+                break;
+            }
+            last = Some((stored, root));
+        }
+        let Some((stored, root)) = last else { return Ok(()) };
+        for height in self.base.height + 1..=stored.height() {
+            batch.remove(&self.blocks, row(&self.group, BLOCKS, &height.to_be_bytes()));
+        }
+        let header = stored.block.header();
+        batch.put(&self.rows, row(&self.group, BASE, &[]), &encode_base(header, &root));
+        self.base = tip_of(header, header.view, *stored.block.hash());
+        Ok(())
+    }
+
+    /// Returns the height after which this member has blocks.
+    pub(crate) const fn base_height(&self) -> u64 {
+        self.base.height
+    }
+
+    /// Removes all of the group's stored data, except the restore marker.
+    pub(crate) fn wipe(&self, store: &Store) -> Result<(), OpenError> {
+        let kinds =
+            [SESSIONS, OFFENDERS, ROWS, CHECKPOINTS, HEAD, PREIMAGES, BASE, ELECTIONS, HANDOVERS];
+        let rows = kinds.map(|kind| (&self.rows, kind));
+        for (keyspace, kind) in rows.into_iter().chain([(&self.blocks, BLOCKS)]) {
+            let mut batch = Batch::new();
+            for (at, item) in keyspace.prefix(&row(&self.group, kind, &[])).enumerate() {
+                batch.remove(keyspace, item?.0.to_vec());
+                if at % WIPE_BATCH == WIPE_BATCH - 1 {
+                    store.commit(std::mem::take(&mut batch), Durability::Buffered).wait()?;
+                }
+            }
+            store.commit(batch, Durability::Buffered).wait()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the latest block that is or is about to be on disk, and its certificate.
+    pub(crate) fn newest(&self) -> (Tip, Option<Certificate>) {
+        let Some(StoredBlock { view, finalization, block }) = &self.newest else {
+            return (self.base, None);
+        };
+        (tip_of(block.header(), *view, *block.hash()), finalization.clone())
+    }
+
+    /// Returns the state root stored with the latest block.
+    pub(crate) const fn root(&self) -> &StateRoot {
+        &self.root
+    }
+
+    /// Returns the finality proof of the latest block, or `None` before the first.
+    pub(crate) fn newest_finality(&self) -> Option<Finality> {
+        let StoredBlock { finalization, block, .. } = self.newest.as_ref()?;
+        Some(Finality { headers: vec![*block.header()], finalization: finalization.clone()? })
+    }
+
+    /// Appends a finalized block.
+    pub(crate) fn push(&mut self, block: Arc<Block>, finalization: Option<Certificate>) {
+        let view = finalization.as_ref().map_or(0, |it| it.vote().view);
+        self.unapplied.push(StoredBlock { view, finalization, block });
+    }
+
+    /// Whether the last unapplied block has its certificate.
+    pub(crate) fn is_certified(&self) -> bool {
+        self.unapplied.last().is_some_and(|last| last.finalization.is_some())
+    }
+
+    /// Takes the blocks finalized since the last call.
+    pub(crate) fn take(&mut self) -> Vec<StoredBlock> {
+        if let Some(last) = self.unapplied.last() {
+            self.newest = Some(last.clone());
+        }
+        std::mem::take(&mut self.unapplied)
+    }
+
+    /// Adds a block and its resulting state root to `batch`.
+    pub(crate) fn write(&mut self, stored: &StoredBlock, root: StateRoot, batch: &mut Batch) {
+        let mut writer = Writer::with_capacity(512 + stored.block.len());
+        let certificate = stored.finalization.as_ref().map(Certificate::encode);
+        writer.u64(stored.view);
+        root.write(&mut writer);
+        writer.bytes16(&certificate.unwrap_or_default());
+        stored.block.write(&mut writer);
+        let key = row(&self.group, BLOCKS, &stored.height().to_be_bytes());
+        batch.put(&self.blocks, key, &writer.finish());
+        self.unwritten.push_back((stored.clone(), root));
+        self.root = root;
+    }
+
+    /// Records that all blocks up to `height` are on disk.
+    pub(crate) fn on_written(&mut self, height: u64) {
+        while self.unwritten.front().is_some_and(|(stored, _)| stored.height() <= height) {
+            self.unwritten.pop_front();
+        }
+    }
+
+    fn above(
+        &self,
+        after: u64,
+    ) -> impl Iterator<Item = Result<(StoredBlock, StateRoot), OpenError>> + '_ {
+        // Pruned blocks may remain on disk briefly.
+        let after = after.max(self.base.height);
+        let key = |height: u64| row(&self.group, BLOCKS, &height.to_be_bytes());
+        let from = key(after.saturating_add(1));
+        let to = match self.unwritten.front() {
+            Some((first, _)) => key(first.height()),
+            None => row(&self.group, BLOCKS + 1, &[]),
+        };
+        let written = self.blocks.range(from..to).map(|item| self.decode(&item?.1));
+        let rest = self.unwritten.iter().filter(move |(stored, _)| stored.height() > after);
+        written.chain(rest.map(|item| Ok(item.clone())))
+    }
+
+    /// Reads up to `most` blocks above a height.
+    pub(crate) fn read(&self, after: u64, most: usize) -> Result<Vec<Arc<Block>>, OpenError> {
+        self.above(after).take(most).map(|item| Ok(item?.0.block)).collect()
+    }
+
+    /// Returns the state root after a block.
+    pub(crate) fn root_at(&self, height: u64) -> Result<Option<StateRoot>, ReadError> {
+        let key = row(&self.group, BLOCKS, &height.to_be_bytes());
+        let value = self.blocks.get(&key)?;
+        Ok(value.and_then(|value| self.decode(&value).ok()).map(|(_, root)| root))
+    }
+
+    /// Returns a proof that an item is final, or `None` if there is no such item.
+    pub(crate) fn prove(&self, height: u64, index: u32) -> Result<Option<Proof>, OpenError> {
+        let Some(first) = self.above(height.saturating_sub(1)).next().transpose()? else {
+            return Ok(None);
+        };
+        let block = first.0.block;
+        let at = usize::try_from(index).unwrap_or(usize::MAX);
+        let item = block.items().nth(at).map(<[u8]>::to_vec);
+        let (Some(inclusion), Some(item)) = (block.inclusion(index), item) else {
+            return Ok(None);
+        };
+        let finality = self.finality(height)?;
+        Ok(finality.map(|finality| Proof { finality, inclusion, item }))
+    }
+
+    /// Returns the finality proof of the block at `height`, or `None` if it is not stored.
+    pub(crate) fn finality(&self, height: u64) -> Result<Option<Finality>, OpenError> {
+        let mut headers = Vec::new();
+        for item in self.above(height.saturating_sub(1)).take(Finality::MAX_HEADERS) {
+            let (StoredBlock { block, finalization, .. }, _) = item?;
+            if headers.is_empty() && block.header().height != height {
+                return Ok(None);
+            }
+            headers.push(*block.header());
+            if let Some(finalization) = finalization {
+                return Ok(Some(Finality { headers, finalization }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether this member entered an epoch with a validator set other than the one a quorum
+    /// committed to. That happens when an earlier release could not read the election.
+    fn has_missed_an_election(&self) -> Result<bool, OpenError> {
+        let mut all = self.handovers(0)?.into_iter();
+        Ok(all.any(|it| it.header.next != Some(it.next.hash())))
+    }
+
+    /// Returns the handovers from the validator set after block `after` to the current set.
+    pub(crate) fn handovers(&self, after: u64) -> Result<Vec<Handover>, OpenError> {
+        let mut handovers = Vec::new();
+        for item in self.rows.prefix(&row(&self.group, HANDOVERS, &[])).rev() {
+            let (_, value) = item?;
+            let handover = Handover::read(&mut Reader::new(&value));
+            let handover = handover.map_err(|_| OpenError::Row { row: "handover" })?;
+            if handover.header.height <= after {
+                break;
+            }
+            handovers.push(handover);
+        }
+        handovers.reverse();
+        Ok(handovers)
+    }
+
+    /// Returns a run of blocks above a height, within one epoch, that ends with a certificate.
+    pub(crate) fn chunk(&self, after: u64) -> Result<Option<Chunk>, OpenError> {
+        if after < self.base.height {
+            return Ok(None);
+        }
+        let (mut blocks, mut bytes, mut whole) = (Vec::new(), 0, None);
+        for item in self.above(after) {
+            let (stored, _) = item?;
+            bytes += stored.block.len() + 4;
+            if bytes > MAX_MESSAGE / 2 || blocks.len() == MAX_CHUNK {
+                break;
+            }
+            let is_last = stored.block.header().next.is_some();
+            blocks.push(stored.block);
+            if let Some(finalization) = stored.finalization {
+                whole = Some((blocks.len(), finalization));
+                if is_last || blocks.len() >= CHUNK_BLOCKS || bytes >= CHUNK_BYTES {
+                    break;
+                }
+            }
+        }
+        Ok(whole.map(|(len, finalization)| {
+            blocks.truncate(len);
+            Chunk { blocks, finalization }
+        }))
+    }
+}

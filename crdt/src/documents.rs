@@ -1,0 +1,25 @@
+//! Documents: Automerge documents whose changes are entries of a space.
+
+#[cfg(feature = "net")]
+mod actor_slots;
+#[cfg(feature = "net")]
+mod copy;
+#[cfg(feature = "net")]
+mod draft;
+#[cfg(feature = "net")]
+mod handle;
+#[cfg(feature = "net")]
+mod history;
+#[cfg(feature = "net")]
+mod open_document;
+pub mod proto;
+#[cfg(feature = "net")]
+mod task;
+
+#[cfg(feature = "net")]
+pub use self::{
+    copy::CopyError,
+    draft::{Draft, MergeError},
+    handle::{ChangeError, Document, DocumentError, Missed, PatchEvent, Patches},
+    history::Revision,
+};

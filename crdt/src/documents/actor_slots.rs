@@ -1,0 +1,127 @@
+//! Allocation of this node's actor slots in a document.
+//!
+//! Direct edits use one slot and each draft another, because two writers in one slot would assign
+//! the same sequence number to different changes. A draft may reuse a slot if it contains every
+//! change written in that slot.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+#[derive(Debug, Default)]
+struct State {
+    /// The slots leased to drafts.
+    leased: BTreeSet<u8>,
+    /// The lowest slot available to drafts, and the highest slot ever used.
+    first: u8,
+    last: u8,
+}
+
+/// The actor slots of one document task.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ActorSlots(Arc<Mutex<State>>);
+
+/// An actor slot reserved for one draft.
+#[derive(Debug)]
+pub(super) struct Lease {
+    slots: ActorSlots,
+    pub(super) slot: u8,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.slots.state().leased.remove(&self.slot);
+    }
+}
+
+impl ActorSlots {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the slot for direct edits: `slot`, the highest written, unless a draft holds it.
+    pub(super) fn resume(&self, slot: u8) -> u8 {
+        let mut state = self.state();
+        state.last = state.last.max(slot);
+        if state.leased.contains(&slot) { state.fresh().unwrap_or(slot) } else { slot }
+    }
+
+    /// Returns the highest slot ever used.
+    pub(super) fn last(&self) -> u8 {
+        self.state().last
+    }
+
+    /// Allocates a new slot for direct edits, or the last one if all are used. Called when the set
+    /// of effective entries changes, which leaves the contents of older slots uncertain.
+    pub(super) fn renew(&self) -> u8 {
+        let mut state = self.state();
+        let fresh = state.fresh().unwrap_or(u8::MAX);
+        state.first = fresh;
+        fresh
+    }
+
+    /// Leases a slot other than `edits` that satisfies `fits`, or `None` if there is none left.
+    pub(super) fn lease(&self, edits: u8, fits: impl Fn(u8) -> bool) -> Option<Lease> {
+        let mut state = self.state();
+        state.last = state.last.max(edits);
+        let is_free = |state: &State, slot: u8| slot != edits && !state.leased.contains(&slot);
+        let mut known = state.first..=state.last;
+        let mut slot = known.find(|slot| is_free(&state, *slot) && fits(*slot));
+        while slot.is_none() {
+            slot = Some(state.fresh()?).filter(|slot| fits(*slot));
+        }
+        let slot = slot?;
+        state.leased.insert(slot);
+        Some(Lease { slots: self.clone(), slot })
+    }
+}
+
+impl State {
+    /// Allocates a slot above all used ones.
+    fn fresh(&mut self) -> Option<u8> {
+        self.last = self.last.checked_add(1)?;
+        Some(self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_slot_is_written_in_twice_at_once() {
+        let slots = ActorSlots::default();
+        assert_eq!(slots.resume(1), 1);
+        let (one, other) = (slots.lease(1, |_| true).unwrap(), slots.lease(1, |_| true).unwrap());
+        assert_eq!((one.slot, other.slot), (0, 2));
+        assert_eq!(slots.lease(1, |slot| slot > 3).unwrap().slot, 4, "the others don't fit");
+        drop(one);
+        let again = slots.lease(1, |_| true).unwrap();
+        assert_eq!(again.slot, 0);
+        // A reopened document resumes in the highest written slot, unless that is leased.
+        assert_eq!(slots.resume(2), 5);
+        assert_eq!(slots.last(), 5);
+        drop(other);
+        assert_eq!(slots.resume(2), 2);
+    }
+
+    #[test]
+    fn what_is_not_certain_any_more_is_not_gone_on_with() {
+        let slots = ActorSlots::default();
+        drop(slots.lease(0, |_| true).unwrap());
+        assert_eq!(slots.renew(), 2);
+        assert_eq!(slots.lease(2, |_| true).unwrap().slot, 3);
+    }
+
+    #[test]
+    fn there_are_so_many_slots() {
+        let slots = ActorSlots::default();
+        let is_last = |slot| slot == 255;
+        let last = slots.lease(0, is_last).unwrap();
+        assert!(slots.lease(0, is_last).is_none());
+        drop(last);
+        assert_eq!(slots.lease(0, is_last).unwrap().slot, 255);
+        assert_eq!(slots.renew(), 255);
+    }
+}

@@ -1,0 +1,154 @@
+//! Draft handles.
+
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::SystemTime,
+};
+
+use super::{
+    ChangeError, Document, DocumentError,
+    actor_slots::Lease,
+    open_document::OpenDocument,
+    proto::{
+        ChangeHash,
+        content::{Content, ObjId},
+        draft,
+        edit::{Edit, EditError},
+        patch::Patch,
+        view::View,
+    },
+};
+use crate::log::proto::time::Wall;
+
+/// A branch of a document that stays private until it is [merged](Self::merge), for experiments or
+/// for writing unobserved.
+///
+/// **Guarantees.** Merging a draft has the same result as if another author had made its edits on
+/// the base version, concurrently with everything written since. Text typed on either side is kept,
+/// of two values under one key one wins and both are retained, and anything deleted on either side
+/// is deleted. A merge is [undone](Document::undo) as one step.
+///
+/// A draft exists only in memory: unmerged edits are lost when the last handle is dropped.
+///
+/// **Cost.** The memory and time of one copy of the document; from an older version, as much time
+/// as opening it. A node can have 255 drafts of a document open at a time, and per incarnation can
+/// merge as many that are based on older versions.
+///
+/// Cloning is cheap, and all clones share the draft.
+#[derive(Clone)]
+pub struct Draft {
+    document: Document,
+    branch: Arc<Mutex<Branch>>,
+}
+
+pub(super) struct Branch {
+    pub(super) draft: draft::Draft,
+    pub(super) lease: Lease,
+}
+
+/// An error merging a draft. Nothing was merged and the draft is unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MergeError {
+    /// The document can't be opened.
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    /// The draft can't be applied to the document.
+    #[error(transparent)]
+    Draft(#[from] draft::MergeError),
+}
+
+impl Draft {
+    pub(super) fn new(document: Document, branch: Branch) -> Self {
+        Self { document, branch: Arc::new(Mutex::new(branch)) }
+    }
+
+    /// Returns the document that this draft branched from.
+    pub const fn document(&self) -> &Document {
+        &self.document
+    }
+
+    /// Returns the version that this draft is based on.
+    pub fn base(&self) -> Vec<ChangeHash> {
+        self.branch.lock().unwrap_or_else(PoisonError::into_inner).draft.base().to_vec()
+    }
+
+    /// Runs a closure on the draft, on a blocking thread.
+    async fn run<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut draft::Draft) -> T + Send + 'static,
+    ) -> Result<T, DocumentError> {
+        let branch = self.branch.clone();
+        let run = move || action(&mut branch.lock().unwrap_or_else(PoisonError::into_inner).draft);
+        // Fails only if the closure panics or the runtime shuts down. A panicking edit is rolled
+        // back first.
+        tokio::task::spawn_blocking(run).await.map_err(|_| DocumentError::Closed)
+    }
+
+    /// Edits the draft atomically: if the closure fails, nothing changes.
+    ///
+    /// # Errors
+    /// The closure fails.
+    pub async fn change<T: Send + 'static>(
+        &self,
+        edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError> + Send + 'static,
+    ) -> Result<T, ChangeError> {
+        let wall = wall();
+        Ok(self.run(move |draft| draft.edit(wall, edit)).await??)
+    }
+
+    /// Reads the draft.
+    ///
+    /// # Errors
+    /// Automerge panicked.
+    pub async fn view<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&View<'_>) -> T + Send + 'static,
+    ) -> Result<T, DocumentError> {
+        let view = move |draft: &mut draft::Draft| draft.view().map(|view| read(&view));
+        self.run(view).await?.map_err(|_| DocumentError::Broken)
+    }
+
+    /// Returns the draft's entire content.
+    ///
+    /// # Errors
+    /// Automerge panicked.
+    pub async fn content(&self) -> Result<Content, DocumentError> {
+        Ok(self.view(|view| view.content(ObjId::Root)).await??)
+    }
+
+    /// Returns the patches that turn the base version's content into the draft's.
+    ///
+    /// # Errors
+    /// Automerge panicked.
+    pub async fn differences(&self) -> Result<Vec<Patch>, DocumentError> {
+        self.run(draft::Draft::differences).await?.map_err(|_| DocumentError::Broken)
+    }
+
+    /// Merges the draft's edits into the document atomically, as one undo step. Returns whether
+    /// there were any, once they are visible; see [`Document::durable`]. The draft can be edited
+    /// further from its own state and merged again.
+    ///
+    /// # Errors
+    /// The document can't be opened, or the draft's base version is no longer effective.
+    pub async fn merge(&self) -> Result<bool, MergeError> {
+        let branch = self.branch.clone();
+        let merge = move |open_doc: &mut OpenDocument| {
+            open_doc.merge(&mut branch.lock().unwrap_or_else(PoisonError::into_inner))
+        };
+        self.document.run(merge).await?
+    }
+}
+
+impl fmt::Debug for Draft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Draft").field("document", &self.document).finish_non_exhaustive()
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a draft owns its clock")]
+fn wall() -> Wall {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Wall::from_millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,422 @@
+//! Document handles.
+//!
+//! Each document in use is owned by a [document task](task), which handles commands one at a time.
+//! Slow work runs on a blocking thread.
+
+use std::fmt;
+
+use aether_store::ReadError;
+use autosurgeon::{Hydrate, Reconcile};
+use tokio::sync::{broadcast, mpsc, oneshot};
+
+use super::{
+    Draft, Revision, history,
+    open_document::OpenDocument,
+    proto::{
+        ChangeHash,
+        body::Refused,
+        content::{Content, ObjId},
+        edit::{Edit, EditError},
+        patch::Patch,
+        state::Origin,
+        template::Template,
+        typed::{ShapeError, TypedError},
+        view::{View, ViewError},
+    },
+    task::{self, Command, Run},
+};
+use crate::{
+    log::proto::entry::Collection,
+    replication::{EventSource, Space, WriteFailed},
+};
+
+/// A document in a space: nested maps, lists, texts and counters that many users edit concurrently,
+/// online or offline. It is an [Automerge](https://automerge.org) document whose changes are
+/// replicated as signed entries of the space.
+///
+/// **Guarantees.** An edit is visible in this process immediately. Edits within 100 ms are
+/// coalesced into one change, which is persisted and sent to peers soon after, at the latest when
+/// [`durable`](Self::durable) returns. Replicas with the same entries have the same content.
+/// Concurrent writes to the same place are merged: texts character by character, lists keep both
+/// items, and of two values under one key one wins and both are retained ([`View::conflicts`]).
+///
+/// **Cost.** An open document is held in memory with its full history: about 200 bytes per change
+/// and 60 per character ever typed. It is unloaded when the last handle is dropped, or a minute
+/// after its last use. Opening reads its snapshot and all later entries.
+///
+/// Cloning is cheap. All handles to a document in one process share its state.
+#[derive(Clone)]
+pub struct Document {
+    pub(super) space: Space,
+    pub(super) name: String,
+    pub(super) template: Template,
+    pub(super) collection: Collection,
+    commands: mpsc::Sender<Command>,
+    patches: EventSource<DocumentEvent>,
+}
+
+/// An update to a document's content.
+#[derive(Clone, Debug)]
+pub struct PatchEvent {
+    /// The cause of the update.
+    pub origin: Origin,
+    /// The patches to apply to the previous content, in order.
+    pub patches: Vec<Patch>,
+}
+
+/// An error reading a document.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DocumentError {
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Closed,
+    /// The space was closed or deleted on this node.
+    #[error("the space was closed on this node: open it again, or join it")]
+    Left,
+    /// Reading from the store failed.
+    #[error(transparent)]
+    Store(ReadError),
+    /// Automerge panics every time the document is opened.
+    #[error("the document can't be shown: Automerge panics on it; please report it as a bug")]
+    Broken,
+    /// The object doesn't exist or is of a different kind.
+    #[error(transparent)]
+    View(#[from] ViewError),
+    /// The document doesn't match the requested type.
+    #[error(transparent)]
+    Shape(#[from] ShapeError),
+    /// The requested version refers to changes that are missing or not effective.
+    #[error("this node doesn't have that version of the document")]
+    UnknownVersion,
+    /// No actor slot is left for another draft.
+    #[error(
+        "this node has begun as many drafts of the document as it can: copy the document, and go \
+         on with the copy"
+    )]
+    TooManyDrafts,
+}
+
+impl From<TypedError> for DocumentError {
+    fn from(error: TypedError) -> Self {
+        match error {
+            TypedError::Shape(mismatch) => Self::Shape(mismatch),
+            TypedError::View(error) => Self::View(error),
+        }
+    }
+}
+
+impl From<ReadError> for DocumentError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Closed { .. } => Self::Left,
+            error => Self::Store(error),
+        }
+    }
+}
+
+/// An error applying or persisting an edit.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// The edit itself failed and had no effect.
+    #[error(transparent)]
+    Edit(#[from] EditError),
+    /// The document can't be opened.
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    /// The edits couldn't be written and were rolled back.
+    #[error("what was edited is taken back: {0}")]
+    Write(WriteFailed),
+    /// Other replicas would reject the change, so it was rolled back.
+    #[error("what was edited is taken back: others would refuse it")]
+    Refused(#[source] Refused),
+}
+
+impl Space {
+    /// Returns the document with this name, initially empty. It is loaded on first use.
+    pub fn document(&self, name: &str) -> Document {
+        self.document_from(name, &Template::empty())
+    }
+
+    /// Returns the document with this name, initialized from a template such as [`Template::text`].
+    /// All users must pass the same template.
+    pub fn document_from(&self, name: &str, template: &Template) -> Document {
+        Document::new(self.clone(), name, template.clone())
+    }
+}
+
+impl Document {
+    pub(crate) fn new(space: Space, name: &str, template: Template) -> Self {
+        let collection = template.document(name);
+        let (commands, patches) = task::get_or_spawn(&space, collection, template.clone());
+        Self { space, name: name.to_owned(), template, collection, commands, patches }
+    }
+
+    /// Edits the document atomically: if the closure fails, nothing changes. Returns once the edit
+    /// is visible; see [`durable`](Self::durable).
+    ///
+    /// The closure runs on a blocking thread, with exclusive access to the document.
+    ///
+    /// # Errors
+    /// The closure fails, or the document can't be opened.
+    pub async fn change<T: Send + 'static>(
+        &self,
+        edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError> + Send + 'static,
+    ) -> Result<T, ChangeError> {
+        Ok(self.run(move |open_doc| open_doc.edit(edit)).await??)
+    }
+
+    /// Waits until all edits so far are locally durable. Takes one disk sync.
+    ///
+    /// # Errors
+    /// The edits can't be persisted and were rolled back.
+    pub async fn durable(&self) -> Result<(), ChangeError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Command::Durable(reply)).await?;
+        answer.await.map_err(|_| DocumentError::Closed)?
+    }
+
+    /// Edits the document and waits until the edit is durable.
+    ///
+    /// # Errors
+    /// As [`change`](Self::change) and [`durable`](Self::durable).
+    pub async fn commit<T: Send + 'static>(
+        &self,
+        edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError> + Send + 'static,
+    ) -> Result<T, ChangeError> {
+        Ok(self.run_durably(move |open_doc| open_doc.edit(edit)).await??)
+    }
+
+    /// Applies an edit that is too large for one change, in parts. The edit is atomic on peers too,
+    /// which see no part until all have arrived. `part` is called until it returns `true`. Returns
+    /// once all parts are durable.
+    ///
+    /// Costs the memory and time of one copy of the document.
+    ///
+    /// # Errors
+    /// As [`commit`](Self::commit).
+    pub async fn commit_in_parts(
+        &self,
+        part: impl FnMut(&mut Edit<'_>) -> Result<bool, EditError> + Send + 'static,
+    ) -> Result<(), ChangeError> {
+        Ok(self.run_durably(move |open_doc| open_doc.edit_in_parts(part)).await??)
+    }
+
+    /// Reads the current state of the document.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn view<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&View<'_>) -> T + Send + 'static,
+    ) -> Result<T, DocumentError> {
+        self.run(move |open_doc| open_doc.view(read)).await?
+    }
+
+    /// Reads the document at a past version. Each object that is read is traversed.
+    ///
+    /// # Errors
+    /// The document can't be opened, or doesn't have that version.
+    pub async fn view_at<T: Send + 'static>(
+        &self,
+        version: Vec<ChangeHash>,
+        read: impl FnOnce(&View<'_>) -> T + Send + 'static,
+    ) -> Result<T, DocumentError> {
+        self.run(move |open_doc| open_doc.view_at(&version, read)).await?
+    }
+
+    /// Returns the document's entire content.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn content(&self) -> Result<Content, DocumentError> {
+        Ok(self.view(|view| view.content(ObjId::Root)).await??)
+    }
+
+    /// Reads the entire document as an application type. See [`typed`].
+    ///
+    /// # Errors
+    /// The document can't be opened, or doesn't match the type.
+    ///
+    /// [`typed`]: crate::proto::document::typed
+    pub async fn read<T: Hydrate + Send + 'static>(&self) -> Result<T, DocumentError> {
+        Ok(self.view(|view| view.hydrate()).await??)
+    }
+
+    /// Edits the document as an application type. Only the closure's modifications are written, and
+    /// they merge with concurrent writes as described in [`typed`]. Atomic, like
+    /// [`change`](Self::change).
+    ///
+    /// # Errors
+    /// The closure fails, the document doesn't match the type, or as [`change`](Self::change).
+    ///
+    /// [`typed`]: crate::proto::document::typed
+    pub async fn update<T, R>(
+        &self,
+        update: impl FnOnce(&mut T) -> Result<R, EditError> + Send + 'static,
+    ) -> Result<R, ChangeError>
+    where
+        T: Hydrate + Reconcile,
+        R: Send + 'static,
+    {
+        self.change(move |edit| {
+            let mut value: T = edit.hydrate()?;
+            let result = update(&mut value)?;
+            edit.reconcile(&value)?;
+            Ok(result)
+        })
+        .await
+    }
+
+    /// Returns the document's version: its heads, the changes that no other depends on. Equal
+    /// versions imply equal documents. Pending edits are committed first.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn version(&self) -> Result<Vec<ChangeHash>, DocumentError> {
+        self.run(|open_doc| open_doc.version()).await?
+    }
+
+    /// Returns the weight of the document and its history: about one per character typed or
+    /// deleted. Edits beyond [`DEFAULT_LIMIT`] are rejected; a [copy](Self::copy_to) starts without
+    /// history.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    ///
+    /// [`DEFAULT_LIMIT`]: crate::proto::document::weight::DEFAULT_LIMIT
+    pub async fn weight(&self) -> Result<u64, DocumentError> {
+        self.run(|open_doc| open_doc.weight()).await?
+    }
+
+    /// Creates a branch from the current or a given version, private until it is merged.
+    ///
+    /// # Errors
+    /// The document can't be opened, doesn't have that version, or has too many drafts.
+    pub async fn draft(&self, at: Option<Vec<ChangeHash>>) -> Result<Draft, DocumentError> {
+        let branch = self.run(move |open_doc| open_doc.draft(at.as_deref())).await??;
+        Ok(Draft::new(self.clone(), branch))
+    }
+
+    /// Undoes this process's latest edit that isn't undone yet, and returns whether there was one.
+    /// Edits to one object within half a second of each other are undone together. Other authors'
+    /// edits are preserved. Edits made before the document was last opened can't be undone.
+    ///
+    /// # Errors
+    /// As [`change`](Self::change).
+    pub async fn undo(&self) -> Result<bool, ChangeError> {
+        Ok(self.run(OpenDocument::undo).await??)
+    }
+
+    /// Ends the current undo group, so later edits are undone separately even without a pause.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn undo_barrier(&self) -> Result<(), DocumentError> {
+        self.run(OpenDocument::undo_barrier).await
+    }
+
+    /// Reverts the last undo, unless there was an edit since. Returns whether there was one.
+    ///
+    /// # Errors
+    /// As [`change`](Self::change).
+    pub async fn redo(&self) -> Result<bool, ChangeError> {
+        Ok(self.run(OpenDocument::redo).await??)
+    }
+
+    /// Reads all stored changes of the document, in the order this node accepted them.
+    ///
+    /// # Errors
+    /// The changes can't be read.
+    pub async fn history(&self) -> Result<Vec<Revision>, DocumentError> {
+        let (space, document) = (self.space.clone(), self.collection);
+        let read = move || history::read(&space, &document);
+        Ok(tokio::task::spawn_blocking(read).await.map_err(|_| DocumentError::Closed)??)
+    }
+
+    /// Subscribes to future updates. The document stays open while it has subscribers.
+    ///
+    /// # Errors
+    /// The document can't be opened.
+    pub async fn patches(&self) -> Result<Patches, DocumentError> {
+        let events = self.patches.subscribe();
+        self.run(|_| ()).await?;
+        Ok(Patches { events })
+    }
+
+    async fn send(&self, command: Command) -> Result<(), DocumentError> {
+        self.commands.send(command).await.map_err(|_| DocumentError::Closed)
+    }
+
+    /// Runs a closure on the document, opening it first if necessary.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut OpenDocument) -> T + Send + 'static,
+    ) -> Result<T, DocumentError> {
+        self.request(action, Command::Run).await
+    }
+
+    /// Runs an edit and waits until it is durable.
+    pub(super) async fn run_durably<T: Send + 'static, E: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut OpenDocument) -> Result<T, E> + Send + 'static,
+    ) -> Result<Result<T, E>, ChangeError> {
+        let (reply, answer) = oneshot::channel();
+        let done = self.request(action, |run| Command::Commit(run, reply)).await?;
+        if done.is_ok() {
+            answer.await.map_err(|_| DocumentError::Closed)??;
+        }
+        Ok(done)
+    }
+
+    async fn request<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut OpenDocument) -> T + Send + 'static,
+        command: impl FnOnce(Run) -> Command,
+    ) -> Result<T, DocumentError> {
+        let (reply, answer) = oneshot::channel();
+        let run = move |open_doc: Result<&mut OpenDocument, DocumentError>| {
+            // The caller may have stopped waiting.
+            let _ = reply.send(open_doc.map(action));
+        };
+        self.send(command(Box::new(run))).await?;
+        // The reply is only dropped if the closure panics.
+        answer.await.map_err(|_| DocumentError::Closed)?
+    }
+}
+
+impl fmt::Debug for Document {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Document").field("space", &self.space).finish_non_exhaustive()
+    }
+}
+
+/// An item broadcast to patch subscribers.
+pub(super) type DocumentEvent = Result<PatchEvent, Missed>;
+
+/// A subscription to a document's updates. See [`Document::patches`].
+#[derive(Debug)]
+pub struct Patches {
+    events: broadcast::Receiver<DocumentEvent>,
+}
+
+/// The subscriber missed patches, or the document was reopened. Read the document again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("some patches were missed; read the document again")]
+pub struct Missed;
+
+impl Patches {
+    /// Returns the next event, or `None` once all document handles are dropped. Cancel safe.
+    ///
+    /// # Errors
+    /// Events were missed: more than 1,024 were queued, or edits couldn't be written and were
+    /// rolled back.
+    pub async fn next(&mut self) -> Option<Result<PatchEvent, Missed>> {
+        match self.events.recv().await {
+            Ok(event) => Some(event),
+            Err(broadcast::error::RecvError::Lagged(_)) => Some(Err(Missed)),
+            Err(broadcast::error::RecvError::Closed) => None,
+        }
+    }
+}

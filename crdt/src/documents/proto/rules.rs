@@ -1,0 +1,327 @@
+//! Rules B: validation of a change against its causal past.
+//!
+//! A change that satisfies rules A can still reference something that doesn't exist or that it may
+//! not modify. Applying it would crash Automerge, or yield a document that can be saved but not
+//! loaded. A change that violates a rule B is **void**, as is every change that depends on it. It
+//! is stored and replicated, since its entry is valid, but never applied.
+//!
+//! *Invariant*: `judge` is a function of the change and its closure, independent of the rest of the
+//! index and of arrival order. An accepted change can be applied, saved, loaded, and read back byte
+//! for byte.
+//!
+//! | rule | requirement |
+//! |---|---|
+//! | B1 | each dependency is an effective change of the document, in the past of the entry |
+//! | B2 | `seq` is one more than the number of its actor's changes; the actor's last change, if any, is a dependency |
+//! | B3 | `start_op` is one more than the highest operation number in the past |
+//! | B4 | an object is the root, or created in the past or earlier in the change; its kind allows the operation (below); objects nest at most 64 deep |
+//! | B5 | an element was inserted in the past or earlier in the change, in the same object; either end of a mark is only referenced to insert after it |
+//! | B6 | a predecessor is the row of a set or make, in the past or earlier in the change, in the same object and at the same key or element |
+//! | B7 | only counters are incremented |
+//! | B8 | a mark's end is inserted after its own begin, or after an element that follows the one where the mark begins |
+//! | B9 | the limits of [`weight`](super::weight): W ≤ the space's limit; at most 4,096 actors in the closure; at most 16 + seq / 32 changes per actor whose hash starts with a zero byte |
+//!
+//! The operations allowed on each kind of object (B4):
+//!
+//! | object | keys | operations |
+//! |---|---|---|
+//! | map | strings | set, make, delete, increment |
+//! | list | elements | insert and set, insert and make, set, make, delete, increment |
+//! | text | elements | insert a non-empty string, insert a map (a block), delete, mark |
+//!
+//! B6 doesn't require *all* visible rows at a key, since Automerge itself lists only some: in a
+//! conflict, a delete may remove just the losers. Nor does it require a row to still be visible,
+//! which concurrent writers can't know.
+//!
+//! *Cost* of validation: computing the past, O(log) per id in each operation (see [`Index`]), and
+//! O(log²) per mark. Memory: 32 bytes per row that doesn't extend a span, 16 more in texts, and the
+//! new keys.
+
+use super::{
+    Action, Change, ChangeHash, Key, Kind, ObjectId, OpId, Row, Rule, Value,
+    index::{
+        Accepted, Index, Past, View,
+        rows::{Id, Object, Place, RowKind, Span, Staged},
+    },
+    order,
+    weight::{MAX_LANES, fragment_quota, is_fragment, weight},
+};
+
+/// Maximum nesting depth of objects (B4). Readers recurse, so this bounds their stack usage.
+pub const MAX_DEPTH: u32 = 64;
+
+/// The reason why a change is void. [`VoidReason::rule`] gives the violated rule. Operations are
+/// indexed from zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum VoidReason {
+    /// A dependency isn't an effective change of this document, or isn't in the entry's past.
+    #[error("the dependency {0:?} is not in its past")]
+    Dep(ChangeHash),
+    /// The sequence number isn't the actor's next.
+    #[error("it is not the next change of its actor slot")]
+    Seq,
+    /// The actor's last change isn't a dependency.
+    #[error("it does not depend on the change before it")]
+    Previous,
+    /// The operation numbers don't continue from those of the past.
+    #[error("its operations are numbered from {0}, not from {1}")]
+    Start(u32, u32),
+    /// An object doesn't exist.
+    #[error("operation {0} is in no object")]
+    Object(usize),
+    /// An operation isn't allowed on this kind of object.
+    #[error("operation {0} does not go with its object's kind")]
+    Kind(usize),
+    /// An object is nested too deeply.
+    #[error("operation {0} makes an object too deep")]
+    Depth(usize),
+    /// An element doesn't exist, is in another object, or belongs to a mark.
+    #[error("operation {0} names no element of its object")]
+    Element(usize),
+    /// A predecessor doesn't exist, or is at another location.
+    #[error("operation {0} has a predecessor that is not at its place")]
+    Pred(usize),
+    /// An increment targets a value that isn't a counter.
+    #[error("operation {0} adds to what is no counter")]
+    NoCounter(usize),
+    /// A mark ends before it starts.
+    #[error("operation {0} ends a mark before its begin")]
+    Mark(usize),
+    /// The document would have this weight, which exceeds the limit.
+    #[error("the document would weigh {0}")]
+    Weight(u64),
+    /// The closure has this many actors, which exceeds the limit.
+    #[error("it builds on {0} actor slots")]
+    Lanes(usize),
+    /// Too many of the actor's changes have a hash that starts with a zero byte.
+    #[error("its hash begins with zero, as too many of its actor slot do")]
+    Fragments,
+}
+
+impl VoidReason {
+    /// Returns the violated rule.
+    pub const fn rule(&self) -> Rule {
+        match self {
+            Self::Dep(_) => Rule::B1,
+            Self::Seq | Self::Previous => Rule::B2,
+            Self::Start(..) => Rule::B3,
+            Self::Object(_) | Self::Kind(_) | Self::Depth(_) => Rule::B4,
+            Self::Element(_) => Rule::B5,
+            Self::Pred(_) => Rule::B6,
+            Self::NoCounter(_) => Rule::B7,
+            Self::Mark(_) => Rule::B8,
+            Self::Weight(_) | Self::Lanes(_) | Self::Fragments => Rule::B9,
+        }
+    }
+}
+
+impl Index {
+    /// Validates a change against rules B of the [module](self). `limit` is the space's maximum
+    /// document weight.
+    ///
+    /// The index must hold all non-void changes that this one depends on. `covers` returns whether
+    /// a change is in the causal past of the entry that carries this one, and is called for each
+    /// dependency in the index. Without it, a change could depend on one that its entry doesn't
+    /// cite, and be void only on replicas where that one arrives later.
+    pub fn judge(
+        &self,
+        change: &Change<'_>,
+        limit: u64,
+        covers: impl Fn(&ChangeHash) -> bool,
+    ) -> Result<Accepted, VoidReason> {
+        let past = self.past(&change.deps).map_err(VoidReason::Dep)?;
+        if let Some(dep) = change.deps.iter().find(|dep| !covers(dep)) {
+            return Err(VoidReason::Dep(*dep));
+        }
+        let log = self.log_of(&change.actor()).unwrap_or(self.next_log());
+        let seq = self.check_seq(change, &past, log)?;
+        let start_op = self.last_op(&past) + 1;
+        if change.start_op != start_op {
+            return Err(VoidReason::Start(change.start_op, start_op));
+        }
+        let (total, weight) = self.check_weight(change, &past, log, seq, limit)?;
+        let actor = change.actor();
+        let staged = Staged::default();
+        let view = View { index: self, past: &past, log, actor, start_op, staged };
+        let logs = change.actors.iter().map(|actor| self.log_of(actor));
+        // The author comes first, and may have no log yet.
+        let logs = std::iter::once(Some(log)).chain(logs.skip(1)).collect();
+        let mut validator = Validator { change, logs, view, begin: None };
+        for (place, row) in change.rows.iter().enumerate() {
+            validator.row(place, row)?;
+        }
+        let staged = validator.view.staged;
+        let last_op = start_op + (change.rows.len() as u32 - 1);
+        let (hash, deps, validated_at) = (change.hash, change.deps.clone(), self.len());
+        Ok(Accepted { validated_at, hash, actor, log, deps, past, last_op, total, weight, staged })
+    }
+
+    /// Checks B2. Returns the change's sequence number.
+    fn check_seq(&self, change: &Change<'_>, past: &Past, log: u32) -> Result<u32, VoidReason> {
+        let (before, _) = self.counts(log);
+        if change.seq != u64::from(before) + 1 {
+            return Err(VoidReason::Seq);
+        }
+        let last = self.last(log);
+        if last.is_some_and(|last| change.deps.binary_search(&last).is_err()) {
+            return Err(VoidReason::Previous);
+        }
+        debug_assert_eq!(past.of(log), before, "an actor is in the past of its last change");
+        Ok(before + 1)
+    }
+
+    /// Checks B9. Returns W and w.
+    fn check_weight(
+        &self,
+        change: &Change<'_>,
+        past: &Past,
+        log: u32,
+        seq: u32,
+        limit: u64,
+    ) -> Result<(u64, u64), VoidReason> {
+        let logs = past.actor_count() + usize::from(seq == 1);
+        if logs > MAX_LANES {
+            return Err(VoidReason::Lanes(logs));
+        }
+        let (_, fragments) = self.counts(log);
+        if is_fragment(&change.hash) && fragments >= fragment_quota(seq) {
+            return Err(VoidReason::Fragments);
+        }
+        let own = weight(change, logs);
+        let total = self.weight_of(past) + own;
+        if total > limit { Err(VoidReason::Weight(total)) } else { Ok((total, own)) }
+    }
+}
+
+/// Validates the operations of a change one at a time.
+struct Validator<'a> {
+    change: &'a Change<'a>,
+    /// The log index of each actor that the change references.
+    logs: Vec<Option<u32>>,
+    view: View<'a>,
+    /// The begin of the open mark: its id, and the element it was inserted after.
+    begin: Option<(Id, Id)>,
+}
+
+impl Validator<'_> {
+    fn id(&self, id: OpId) -> Option<Id> {
+        let log = self.logs.get(id.actor as usize).copied().flatten()?;
+        Some(Id { log, counter: id.counter })
+    }
+
+    /// Checks B4 to B8 for one operation, and stages its row for the following ones.
+    fn row(&mut self, at: usize, row: &Row<'_>) -> Result<(), VoidReason> {
+        let (object, Object { kind, depth }) = self.object(at, row)?;
+        if !is_allowed(row, kind) {
+            return Err(VoidReason::Kind(at));
+        }
+        let place = self.place(at, row, object)?;
+        self.preds(at, row, object, place)?;
+        let own = Id { log: self.view.log, counter: self.view.start_op + at as u32 };
+        self.mark(at, row, own, place)?;
+        let row_kind = match row.action {
+            Action::Delete | Action::Increment(_) => return Ok(()),
+            Action::Set(Value::Counter(_)) => RowKind::Counter,
+            Action::Set(_) => RowKind::Value,
+            Action::Make(_) => RowKind::Object,
+            Action::MarkBegin { .. } | Action::MarkEnd { .. } => RowKind::Mark,
+        };
+        if let Action::Make(kind) = row.action {
+            if depth >= MAX_DEPTH {
+                return Err(VoidReason::Depth(at));
+            }
+            self.view.staged.objects.insert(own, Object { kind, depth: depth + 1 });
+        }
+        let link = match place {
+            Place::After(element) if kind == Kind::Text => {
+                Some(order::attach(&self.view, element).ok_or(VoidReason::Element(at))?)
+            }
+            _ => None,
+        };
+        self.view.stage(Span { start: own.counter, len: 1, object, place, row_kind }, link);
+        Ok(())
+    }
+
+    /// Checks that the object exists (part of B4).
+    fn object(&self, at: usize, row: &Row<'_>) -> Result<(Id, Object), VoidReason> {
+        let ObjectId::Made(made) = row.object else {
+            return Ok((Id::NONE, Object { kind: Kind::Map, depth: 0 }));
+        };
+        let id = self.id(made).ok_or(VoidReason::Object(at))?;
+        let object = self.view.object(id).ok_or(VoidReason::Object(at))?;
+        Ok((id, object))
+    }
+
+    /// Checks B5 and returns the row's location.
+    fn place(&mut self, at: usize, row: &Row<'_>, object: Id) -> Result<Place, VoidReason> {
+        let element = match row.key {
+            Key::Map(key) => return Ok(Place::Key(self.view.key(key))),
+            Key::Head => return Ok(Place::After(Id::NONE)),
+            Key::Element(element) => self.id(element).ok_or(VoidReason::Element(at))?,
+        };
+        let span = self.view.find(element).ok_or(VoidReason::Element(at))?;
+        let inserted = matches!(span.place, Place::After(_)) && span.object == object;
+        if !inserted || (span.row_kind == RowKind::Mark && !row.insert) {
+            return Err(VoidReason::Element(at));
+        }
+        Ok(if row.insert { Place::After(element) } else { Place::In(element) })
+    }
+
+    /// Checks B6 and B7. The row that inserted an element is that element's first value.
+    fn preds(&self, at: usize, row: &Row<'_>, object: Id, place: Place) -> Result<(), VoidReason> {
+        for pred in self.change.preds(row) {
+            let id = self.id(*pred).ok_or(VoidReason::Pred(at))?;
+            let span = self.view.find(id).ok_or(VoidReason::Pred(at))?;
+            let there = match span.place {
+                Place::After(_) => Place::In(id),
+                other => other,
+            };
+            if span.object != object || there != place {
+                return Err(VoidReason::Pred(at));
+            }
+            if matches!(row.action, Action::Increment(_)) && span.row_kind != RowKind::Counter {
+                return Err(VoidReason::NoCounter(at));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks B8.
+    fn mark(&mut self, at: usize, row: &Row<'_>, own: Id, place: Place) -> Result<(), VoidReason> {
+        let Place::After(after) = place else { return Ok(()) };
+        match row.action {
+            Action::MarkBegin { .. } => self.begin = Some((own, after)),
+            Action::MarkEnd { .. } => {
+                let (begin, from) = self.begin.take().ok_or(VoidReason::Mark(at))?;
+                let later = || order::is_before(&self.view, from, after).unwrap_or(false);
+                if after != begin && !later() {
+                    return Err(VoidReason::Mark(at));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether an operation is allowed on this kind of object (B4). Rules A already ensure that inserts
+/// and marks are keyed by an element, and that the head isn't overwritten.
+fn is_allowed(row: &Row<'_>, kind: Kind) -> bool {
+    let in_map = matches!(row.key, Key::Map(_));
+    match (kind, row.action) {
+        (Kind::Map, Action::MarkBegin { .. } | Action::MarkEnd { .. }) => false,
+        (Kind::Map, _) => in_map,
+        (Kind::List, Action::MarkBegin { .. } | Action::MarkEnd { .. }) => false,
+        (Kind::List, _) => !in_map,
+        (Kind::Text, Action::Set(Value::Str(text))) => row.insert && !text.is_empty(),
+        (Kind::Text, Action::Make(Kind::Map)) => row.insert,
+        (Kind::Text, Action::Delete) => !in_map,
+        (Kind::Text, Action::MarkBegin { .. } | Action::MarkEnd { .. }) => true,
+        (Kind::Text, _) => false,
+    }
+}
+
+// Deprecated name from the first release.
+#[doc(hidden)]
+pub use self::VoidReason as Why;

@@ -1,0 +1,112 @@
+//! Rebuilding a document to remove applied changes.
+
+use std::collections::BTreeSet;
+
+use super::{Document, Origin, Output, waiting::WaitingChange};
+use crate::documents::proto::{
+    ActorId, Change, ChangeHash,
+    body::{Body, Broken, Committed},
+};
+
+impl Document {
+    /// Removes changes whose entries are no longer effective. Their dependents are removed too, and
+    /// wait for them. A change that becomes effective again must be [received](Self::receive)
+    /// again.
+    ///
+    /// If a local change is removed, edits continue as `fresh`, an unused actor, because the old
+    /// actor's next change would have to depend on the removed one. Returns whether the actor
+    /// changed. If any of the changes was applied, costs as much as reapplying all that remain.
+    pub fn set_aside(&mut self, gone: &BTreeSet<ChangeHash>, fresh: ActorId) -> bool {
+        for hash in gone {
+            self.remove_waiting(hash);
+            self.void.remove(hash);
+        }
+        let applied = |body: &Body| gone.iter().any(|hash| body.index().contains(hash));
+        if !self.body.as_ref().is_some_and(applied) {
+            return false;
+        }
+        self.settle();
+        match self.rebuild(gone, fresh) {
+            Some(Ok(fresh)) => fresh,
+            Some(Err(Broken)) => {
+                self.on_broken();
+                false
+            }
+            None => false,
+        }
+    }
+
+    /// Updates the set of effective changes: the others are [set aside](Self::set_aside), and void
+    /// and waiting changes are dropped. All effective changes must be [received](Self::receive)
+    /// again.
+    pub fn recount(
+        &mut self,
+        counts: impl Fn(&ChangeHash, &ActorId) -> bool,
+        fresh: ActorId,
+    ) -> bool {
+        self.settle();
+        for hash in self.waiting.keys().copied().collect::<Vec<_>>() {
+            self.remove_waiting(&hash);
+        }
+        self.void.clear();
+        let Some(body) = self.body.as_mut() else { return false };
+        let Ok(changes) = body.changes() else {
+            self.on_broken();
+            return false;
+        };
+        let gone = changes.iter().filter(|(actor, change)| !counts(&change.hash, actor));
+        self.set_aside(&gone.map(|(_, change)| change.hash).collect(), fresh)
+    }
+
+    fn rebuild(
+        &mut self,
+        gone: &BTreeSet<ChangeHash>,
+        fresh: ActorId,
+    ) -> Option<Result<bool, Broken>> {
+        let body = self.body.as_mut()?;
+        let changes = match body.changes() {
+            Ok(changes) => changes,
+            Err(broken) => return Some(Err(broken)),
+        };
+        let own = body.settings().actor;
+        let (mut aside, mut kept, mut dependents) = (gone.clone(), Vec::new(), Vec::new());
+        let mut is_own = false;
+        for (actor, Committed { hash, bytes }) in changes {
+            let Ok(Change { deps, .. }) = Change::decode(&bytes, &actor) else {
+                return Some(Err(Broken));
+            };
+            let itself = aside.contains(&hash);
+            if !itself && !deps.iter().any(|dep| aside.contains(dep)) {
+                kept.push((actor, bytes));
+                continue;
+            }
+            is_own |= actor == own;
+            aside.insert(hash);
+            if !itself {
+                let uncovered = BTreeSet::new();
+                dependents.push((hash, WaitingChange { actor, bytes, deps, uncovered }));
+            }
+        }
+        if is_own {
+            self.config.settings.actor = fresh;
+        }
+        let mut new = Body::new(self.config.settings);
+        for (actor, bytes) in kept {
+            // The closure is unchanged, so the verdict is too.
+            if new.take(&bytes, &actor, |_| true).is_err() {
+                return Some(Err(Broken));
+            }
+        }
+        let diff = new.apply().and_then(|_| new.differences(body));
+        let patches = match diff {
+            Ok(patches) => patches,
+            Err(broken) => return Some(Err(broken)),
+        };
+        self.body = Some(new);
+        self.outputs.push_back(Output::Patches(Origin::Rebuilt, patches));
+        for (hash, waiting) in dependents {
+            self.defer(hash, waiting);
+        }
+        Some(Ok(is_own))
+    }
+}

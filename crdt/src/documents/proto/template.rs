@@ -1,0 +1,71 @@
+//! Templates: the initial content of documents.
+//!
+//! Two users who both initialize an empty document would each create its lists and texts, and one
+//! object would hide the other under the same key. The initial content is therefore part of a
+//! document's identity: every replica derives the same first change from a template, and no entry
+//! carries that change.
+
+use super::{
+    ActorId, ChangeHash, Kind as Object,
+    body::{Body, CommitError, Settings},
+    content::{ObjId, TextUnit},
+    edit::{Edit, EditError},
+    weight::DEFAULT_LIMIT,
+};
+use crate::log::proto::entry::{Collection, Kind};
+
+/// The actor of every template. It belongs to no author, since authors' actors are hashes.
+pub const ACTOR: ActorId = ActorId([0; 16]);
+
+/// The key of the text in the [text template](Template::text).
+pub const TEXT: &str = "text";
+
+/// The initial content of a document. See the [module](self).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Template {
+    change: Option<(ChangeHash, Vec<u8>)>,
+}
+
+impl Template {
+    /// Returns the template of an empty document.
+    pub const fn empty() -> Self {
+        Self { change: None }
+    }
+
+    /// Returns a template with one text, under the key [`TEXT`].
+    pub fn text() -> Self {
+        let made = Self::new(|edit| edit.put_object(ObjId::Root, TEXT, Object::Text).map(drop));
+        made.expect("a text is a small document")
+    }
+
+    /// Creates a template by editing an empty document. The edit must be the same on every node: a
+    /// different template yields a different document, even under the same name.
+    ///
+    /// # Errors
+    /// The edit fails, or doesn't fit in one change ([`EditError::TooLarge`]).
+    pub fn new(
+        edit: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>,
+    ) -> Result<Self, EditError> {
+        let settings = Settings { actor: ACTOR, unit: TextUnit::default(), limit: DEFAULT_LIMIT };
+        let mut body = Body::new(settings);
+        body.edit(edit)?;
+        match body.commit(0) {
+            Ok(change) => Ok(Self { change: change.map(|change| (change.hash, change.bytes)) }),
+            Err(CommitError::Refused(_)) => Err(EditError::TooLarge),
+            Err(CommitError::Broken(broken)) => Err(broken.into()),
+        }
+    }
+
+    /// Returns the collection of the document with this name and template.
+    pub fn document(&self, name: &str) -> Collection {
+        match &self.change {
+            None => Collection::new(Kind::Document, name),
+            Some((hash, _)) => Collection::new(Kind::Document, &format!("{name}\0{hash:?}")),
+        }
+    }
+
+    /// Returns the document's first change, or `None` for the empty template.
+    pub fn change(&self) -> Option<(&ChangeHash, &[u8])> {
+        self.change.as_ref().map(|(hash, bytes)| (hash, &bytes[..]))
+    }
+}

@@ -1,0 +1,428 @@
+//! Access control: who may write in a space, and which entries are retained and count.
+//!
+//! Access is a function of the genesis and of headers: the access operations retained in their
+//! feeds, and the pinned chains that are held. It doesn't depend on arrival order, clocks, payloads
+//! or senders. [`Access`] holds these facts in memory and answers queries from them.
+//!
+//! # Rules
+//!
+//! 1. **Authority flows down.** The ranks are those of [`Role`]: owner > admin > writer > reader. A
+//!    feed has one fixed rank, given by the [`Authority`] in its first header: an owner's own feed,
+//!    or the role of a grant. Only a higher rank can void something, so there are no cycles of
+//!    mutual revocation to break. If the first headers of a forked feed disagree,
+//!    [`Access::authority_of`] decides.
+//! 2. **Permissions.** An owner's own feed may grant up to admin, remove members, and discard
+//!    payloads. An admin's feed may grant up to writer, and remove members. A writer's feed may do
+//!    none of these. Each branch of a feed is cut before the first operation that its rank doesn't
+//!    allow: [`Access::admit`] refuses that entry, and nothing can follow an entry that isn't
+//!    retained.
+//! 3. **Operations that count.** A0 is the set of all retained operations in owners' own feeds.
+//!    Admin feeds are evaluated against A0. A1 is A0 plus the operations that count in admin feeds,
+//!    and all other feeds are evaluated against A1. An operation has no effect if its feed is void,
+//!    or if it lies above the part of the feed that counts.
+//! 4. **Void.** A feed is retained only if its authority is valid: the author is an owner, or
+//!    everyone may write, or the grant counts, names the author and gives at least the writer role.
+//!    [`Incarnations`] also limits the number of feeds per author and authority.
+//! 5. **Removals.** A removal that counts applies to the member's feeds whose rank is *below that
+//!    of the removal's feed*, except feeds whose grant lists it as overridden. So a removal wins
+//!    over a concurrent grant. A later grant that lists the removal readmits the member with new
+//!    feeds, but restores nothing of the old ones.
+//! 6. **Pins.** A removal lists the tips that it preserves. A feed is void if a removal in force
+//!    lists none of its tips. In any other feed with removals in force, no hash rule applies. The
+//!    *retained* entries are the union of the chains that the removals pin, so that each can be
+//!    shown to later replicas. The *counted* entries are their intersection, the strictest choice.
+//! 7. **Pending.** A removal applies to a feed only once the chains that it pins *in this feed* are
+//!    held. Until then the feed continues, and the removal is [pending](Access::pending) for it. A
+//!    replica that holds the chains retains them, so a removal applied by one honest replica is
+//!    eventually applied by all. A pin of a nonexistent entry never counts anywhere.
+//! 8. **Parts.** A removal with many tips spans consecutive entries, all but the last marked as
+//!    continued. It counts once its last entry is present, under that entry's header hash, with the
+//!    pins of all parts. A truncated removal never counts.
+//!
+//! Rule 7 works per feed, not per removal. Otherwise a removal that pins a chain in a feed whose
+//! grant became invalid, which no replica has to retain, could never count for a new replica. And
+//! if the removed member issued that grant, whether the removal counts could depend on itself.
+//!
+//! Rule 6 voids a feed in which nothing counts, even if another removal pins part of it, so that
+//! validity under an [`Authority`] depends on operations alone. If it depended on held chains,
+//! which may be a branch under another authority, two branches of a Byzantine author could
+//! alternate forever.
+//!
+//! [`Header::fits`] rejects a discard outside owners' own feeds as invalid, on all replicas and
+//! regardless of grants. Rule 2 cuts the feed there too. The effect is the same: neither the entry
+//! nor its descendants are in any tree.
+//!
+//! In one case a removal isn't final. A Byzantine author with several grants forks the *first*
+//! entry of a feed, is removed, and then reveals the branch under the grant that takes precedence.
+//! The pinned chain belongs to the other grant, so the removal is pending again. The author can
+//! write until it is removed once more, which [`Access::removal`] then allows. This happens at most
+//! once per grant.
+//!
+//! [Discards](AccessOp::Discard) don't affect access, and only count against its limits. So the
+//! base of every feed is [`Tip::ROOT`].
+//!
+//! In an open space a removal only bans a key, and its holder can return under another.
+//!
+//! # Usage
+//!
+//! A single owner of the space's state performs these steps, and nothing else modifies feeds. At
+//! startup it reports the stored operations and pinned chains. Then:
+//!
+//! 1. *At admission*, before the signature is verified: [`Access::admit`], with the authority from
+//!    the feed's first header.
+//! 2. *After an entry is placed*: [`Access::insert`] if it has an access operation, and
+//!    [`Access::remove`] for each operation that it evicted.
+//! 3. *For each member that these return*: request the [pending](Access::pending) chains, and
+//!    report stored or staged ones with [`Access::hold`]. Then apply the [`FeedStatus`] of each of
+//!    the member's feeds: `Open` [reopens](super::feed::Feed::open) a pinned feed, `Pinned`
+//!    [pins](super::feed::Feed::pin) the feed to [`Pinned::tips`], and `Void` drops it. Operations
+//!    added or dropped by this are reported as in step 2. This terminates because authority flows
+//!    down: owners' feeds never change, admins' feeds change only through owners', and writers'
+//!    feeds change nothing.
+//! 4. *When an entry of a pinned chain is no longer stored*: [`Access::release`].
+//!
+//! An author creates operations with [`Access::grant`] and [`Access::removal`].
+//!
+//! # Order independence
+//!
+//! For a fixed A, the retained part of a feed is a reduction of a join semilattice
+//! ([`feed`](super::feed), and unions of chains). A0 depends only on the trees of owners' feeds, A1
+//! on A0, and the rest on A1. By induction, replicas with the same trees agree on A0, then on A1,
+//! then on everything. Pending removals only delay this.
+//!
+//! # Example
+//!
+//! ```
+//! use aether_core::SecretKey;
+//! use aether_crdt::proto::access::{Access, FeedStatus};
+//! use aether_crdt::proto::entry::{Authority, Draft, Place};
+//! use aether_crdt::proto::{id::FeedId, space::Genesis, space::Mode, space::Role, time::Wall};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let (owner, member) = (SecretKey::from_bytes([1; 32]), SecretKey::from_bytes([2; 32]).public());
+//! let genesis = Genesis::new(Mode::Granted, [7; 16], "family", [owner.public()])?;
+//! let (mut access, now) = (Access::new(genesis.clone())?, Wall::from_millis(1_800_000_000_000));
+//! let owners = FeedId::begin(owner.public(), now, 0x1234);
+//!
+//! // The owner makes the member a writer.
+//! let mut draft = Draft::new();
+//! draft.access(access.grant(owners, Authority::Genesis, member, Role::Writer)?);
+//! let place = Place::first(genesis.space_id(), owners, Authority::Genesis);
+//! let grant = draft.sign(&owner, place, now)?;
+//! access.admit(grant.header(), Authority::Genesis)?;
+//! assert!(access.insert(grant.header(), Authority::Genesis)?.contains(&member));
+//!
+//! // Under that grant, and only under it, the member's feeds stand.
+//! let feed = FeedId::begin(member, now, 0x5678);
+//! let granted = Authority::Grant(grant.header().id());
+//! assert_eq!(access.role_of(&member), Some(Role::Writer));
+//! assert_eq!(access.standing(feed, granted), FeedStatus::Open);
+//! assert!(matches!(access.standing(feed, Authority::Genesis), FeedStatus::Void(_)));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Header::fits`]: super::entry::Header::fits
+//! [`Tip::ROOT`]: super::feed::Tip::ROOT
+
+mod admission;
+mod authoring;
+mod capacity;
+mod evaluate;
+mod held;
+mod incarnations;
+mod pinned;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::{Hash, PublicKey};
+
+use self::{capacity::reference_count, evaluate::Counted, held::HeldChains};
+use super::{
+    entry::{AccessOp, Authority, Checked, Header},
+    feed::Tip,
+    id::{EntryId, FeedId},
+    space::{Genesis, Mode, Role},
+};
+
+pub use self::{
+    admission::Refusal,
+    authoring::ChangeError,
+    capacity::{Full, MAX_NAMED, MAX_OPERATIONS},
+    evaluate::{FeedStatus, Pending, Void},
+    incarnations::{FeedAdmission, Incarnations, MAX_INCARNATIONS},
+    pinned::{Pinned, RemovalPins},
+};
+
+/// The access control state of a space. See the [module](self).
+///
+/// Memory: about 300 bytes per operation, 48 per pin of a removal, and the operations on each
+/// pinned chain of an admin's feed. Bounded by [`MAX_OPERATIONS`] and [`MAX_NAMED`].
+#[derive(Clone, Debug)]
+pub struct Access {
+    genesis: Genesis,
+    ops: BTreeMap<EntryId, Op>,
+    /// Number of pins, overridden removals and discarded runs in all operations.
+    references: usize,
+    /// The grants and removals that name each member.
+    by_member: BTreeMap<PublicKey, BTreeSet<EntryId>>,
+    /// The pinned chains that are held.
+    held: BTreeMap<FeedId, HeldChains>,
+    /// The counted part of each feed that has operations. It changes only through held chains and
+    /// owners' operations, which count as long as they are retained.
+    counted: BTreeMap<(FeedId, Authority), Counted>,
+}
+
+/// An access operation that is retained in its feed.
+#[derive(Clone, Debug)]
+struct Op {
+    authority: Authority,
+    parent: Option<EntryId>,
+    change: AccessOp,
+    counts: bool,
+}
+
+impl Op {
+    /// Returns the affected member, or `None` for a discard.
+    const fn member(&self) -> Option<PublicKey> {
+        match self.change {
+            AccessOp::Grant { member, .. } | AccessOp::Remove { member, .. } => Some(member),
+            AccessOp::Discard { .. } => None,
+        }
+    }
+}
+
+impl Access {
+    /// Creates a state without operations: owners may write, and in an open space everyone may.
+    ///
+    /// # Errors
+    /// The space's mode isn't supported yet.
+    pub fn new(genesis: Genesis) -> Result<Self, ModeError> {
+        if let Mode::Group(_) = genesis.mode() {
+            return Err(ModeError::Group);
+        }
+        Ok(Self {
+            genesis,
+            ops: BTreeMap::new(),
+            references: 0,
+            by_member: BTreeMap::new(),
+            held: BTreeMap::new(),
+            counted: BTreeMap::new(),
+        })
+    }
+
+    /// The space's genesis.
+    pub const fn genesis(&self) -> &Genesis {
+        &self.genesis
+    }
+
+    /// Returns the number of operations held, at most [`MAX_OPERATIONS`].
+    pub fn len(&self) -> usize {
+        self.ops.len()
+    }
+
+    /// Whether no operation is held.
+    pub fn is_empty(&self) -> bool {
+        self.ops.is_empty()
+    }
+
+    /// Returns each member that is named by an operation and has a role, with its highest role.
+    /// Linear in the number of operations.
+    pub fn members(&self) -> impl Iterator<Item = (PublicKey, Role)> {
+        self.by_member.keys().filter_map(|member| Some((*member, self.role_of(member)?)))
+    }
+
+    /// Adds the header of a retained entry whose feed is written under `authority`. Does nothing if
+    /// it has no access operation or is already held. The header must [fit](Header::fits) the
+    /// space. Parents must come before children; feeds may come in any order.
+    ///
+    /// Returns the members to re-evaluate: only their roles, feeds and pending removals may have
+    /// changed. An owner's operation takes time linear in the named member's operations.
+    ///
+    /// # Errors
+    /// The space has no capacity for the operation, and nothing changed. The entry isn't retained,
+    /// and may be offered again once there is capacity. Until then replicas may differ.
+    pub fn insert(
+        &mut self,
+        header: &Checked<Header>,
+        authority: Authority,
+    ) -> Result<BTreeSet<PublicKey>, Full> {
+        debug_assert_eq!(header.space(), self.genesis.space_id(), "a header that fits");
+        let mut affected = BTreeSet::new();
+        let (id, Some(change)) = (header.id(), header.access()) else { return Ok(affected) };
+        if self.ops.contains_key(&id) {
+            return Ok(affected);
+        }
+        self.check_capacity(id.feed, authority, change)?;
+        let change = change.clone();
+        self.references += reference_count(&change);
+        let op = Op { authority, parent: header.parent(), change, counts: false };
+        if let Some(member) = op.member() {
+            self.by_member.entry(member).or_default().insert(id);
+        }
+        if !self.counted.contains_key(&(id.feed, authority)) {
+            let counted = self.counted_ops(id.feed, authority);
+            self.counted.insert((id.feed, authority), counted);
+        }
+        let counts = self.counts(id, &op);
+        let member = op.member().filter(|_| counts);
+        self.ops.insert(id, Op { counts, ..op });
+        if let Some(member) = member {
+            self.on_op_changed(id.feed, authority, member, &mut affected);
+        }
+        Ok(affected)
+    }
+
+    /// Removes the operation of an entry that is no longer retained. Returns the members to
+    /// re-evaluate, like [`insert`](Self::insert).
+    pub fn remove(&mut self, id: &EntryId) -> BTreeSet<PublicKey> {
+        let mut affected = BTreeSet::new();
+        let Some(op) = self.ops.remove(id) else { return affected };
+        self.references -= reference_count(&op.change);
+        let of_feed = |other: &EntryId| other.feed == id.feed;
+        let mut rest = self.ops.range(first_of(id.feed)..).take_while(|(other, _)| of_feed(other));
+        if !rest.any(|(_, other)| other.authority == op.authority) {
+            self.counted.remove(&(id.feed, op.authority));
+        }
+        let Some(member) = op.member() else { return affected };
+        if let Some(about) = self.by_member.get_mut(&member) {
+            about.remove(id);
+            if about.is_empty() {
+                self.by_member.remove(&member);
+            }
+        }
+        if op.counts {
+            self.on_op_changed(id.feed, op.authority, member, &mut affected);
+        }
+        affected
+    }
+
+    /// Records that the chain to a pinned entry is held, stored or staged, from number 1, and is in
+    /// its feed's tree: none of it was refused. `ops` are the chain's entries with access
+    /// operations, ascending; a writer's feed has none. Returns the members to re-evaluate.
+    ///
+    /// Linear in the feed's operations, for each removal of its author.
+    pub fn hold(
+        &mut self,
+        pin: &EntryId,
+        ops: impl IntoIterator<Item = Tip>,
+    ) -> BTreeSet<PublicKey> {
+        let tip = Tip { number: pin.number, hash: pin.hash };
+        self.held.entry(pin.feed).or_default().insert(tip, ops);
+        self.on_held_changed(pin.feed)
+    }
+
+    /// Returns the tips of the held pinned chains in a member's feeds.
+    pub fn held(&self, member: &PublicKey) -> impl Iterator<Item = EntryId> {
+        let first = FeedId { author: *member, incarnation: 0 };
+        let of_member =
+            self.held.range(first..).take_while(move |(feed, _)| feed.author == *member);
+        of_member.flat_map(|(feed, held)| {
+            held.pins().map(|pin| EntryId { feed: *feed, number: pin.number, hash: pin.hash })
+        })
+    }
+
+    /// Records that a pinned chain is no longer held. Returns the members to re-evaluate.
+    pub fn release(&mut self, pin: &EntryId) -> BTreeSet<PublicKey> {
+        let tip = Tip { number: pin.number, hash: pin.hash };
+        let Some(held) = self.held.get_mut(&pin.feed) else { return BTreeSet::new() };
+        if !held.remove(tip) {
+            return BTreeSet::new();
+        }
+        if held.is_empty() {
+            self.held.remove(&pin.feed);
+        }
+        self.on_held_changed(pin.feed)
+    }
+
+    /// Handles a counted operation on a member being added or removed. An owner's operation may
+    /// change which of the member's own operations count.
+    fn on_op_changed(
+        &mut self,
+        feed: FeedId,
+        authority: Authority,
+        member: PublicKey,
+        affected: &mut BTreeSet<PublicKey>,
+    ) {
+        affected.insert(member);
+        if self.is_owner_feed(feed, authority) {
+            let first = FeedId { author: member, incarnation: 0 };
+            self.reevaluate(first, |feed| feed.author == member, affected);
+        }
+    }
+
+    fn on_held_changed(&mut self, feed: FeedId) -> BTreeSet<PublicKey> {
+        let mut affected = [feed.author].into();
+        self.reevaluate(feed, |other| *other == feed, &mut affected);
+        affected
+    }
+
+    /// Recomputes which operations count in the feeds from `first` on, and who is affected.
+    fn reevaluate(
+        &mut self,
+        first: FeedId,
+        which: impl Fn(&FeedId) -> bool,
+        affected: &mut BTreeSet<PublicKey>,
+    ) {
+        let from = (first, Authority::Genesis);
+        let feeds = self.counted.range(from..).map(|(feed, _)| *feed);
+        let feeds: Vec<_> = feeds.take_while(|(feed, _)| which(feed)).collect();
+        for key in feeds {
+            let counted = self.counted_ops(key.0, key.1);
+            self.counted.insert(key, counted);
+        }
+        let ops = self.ops.range(first_of(first)..).take_while(|(id, _)| which(&id.feed));
+        let turned: Vec<EntryId> =
+            ops.filter(|(id, op)| self.counts(**id, op) != op.counts).map(|(id, _)| *id).collect();
+        for id in turned {
+            let Some(op) = self.ops.get_mut(&id) else { continue };
+            op.counts = !op.counts;
+            affected.extend(op.member());
+        }
+    }
+
+    /// Whether an operation is allowed for its feed's rank and is in the feed's counted part.
+    fn counts(&self, id: EntryId, op: &Op) -> bool {
+        let tip = Tip { number: id.number, hash: id.hash };
+        let counted = self.counted.get(&(id.feed, op.authority));
+        counted.is_some_and(|counted| counted.has(&op.change, tip))
+    }
+
+    fn is_owner_feed(&self, feed: FeedId, authority: Authority) -> bool {
+        authority == Authority::Genesis && self.genesis.is_owner(&feed.author)
+    }
+}
+
+/// Returns the smallest possible entry id in a feed.
+const fn first_of(feed: FeedId) -> EntryId {
+    EntryId { feed, number: 0, hash: Hash::from_bytes([0; Hash::LEN]) }
+}
+
+/// Whether a feed of a rank may hold an operation: rule 2 of the [module](self).
+const fn permits(rank: Role, change: &AccessOp) -> bool {
+    match (rank, change) {
+        (Role::Owner, _) => true,
+        (Role::Admin, AccessOp::Grant { role, .. }) => matches!(role, Role::Reader | Role::Writer),
+        (Role::Admin, AccessOp::Remove { .. }) => true,
+        (Role::Admin | Role::Writer | Role::Reader, _) => false,
+    }
+}
+
+/// An error for a space whose access rules can't be evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ModeError {
+    /// The space's members are those of a group.
+    #[error("spaces whose members are a group's are not offered yet")]
+    Group,
+}
+
+// Deprecated names from the first release.
+#[doc(hidden)]
+pub use self::{FeedAdmission as Began, FeedStatus as Standing};
+#[deprecated = "renamed to `RemovalPins`"]
+#[doc(hidden)]
+pub type Left = RemovalPins;

@@ -1,0 +1,49 @@
+//! The admission check, which filters entries before their signatures are verified.
+
+use super::{Access, FeedStatus, Full, Void, permits};
+use crate::log::proto::{
+    entry::{Authority, Header},
+    space::Role,
+};
+
+/// The reason an entry isn't admitted. This is never the sender's fault: it may hold headers that
+/// are missing here, and the entry may be admitted once they arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The entry's feed is void.
+    #[error("the feed is void")]
+    Void(#[from] Void),
+    /// The entry's access operation exceeds its feed's rank. The feed is cut before it.
+    #[error("a feed of an {rank} may not change access like that")]
+    Beyond {
+        /// The feed's rank.
+        rank: Role,
+    },
+    /// The space has no capacity for the entry's access operation.
+    #[error("no room")]
+    Full(#[from] Full),
+}
+
+impl Access {
+    /// Checks whether access control admits an entry of a feed written under `authority`.
+    /// [`Feed::judge`](crate::proto::feed::Feed::judge) checks its place in the feed, and
+    /// [`Header::fits`] whether it fits the space. An entry judged `Pinned` may still be staged if
+    /// it leads to a [pending](Self::pending) pin. The signature need not be verified yet.
+    ///
+    /// Costs the same as [`standing`](Self::standing).
+    pub fn admit(&self, header: &Header, authority: Authority) -> Result<(), Refusal> {
+        let rank = self.rank(header.feed(), authority)?;
+        if let FeedStatus::Void(void) = self.standing(header.feed(), authority) {
+            return Err(void.into());
+        }
+        let Some(change) = header.access() else { return Ok(()) };
+        if !permits(rank, change) {
+            return Err(Refusal::Beyond { rank });
+        }
+        if !self.ops.contains_key(&header.id()) {
+            self.check_capacity(header.feed(), authority, change)?;
+        }
+        Ok(())
+    }
+}

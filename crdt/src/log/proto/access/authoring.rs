@@ -1,0 +1,165 @@
+//! Creating access operations from the current state.
+
+use aether_core::PublicKey;
+
+use super::{Access, FeedStatus, Full, Void, capacity::reference_count};
+use crate::log::proto::{
+    entry::{AccessError, AccessOp, Authority, FeedPin, MAX_OVER, MAX_PINS},
+    id::FeedId,
+    space::{Mode, Role},
+};
+
+/// The reason an author can't change a member's access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// The author's feed is void.
+    #[error("the author's feed does not stand")]
+    Void(#[from] Void),
+    /// The author was removed, so new entries in the feed don't count.
+    #[error("the author was removed")]
+    Removed,
+    /// The author is neither owner nor admin in the feed.
+    #[error("a {rank} changes nobody's access")]
+    Rank {
+        /// The feed's rank.
+        rank: Role,
+    },
+    /// The role to grant, or the member to remove, ranks too high for the author.
+    #[error("an {rank} can neither grant the role of {role} nor take it away")]
+    Above {
+        /// The author's rank.
+        rank: Role,
+        /// The requested role, or the member's current role.
+        role: Role,
+    },
+    /// The member is an owner, or would become one. Owners are fixed when the space is founded.
+    #[error("the owners of a space are the same for ever")]
+    Owner,
+    /// The member has the role, or a higher one: to lower it, remove the member first.
+    #[error("the member is a {role} already")]
+    Has {
+        /// The member's current role.
+        role: Role,
+    },
+    /// No valid grant names the member.
+    #[error("no grant names the member")]
+    Unknown,
+    /// The member was removed, and no removal is pending.
+    #[error("the member was removed already")]
+    AlreadyRemoved,
+    /// The member has more removals than one grant can override, and needs a new key.
+    #[error("more removals stand against the member than a grant can override, which are 16")]
+    TooManyRemovals,
+    /// The tips to preserve aren't valid pins.
+    #[error("what the removal leaves standing breaks the rules of pins")]
+    Pins(#[from] AccessError),
+    /// The space has no capacity for more access operations.
+    #[error("no room")]
+    Full(#[from] Full),
+}
+
+impl Access {
+    /// Creates the operation by which the author of an existing or new feed grants a member a role.
+    /// It overrides every removal currently in force against that role.
+    ///
+    /// # Errors
+    /// The operation would have no effect, so none is created.
+    pub fn grant(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+        member: PublicKey,
+        role: Role,
+    ) -> Result<AccessOp, ChangeError> {
+        let rank = self.authoring_rank(feed, authority)?;
+        if self.genesis().is_owner(&member) || role == Role::Owner {
+            return Err(ChangeError::Owner);
+        }
+        if role >= rank {
+            return Err(ChangeError::Above { rank, role });
+        }
+        if let Some(role) = self.role_of(&member).filter(|has| *has >= role) {
+            return Err(ChangeError::Has { role });
+        }
+        let removals = self.removals(member, role).take(MAX_OVER + 1).map(|id| id.hash);
+        let mut over: Vec<_> = removals.collect();
+        if over.len() > MAX_OVER {
+            return Err(ChangeError::TooManyRemovals);
+        }
+        over.sort_unstable();
+        let change = AccessOp::Grant { member, role, over };
+        self.check_capacity(feed, authority, &change)?;
+        Ok(change)
+    }
+
+    /// Creates the operations by which the author of an existing or new feed removes a member.
+    /// `tips` are the member's tips to preserve: those that the author holds, several for a forked
+    /// feed. The operations go into consecutive entries, in order. Entries that don't lead to one
+    /// of the tips are permanently void, including those that the author doesn't hold.
+    ///
+    /// The removal counts for the author immediately if it holds the chains to the tips and
+    /// [reports them](Self::hold).
+    ///
+    /// # Errors
+    /// The operation would have no effect, so none is created. While a removal is pending, the
+    /// member can be removed again, with tips that exist.
+    pub fn removal(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+        member: PublicKey,
+        tips: impl IntoIterator<Item = FeedPin>,
+    ) -> Result<Vec<AccessOp>, ChangeError> {
+        let rank = self.authoring_rank(feed, authority)?;
+        if self.genesis().is_owner(&member) {
+            return Err(ChangeError::Owner);
+        }
+        let is_granted = self.ops_about(member).any(|(_, op)| matches!(op, AccessOp::Grant { .. }));
+        if !is_granted && self.genesis().mode() != Mode::Open {
+            return Err(ChangeError::Unknown);
+        }
+        match self.granted_role(&member) {
+            Some(role) if role >= rank => return Err(ChangeError::Above { rank, role }),
+            Some(_) => {}
+            None => {
+                let stands = self.removals(member, Role::Reader).next().is_none();
+                if !stands && self.pending(&member).is_empty() {
+                    return Err(ChangeError::AlreadyRemoved);
+                }
+            }
+        }
+        let mut pins: Vec<FeedPin> = tips.into_iter().collect();
+        pins.sort_unstable();
+        pins.dedup();
+        let parts = pins.len().div_ceil(MAX_PINS).max(1);
+        let change = |part: usize| {
+            let pins = pins.iter().skip(part * MAX_PINS).take(MAX_PINS).copied().collect();
+            AccessOp::Remove { member, pins, more: part + 1 < parts }
+        };
+        let changes: Vec<AccessOp> = (0..parts).map(change).collect();
+        for change in &changes {
+            change.encode()?;
+        }
+        self.check_capacity_for(
+            feed,
+            authority,
+            changes.len(),
+            changes.iter().map(reference_count).sum(),
+        )?;
+        Ok(changes)
+    }
+
+    /// Returns the rank with which an author may change access in a feed.
+    fn authoring_rank(&self, feed: FeedId, authority: Authority) -> Result<Role, ChangeError> {
+        match self.standing(feed, authority) {
+            FeedStatus::Void(void) => return Err(void.into()),
+            FeedStatus::Pinned(_) => return Err(ChangeError::Removed),
+            FeedStatus::Open => {}
+        }
+        match self.rank(feed, authority)? {
+            rank @ (Role::Owner | Role::Admin) => Ok(rank),
+            rank @ (Role::Writer | Role::Reader) => Err(ChangeError::Rank { rank }),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Limits on the access operations of a space.
+
+use super::Access;
+use crate::log::proto::{
+    entry::{AccessOp, Authority},
+    id::FeedId,
+};
+
+/// Maximum number of access operations in a space.
+pub const MAX_OPERATIONS: usize = 65_536;
+
+/// Maximum total of pins, overridden removals and discarded runs in a space's operations.
+pub const MAX_NAMED: usize = 4 * MAX_OPERATIONS;
+
+/// The fraction (1/n) of either limit that is reserved for owners, so that an admin who fills the
+/// space can still be removed.
+pub(super) const RESERVE: usize = 16;
+
+/// Returns the number of pins, overridden removals or runs in an operation.
+pub(super) const fn reference_count(change: &AccessOp) -> usize {
+    match change {
+        AccessOp::Grant { over, .. } => over.len(),
+        AccessOp::Remove { pins, .. } => pins.len(),
+        AccessOp::Discard { runs, .. } => runs.len(),
+    }
+}
+
+impl Access {
+    /// Checks that the space has capacity for an operation.
+    pub(super) fn check_capacity(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+        change: &AccessOp,
+    ) -> Result<(), Full> {
+        self.check_capacity_for(feed, authority, 1, reference_count(change))
+    }
+
+    /// Checks that an owner's discard operations leave half of the capacity for grants and
+    /// removals.
+    ///
+    /// # Errors
+    /// They would leave less.
+    pub fn may_discard(&self, feed: FeedId, operations: &[AccessOp]) -> Result<(), Full> {
+        let names: usize = operations.iter().map(reference_count).sum();
+        let (ops, half) = (operations.len() + MAX_OPERATIONS / 2, MAX_NAMED / 2);
+        self.check_capacity_for(feed, Authority::Genesis, ops, names.saturating_add(half))
+    }
+
+    /// Checks that there is capacity for `ops` operations with `names` references in total.
+    pub(super) fn check_capacity_for(
+        &self,
+        feed: FeedId,
+        authority: Authority,
+        ops: usize,
+        names: usize,
+    ) -> Result<(), Full> {
+        let of = |most: usize| match self.is_owner_feed(feed, authority) {
+            true => most,
+            false => most - most / RESERVE,
+        };
+        let ops = self.ops.len().saturating_add(ops);
+        let names = self.references.saturating_add(names);
+        if ops > of(MAX_OPERATIONS) || names > of(MAX_NAMED) { Err(Full) } else { Ok(()) }
+    }
+}
+
+/// An error for a space that has reached its limit of 65,536 access operations or 262,144 entries
+/// named by them. A sixteenth of each is reserved for owners. An owner frees capacity by removing
+/// the admin who used it up, and pinning little of that admin's feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the space has no room for one more change of access")]
+pub struct Full;

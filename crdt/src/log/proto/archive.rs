@@ -1,0 +1,213 @@
+//! Archives: a whole space in one file, for a backup, a move or an export.
+//!
+//! State is a pure function of entries, so an archive needs only the genesis, the entries that a
+//! replica retains, and fork evidence. It is treated like input from a peer: the importer verifies
+//! all entries, so the archive need not be trusted.
+//!
+//! # Layout
+//!
+//! Version 1; integers are big endian. The file starts with
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 8 | magic `89 61 65 74 68 65 72 0a`: not text, and altered by tools that treat it as text |
+//! | 1 | version, 1 |
+//! | 2 + n | length of the [genesis](super::space::Genesis), and the genesis |
+//! | 8 | checksum |
+//!
+//! Records follow, with no bytes after the last one:
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 1 | kind: 1 entry, 2 evidence, 3 credential, 4 end |
+//! | 4 | length of the body |
+//! | n | body |
+//! | 8 | checksum |
+//!
+//! | record | body |
+//! |---|---|
+//! | entry | length of its header (2), header, payload unless it was discarded |
+//! | evidence | length of the header with the smaller hash (2), that header, the other |
+//! | credential | the first header of a feed with no retained entries |
+//! | end | number of preceding records (8), BLAKE3 of all bytes before this hash (32) |
+//!
+//! A checksum is the first 8 bytes of BLAKE3 of all preceding bytes of the file. The context of all
+//! these hashes is `aether 2026-11 space archive v1`. So corruption is detected at the affected
+//! record, and truncation by the missing end record.
+//!
+//! # Order
+//!
+//! An entry comes after its parent, the entries that it cites, and the records that excuse a cited
+//! entry's absence, so a sequential importer never has to wait. This is the replica's ingestion
+//! order, with two exceptions. Owners' own feeds come first: they cite nothing and list the
+//! discards. Entries that cite evicted entries come later: after the fork's evidence if a fork
+//! evicted them, or at the end if a removal did, after the credential of a feed with no entries
+//! left. Two replicas with the same entries may write them in different orders.
+//!
+//! A chain that a removal pins beside two other branches of a forked feed can't be imported this
+//! way, and is fetched from peers.
+//!
+//! # Cost
+//!
+//! An [`Encoder`] or [`Decoder`] holds one entry in memory, at most a MiB, and hashes all bytes
+//! once. An [`Export`] also needs about 140 bytes per deferred entry.
+
+mod decoder;
+mod export;
+
+use aether_core::{Domain, Hash, Hasher, wire::Writer};
+
+pub use self::{
+    decoder::{ArchiveError, Decoder, Part},
+    export::Export,
+};
+use super::{
+    entry::{MAX_HEADER, MAX_PAYLOAD},
+    space::Genesis,
+};
+
+const ARCHIVE: Domain = Domain::new("aether 2026-11 space archive v1");
+
+const MAGIC: [u8; 8] = *b"\x89aether\n";
+const VERSION: u8 = 1;
+
+const ENTRY: u8 = 1;
+const EVIDENCE: u8 = 2;
+const CREDENTIAL: u8 = 3;
+const END: u8 = 4;
+
+const CHECKSUM_LEN: usize = 8;
+/// Bytes before the genesis: magic, version, length.
+const PREAMBLE_LEN: usize = MAGIC.len() + 1 + 2;
+/// Bytes before a record's body: kind, length.
+const HEAD_LEN: usize = 1 + 4;
+/// Maximum length of a record's body.
+const MAX_BODY: usize = 2 + MAX_HEADER + MAX_PAYLOAD;
+
+/// A record of an archive, following the genesis.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// An entry.
+    Entry {
+        /// [`Header::encode`](super::entry::Header::encode).
+        header: Vec<u8>,
+        /// Its payload.
+        payload: Vec<u8>,
+    },
+    /// Two headers with the same feed and number, which prove that the author forked.
+    Evidence {
+        /// The header with the smaller hash.
+        first: Vec<u8>,
+        /// The other header.
+        second: Vec<u8>,
+    },
+    /// The authority of a feed that has no retained entries and that the next entry cites.
+    Credential {
+        /// The feed's first header.
+        header: Vec<u8>,
+    },
+}
+
+/// The totals of an archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// Number of entries.
+    pub entries: u64,
+    /// Number of feeds with fork evidence.
+    pub evidence: u64,
+    /// Number of credentials.
+    pub credentials: u64,
+    /// File size in bytes.
+    pub bytes: u64,
+}
+
+impl Contents {
+    const fn records(&self) -> u64 {
+        self.entries.saturating_add(self.evidence).saturating_add(self.credentials)
+    }
+}
+
+/// An archive encoder. Each call returns the next bytes of the file.
+#[derive(Clone, Debug)]
+pub struct Encoder {
+    hasher: Hasher,
+    contents: Contents,
+}
+
+impl Encoder {
+    /// Starts an archive of this space.
+    pub fn begin(genesis: &Genesis) -> (Self, Vec<u8>) {
+        let mut encoder = Self { hasher: ARCHIVE.hasher(), contents: Contents::default() };
+        let mut writer = Writer::with_capacity(PREAMBLE_LEN + Genesis::MAX + CHECKSUM_LEN);
+        writer.array(&MAGIC).u8(VERSION).bytes16(&genesis.encode());
+        let front = encoder.append_checksum(writer.finish());
+        (encoder, front)
+    }
+
+    /// Encodes a record.
+    ///
+    /// # Panics
+    /// A header or payload exceeds its maximum length.
+    pub fn record(&mut self, record: &Record) -> Vec<u8> {
+        let (kind, first, rest) = match record {
+            Record::Entry { header, payload } => {
+                assert!(payload.len() <= MAX_PAYLOAD, "no valid entry's payload is longer");
+                self.contents.entries += 1;
+                (ENTRY, header, payload)
+            }
+            Record::Evidence { first, second } => {
+                assert!(second.len() <= MAX_HEADER, "no valid header is longer");
+                self.contents.evidence += 1;
+                (EVIDENCE, first, second)
+            }
+            Record::Credential { header } => {
+                assert!(header.len() <= MAX_HEADER, "no valid header is longer");
+                self.contents.credentials += 1;
+                let mut writer = start_record(CREDENTIAL, header.len());
+                writer.slice(header);
+                return self.append_checksum(writer.finish());
+            }
+        };
+        assert!(first.len() <= MAX_HEADER, "no valid header is longer");
+        let mut writer = start_record(kind, 2 + first.len() + rest.len());
+        writer.bytes16(first).slice(rest);
+        self.append_checksum(writer.finish())
+    }
+
+    /// Encodes the end record.
+    pub fn end(mut self) -> (Vec<u8>, Contents) {
+        let mut writer = start_record(END, 8 + Hash::LEN);
+        writer.u64(self.contents.records());
+        let mut bytes = writer.finish();
+        let all = self.hasher.clone().update(&bytes).finish();
+        bytes.extend_from_slice(all.as_bytes());
+        let bytes = self.append_checksum(bytes);
+        (bytes, self.contents)
+    }
+
+    /// Returns the totals encoded so far.
+    pub const fn contents(&self) -> Contents {
+        self.contents
+    }
+
+    fn append_checksum(&mut self, mut bytes: Vec<u8>) -> Vec<u8> {
+        let check = checksum(self.hasher.update(&bytes));
+        bytes.extend_from_slice(&check);
+        self.hasher.update(&check);
+        self.contents.bytes += bytes.len() as u64;
+        bytes
+    }
+}
+
+fn start_record(kind: u8, len: usize) -> Writer {
+    let mut writer = Writer::with_capacity(HEAD_LEN + len + CHECKSUM_LEN);
+    writer.u8(kind).u32(u32::try_from(len).expect("a body has few MiB"));
+    writer
+}
+
+fn checksum(hasher: &Hasher) -> [u8; CHECKSUM_LEN] {
+    *hasher.finish().as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests;

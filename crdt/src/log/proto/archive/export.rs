@@ -1,0 +1,285 @@
+//! Export: turning a replica's stored entries into archive records.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::{Contents, Encoder, Record};
+use crate::log::proto::{
+    entry::{Authority, Header},
+    feed::Tip,
+    id::{EntryId, FeedId, Position},
+    map::Feeds as _,
+    rows::{Base, Overlay},
+    space::Genesis,
+    store::{EntryStore, Stored, Walker},
+};
+
+/// Number of entry references read per batch.
+const CHUNK: usize = 256;
+/// Maximum number of passes over deferred entries. Byzantine authors can force many passes, and an
+/// entry emitted too early can still be accepted by a second import.
+const MAX_ROUNDS: usize = 64;
+
+/// An entry's position, local feed number and tip.
+type EntryRef = (Position, u32, Tip);
+
+/// The phase of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Owners' own feeds, which cite nothing and list the discards in other feeds.
+    Owners,
+    /// All other entries, in ingestion order.
+    Order,
+    /// A pass over deferred entries, with the number left to visit and the number emitted.
+    Waiting {
+        left: usize,
+        emitted: usize,
+    },
+    /// Entries whose dependencies aren't stored. They are emitted so that nothing is left out.
+    Rest,
+    Ended,
+}
+
+/// An iterator over the bytes of an archive of a base, which must not be written meanwhile. See the
+/// [order](super) of its records.
+#[derive(Debug)]
+pub struct Export<B: Base> {
+    store: EntryStore<Overlay<B>>,
+    /// `None` once the end record is written.
+    encoder: Option<Encoder>,
+    contents: Contents,
+    stage: Stage,
+    /// The read position, and the entries read but not yet visited.
+    at: Position,
+    queue: VecDeque<EntryRef>,
+    ready: VecDeque<Vec<u8>>,
+    /// Owners' own feeds, by local numbers.
+    owners: BTreeSet<u32>,
+    /// Local numbers of the feeds with an emitted entry, whose evidence was thus emitted too.
+    started: BTreeSet<u32>,
+    waiting: VecDeque<EntryRef>,
+    rounds: usize,
+    /// The ids of the entries in `waiting`.
+    waiting_ids: BTreeSet<EntryId>,
+}
+
+impl<B: Base> Export<B> {
+    /// Starts exporting the space stored in a base. Reads its feed records.
+    ///
+    /// # Errors
+    /// The base can't be read. This applies to every method that reads it.
+    pub fn begin(genesis: &Genesis, base: B) -> Result<Self, B::Error> {
+        let store = EntryStore::open(Overlay::new(base))?;
+        let (encoder, front) = Encoder::begin(genesis);
+        let (queue, owners) = owners(&store, genesis)?;
+        Ok(Self {
+            store,
+            owners,
+            contents: encoder.contents(),
+            encoder: Some(encoder),
+            stage: Stage::Owners,
+            at: Position::ZERO,
+            queue,
+            ready: [front].into(),
+            started: BTreeSet::new(),
+            waiting: VecDeque::new(),
+            rounds: 0,
+            waiting_ids: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the next bytes, at most one entry's, or `None` after the end.
+    pub fn next_bytes(&mut self) -> Result<Option<Vec<u8>>, B::Error> {
+        loop {
+            if let Some(bytes) = self.ready.pop_front() {
+                return Ok(Some(bytes));
+            }
+            if !self.step()? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Returns the totals exported so far.
+    pub fn contents(&self) -> Contents {
+        self.encoder.as_ref().map_or(self.contents, Encoder::contents)
+    }
+
+    /// Returns the last position in ingestion order, and the position visited most recently.
+    pub const fn progress(&self) -> (Position, Position) {
+        (self.store.last(), self.at)
+    }
+
+    /// Visits one entry. Returns whether there is work left.
+    fn step(&mut self) -> Result<bool, B::Error> {
+        match self.stage {
+            Stage::Owners => match self.queue.pop_front() {
+                Some(named) => drop(self.visit(named, false)?),
+                None => self.stage = Stage::Order,
+            },
+            Stage::Order => match self.next_entry()? {
+                Some((_, local, _)) if self.owners.contains(&local) => {}
+                Some(named) => drop(self.visit(named, true)?),
+                None => {
+                    // The last entries may have been evicted.
+                    self.at = self.store.last();
+                    self.start_pass();
+                }
+            },
+            Stage::Waiting { left: 0, emitted: 0 } => self.stage = Stage::Rest,
+            Stage::Waiting { left: 0, .. } => self.start_pass(),
+            Stage::Waiting { left, emitted } => {
+                let Some(named) = self.waiting.pop_front() else { return Ok(true) };
+                let is_given = self.visit(named, true)?;
+                self.stage =
+                    Stage::Waiting { left: left - 1, emitted: emitted + usize::from(is_given) };
+            }
+            Stage::Rest => match self.waiting.pop_front() {
+                Some(named) => drop(self.visit(named, false)?),
+                None => {
+                    let Some(encoder) = self.encoder.take() else { return Ok(false) };
+                    let (end, contents) = encoder.end();
+                    self.contents = contents;
+                    self.ready.push_back(end);
+                    self.stage = Stage::Ended;
+                }
+            },
+            Stage::Ended => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn start_pass(&mut self) {
+        self.rounds += 1;
+        self.stage = match self.waiting.len() {
+            _ if self.rounds > MAX_ROUNDS => Stage::Rest,
+            0 => Stage::Rest,
+            left => Stage::Waiting { left, emitted: 0 },
+        };
+    }
+
+    /// Returns the next entry in ingestion order.
+    fn next_entry(&mut self) -> Result<Option<EntryRef>, B::Error> {
+        if self.queue.is_empty() {
+            let some = self.store.order(self.at).take(CHUNK);
+            let some = some.collect::<Result<VecDeque<_>, _>>()?;
+            self.queue = some;
+        }
+        let named = self.queue.pop_front();
+        if let Some((at, ..)) = named {
+            self.at = at;
+        }
+        Ok(named)
+    }
+
+    /// Emits an entry, unless it must be deferred. Returns whether it was emitted.
+    fn visit(&mut self, named: EntryRef, may_wait: bool) -> Result<bool, B::Error> {
+        let (_, local, tip) = named;
+        let Some(stored) = self.store.stored(&Walker::new(local, tip, 0))? else {
+            return Ok(false);
+        };
+        let header = Header::decode(&stored.header).expect("what was put is read back");
+        if may_wait && self.must_wait(&header, stored.position)? {
+            self.waiting_ids.insert(stored.id);
+            self.waiting.push_back(named);
+            return Ok(false);
+        }
+        self.waiting_ids.remove(&stored.id);
+        self.emit_credentials(&header)?;
+        let Stored { id, header, payload, .. } = stored;
+        self.emit(&Record::Entry { header, payload });
+        if self.started.insert(local)
+            && let Some([first, second]) = self.store.witnesses(&id.feed)?
+        {
+            self.emit(&Record::Evidence { first, second });
+        }
+        Ok(true)
+    }
+
+    fn emit(&mut self, record: &Record) {
+        if let Some(encoder) = &mut self.encoder {
+            self.ready.push_back(encoder.record(record));
+        }
+    }
+
+    /// Emits the credentials of the cited feeds that have no retained entries.
+    fn emit_credentials(&mut self, header: &Header) -> Result<(), B::Error> {
+        let feeds: BTreeSet<FeedId> = header.frontier().iter().map(|cited| cited.feed).collect();
+        for feed in feeds {
+            if self.is_void(&feed)
+                && let Some(header) = self.store.credential(&feed)?
+            {
+                self.emit(&Record::Credential { header });
+            }
+        }
+        Ok(())
+    }
+
+    fn is_void(&self, feed: &FeedId) -> bool {
+        self.store.known(feed).is_none_or(|known| known.feed().tips().is_empty())
+    }
+
+    /// Whether an importer couldn't accept the entry yet.
+    fn must_wait(&self, header: &Header, at: Position) -> Result<bool, B::Error> {
+        let grant = match header.authority() {
+            Some(Authority::Grant(grant)) => Some(grant),
+            _ => None,
+        };
+        if header.parent().iter().chain(&grant).any(|id| self.waiting_ids.contains(id)) {
+            return Ok(true);
+        }
+        for cited in header.frontier() {
+            if self.waiting_ids.contains(cited) {
+                return Ok(true);
+            }
+            let is_before = self.store.position(cited)?.is_some_and(|place| place < at);
+            if !is_before && !self.is_excused(cited) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the records emitted so far excuse a cited entry's absence. If a removal evicted it,
+    /// only the end of the archive is sure to come after the removal.
+    fn is_excused(&self, cited: &EntryId) -> bool {
+        if self.is_void(&cited.feed) {
+            return self.stage != Stage::Order;
+        }
+        let local = self.store.catalog().local(&cited.feed);
+        let is_shown = local.is_some_and(|local| self.started.contains(&local));
+        let evidence = self.store.evidence(&cited.feed);
+        is_shown && evidence.is_some_and(|evidence| evidence.excuses(cited.number))
+    }
+}
+
+/// Returns the entries of owners' own feeds, parents before children, and those feeds.
+fn owners<B: Base>(
+    store: &EntryStore<Overlay<B>>,
+    genesis: &Genesis,
+) -> Result<(VecDeque<EntryRef>, BTreeSet<u32>), B::Error> {
+    let (mut named, mut owners) = (VecDeque::new(), BTreeSet::new());
+    for known in store.catalog().feeds() {
+        let is_owners = genesis.is_owner(&known.id().author);
+        let local = store.catalog().local(&known.id());
+        let Some(local) = local.filter(|_| is_owners && known.authority() == Authority::Genesis)
+        else {
+            continue;
+        };
+        owners.insert(local);
+        for mut walker in store.ways(&known.id(), &[], false)? {
+            while let Some((at, next)) = store.step(&walker)? {
+                named.push_back((at, local, next.behind()));
+                walker = next;
+            }
+        }
+    }
+    Ok((named, owners))
+}
+
+impl<B: Base> Iterator for Export<B> {
+    type Item = Result<Vec<u8>, B::Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_bytes().inspect_err(|_| self.stage = Stage::Ended).transpose()
+    }
+}

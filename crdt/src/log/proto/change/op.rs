@@ -1,0 +1,47 @@
+//! The encoding of changes in entries.
+//!
+//! A change is one operation of its document's collection:
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 1 | version: 1 |
+//! | 1 | the author's actor slot |
+//! | rest | the change's chunk |
+//!
+//! An operation of another version is stored and replicated, but not interpreted.
+
+use super::{ActorId, Change, DecodeError};
+use crate::log::proto::{
+    entry::{Entry, Kind},
+    id::SpaceId,
+};
+
+const VERSION: u8 = 1;
+
+/// Encodes a change as an entry operation.
+pub fn write_op(slot: u8, chunk: &[u8]) -> Vec<u8> {
+    [&[VERSION, slot], chunk].concat()
+}
+
+/// Returns an operation's actor slot and chunk, or `None` if it is of another version.
+pub const fn read_op(op: &[u8]) -> Option<(u8, &[u8])> {
+    match op {
+        [VERSION, slot, chunk @ ..] => Some((*slot, chunk)),
+        _ => None,
+    }
+}
+
+/// Checks that an entry's changes satisfy rules A and that their actors belong to its author. No
+/// replica may store an entry that fails.
+///
+/// # Errors
+/// The error of the first invalid change.
+pub fn check(space: &SpaceId, entry: &Entry) -> Result<(), DecodeError> {
+    let feed = entry.header().feed();
+    let ops = entry.payload().ops().filter(|(of, _)| of.kind() == Kind::Document);
+    for (document, op) in ops {
+        let Some((slot, chunk)) = read_op(op) else { continue };
+        Change::decode(chunk, &ActorId::of(space, document, &feed, slot))?;
+    }
+    Ok(())
+}

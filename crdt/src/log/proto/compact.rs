@@ -1,0 +1,269 @@
+//! Compaction: finding entries that no longer have an effect, so that their payloads can go.
+//!
+//! Overwritten and removed values remain in the payloads of entries. An owner may
+//! [discard](crate::proto::entry::AccessOp::Discard) payloads: from then on they have no effect,
+//! and no replica retains them. Headers stay, so feeds remain linked and signed, and replicas that
+//! join later receive only the headers.
+//!
+//! A discarded payload is void *by definition*, on all replicas: the state is a function of the
+//! counted entries and the discards, in any order. [`find`] finds the payloads that can be
+//! discarded without changing that state, but replicas don't trust the owner on this. Each applies
+//! the same rules before it drops a payload. If the payload had an effect, by mistake or malice,
+//! every replica rebuilds the collection from the remaining entries.
+//!
+//! # When an entry is dead
+//!
+//! An entry of an unforked feed is dead if all its operations are dead and none belongs to a
+//! document, whose changes are a permanent part of its history. An operation of feed F on key k is
+//! dead if
+//!
+//! 1. its value isn't live;
+//! 2. its predecessors stay dead without it: F retains no earlier operation on k, or retains a
+//!    later one;
+//! 3. the dots that it names stay dead without it: each belongs to a discarded entry, or to an
+//!    unforked feed that retains a later operation on k.
+//!
+//! Any later operation supersedes a value, so the later operation need not be live. The same rules
+//! cover removals: a removal is dead once everything that it removes is gone (Brown et al.,
+//! *Big(ger) sets*, arXiv 1605.06424). An operation that isn't applied, because it is malformed or
+//! of the wrong kind, is dead from the start.
+//!
+//! Entries are discarded whole. An entry with a thousand operations stays while one of its values
+//! is live; entries of frequently overwritten or temporary data go entirely.
+//!
+//! A discarded value never returns, even if a member's removal later voids the entry that overwrote
+//! it. An owner that forks its own feed can hide a discard from replicas that haven't seen it;
+//! owners are trusted not to.
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use aether_core::Domain;
+
+use super::{
+    entry::{Collection, Entry, Kind, Run},
+    feed::{Feed, Shape},
+    id::{FeedId, Position},
+    map::{self, Feeds as _, LivenessContext, Op},
+    rows::Rows,
+    store::EntryStore,
+};
+
+const KEY: Domain = Domain::new("aether 2026-11 compact key v1");
+
+/// Number of entries visited per batch.
+const CHUNK: usize = 256;
+/// Maximum number of indexed keys, about 64 MiB. Beyond it, entries that might depend on an
+/// unindexed key are retained.
+const MAX_KEYS: usize = 1 << 20;
+
+/// An index of the retained dead operations on keys at which their feed has no live value: the
+/// lowest and highest entry number, by feed and key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DeadKeyIndex {
+    kept: BTreeMap<[u8; 16], (u64, u64)>,
+    /// A cache of recently resolved entry positions.
+    names: RefCell<BTreeMap<Position, (FeedId, u64)>>,
+}
+
+impl DeadKeyIndex {
+    /// Whether an earlier operation on the key may be retained.
+    fn has_earlier(&self, name: &[u8; 16], number: u64) -> bool {
+        let found = self.kept.get(name).map(|(lowest, _)| *lowest < number);
+        found.unwrap_or(self.kept.len() >= MAX_KEYS)
+    }
+
+    /// Whether a later operation on the key is retained.
+    fn has_later(&self, name: &[u8; 16], number: u64) -> bool {
+        self.kept.get(name).is_some_and(|(_, highest)| *highest > number)
+    }
+
+    /// Indexes the [dead](Liveness::dead) operations of a retained entry.
+    pub(super) fn insert(&mut self, number: u64, dead: Vec<[u8; 16]>) {
+        for name in dead {
+            if let Some((lowest, highest)) = self.kept.get_mut(&name) {
+                (*lowest, *highest) = (number.min(*lowest), number.max(*highest));
+            } else if self.kept.len() < MAX_KEYS {
+                self.kept.insert(name, (number, number));
+            }
+        }
+    }
+
+    /// Computes the liveness of the retained entry at a position. `is_gone` identifies entries that
+    /// have no effect. Costs one lookup per operation, and one or two per dot of another feed that
+    /// it names.
+    pub(super) fn liveness<R: Rows>(
+        &self,
+        store: &EntryStore<R>,
+        entry: &Entry,
+        at: Position,
+        is_gone: impl Fn(&FeedId, u64) -> bool,
+    ) -> Result<Liveness, R::Error> {
+        let (feed, number) = (entry.header().feed(), entry.header().number());
+        let (rows, feeds) = (store.rows(), store.catalog());
+        let local = feeds.local(&feed).expect("an entry that is kept");
+        let is_plain =
+            |feed: &FeedId| store.known(feed).is_some_and(|known| is_linear(known.feed()));
+        let mut judged = Liveness { is_free: is_plain(&feed), alive: Vec::new(), dead: Vec::new() };
+        for (index, (collection, bytes)) in (0..).zip(entry.payload().ops()) {
+            if collection.kind() == Kind::Document {
+                judged.is_free = false;
+                continue;
+            }
+            let Some(op) = Op::decode(bytes).ok().filter(|op| op.fits(collection.kind())) else {
+                continue;
+            };
+            let is_dead = |feed: &FeedId, number| {
+                is_plain(feed) && self.has_later(&key_hash(feed, collection, &op), number)
+            };
+            let names = &self.names;
+            let others = LivenessContext {
+                is_gone: &is_gone,
+                is_dead: &is_dead,
+                is_unforked: &is_plain,
+                names,
+            };
+            let fate = map::liveness(collection, &op, (local, at, index), rows, feeds, &others)?;
+            judged.is_free &= fate.are_targets_dead && !store.stale().contains(collection);
+            if !fate.is_superseded {
+                let name = key_hash(&feed, collection, &op);
+                judged.is_free &= !self.has_earlier(&name, number) || self.has_later(&name, number);
+                judged.dead.extend((!fate.is_alive).then_some(name));
+            }
+            if fate.is_alive {
+                judged.alive.push((*collection, op.key().to_vec(), index));
+            }
+        }
+        Ok(judged)
+    }
+}
+
+/// The liveness of an entry's operations.
+#[derive(Clone, Debug)]
+pub(super) struct Liveness {
+    /// Whether dropping the entry would affect only its own live values.
+    is_free: bool,
+    /// The entry's live values: collection, key, index.
+    pub(super) alive: Vec<(Collection, Vec<u8>, u32)>,
+    /// The keys of its dead operations at which the feed has no live value.
+    pub(super) dead: Vec<[u8; 16]>,
+}
+
+impl Liveness {
+    /// Whether dropping the entry would change nothing.
+    pub(super) const fn is_dead(&self) -> bool {
+        self.is_free && self.alive.is_empty()
+    }
+
+    /// Whether dropping the entry would affect only its own values.
+    pub(super) const fn is_free(&self) -> bool {
+        self.is_free
+    }
+}
+
+fn key_hash(feed: &FeedId, collection: &Collection, op: &Op) -> [u8; 16] {
+    let mut hasher = KEY.hasher();
+    hasher.update(feed.digest().as_ref()).update(collection.id());
+    hasher.update(&[collection.kind().to_byte()]).update(op.key());
+    *hasher.finish().as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
+/// Whether a feed's own order can be relied on: it is neither pinned nor forked.
+pub(super) fn is_linear(feed: &Feed) -> bool {
+    let is_open = matches!(feed.shape(), Shape::Open(branches) if branches.fork().is_none());
+    is_open && feed.evidence().is_none()
+}
+
+/// The payloads that can be discarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Discardable {
+    /// The entries, by feed.
+    pub runs: BTreeMap<FeedId, Vec<Run>>,
+    /// Number of entries.
+    pub entries: u64,
+    /// Total size of their payloads, in bytes.
+    pub bytes: u64,
+}
+
+/// Finds all dead entries that aren't discarded yet. Reads all payloads, and costs one lookup per
+/// operation. `progress` receives the current and the last position.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn find<R: Rows>(
+    store: &EntryStore<R>,
+    mut progress: impl FnMut(Position, Position),
+) -> Result<Discardable, R::Error> {
+    let (mut keys, mut finding) = (DeadKeyIndex::default(), BTreeMap::<FeedId, DeadRuns>::new());
+    let mut found = Discardable::default();
+    let mut after = Position::ZERO;
+    loop {
+        let some = store.order(after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
+        for (at, local, tip) in &some {
+            let known = store.catalog().at(*local);
+            let Some(entry) = store.entry(*local, *tip)?.filter(|_| is_linear(known.feed())) else {
+                continue;
+            };
+            let bytes = entry.payload().as_bytes().len();
+            if bytes == 0 || store.is_discarded(&known.id(), tip.number) {
+                // Including the entry in a run makes the encoding shorter.
+                finding.entry(known.id()).or_default().add(tip.number, 0);
+                continue;
+            }
+            let is_gone = |feed: &FeedId, number| {
+                let found = finding.get(feed).is_some_and(|found| found.has(number));
+                found || store.is_discarded(feed, number)
+            };
+            let liveness = keys.liveness(store, &entry, *at, is_gone)?;
+            if liveness.is_dead() {
+                finding.entry(known.id()).or_default().add(tip.number, 1);
+                found.entries += 1;
+                found.bytes += bytes as u64;
+            } else {
+                keys.insert(tip.number, liveness.dead);
+            }
+        }
+        match some.last() {
+            Some((last, ..)) if some.len() == CHUNK => after = *last,
+            _ => break,
+        }
+        progress(after, store.last());
+    }
+    for (feed, finding) in finding {
+        let runs = finding.runs.into_iter().filter(|(_, dead)| *dead > 0).map(|(run, _)| run);
+        let runs: Vec<Run> = runs.collect();
+        if !runs.is_empty() {
+            found.runs.insert(feed, runs);
+        }
+    }
+    Ok(found)
+}
+
+/// The runs found in a feed, each with its number of dead entries.
+#[derive(Clone, Debug, Default)]
+struct DeadRuns {
+    runs: Vec<(Run, u64)>,
+}
+
+impl DeadRuns {
+    fn has(&self, number: u64) -> bool {
+        let next = self.runs.partition_point(|(run, _)| run.last < number);
+        self.runs.get(next).is_some_and(|(run, _)| run.contains(number))
+    }
+
+    fn add(&mut self, number: u64, dead: u64) {
+        match self.runs.last_mut() {
+            Some((run, count)) if run.last.checked_add(1) == Some(number) => {
+                run.last = number;
+                *count += dead;
+            }
+            _ => self.runs.push((Run { first: number, last: number }, dead)),
+        }
+    }
+}
+
+#[deprecated = "renamed to `Discardable`"]
+#[doc(hidden)]
+pub type Found = Discardable;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,258 @@
+//! Access operations. They live in headers, so discarding payloads doesn't affect access.
+
+use aether_core::{
+    Hash, PublicKey,
+    wire::{Reader, WireError, Writer},
+};
+
+use crate::log::proto::{
+    id::{EntryId, FeedId},
+    space::Role,
+};
+
+/// Maximum number of removals that one grant overrides.
+pub const MAX_OVER: usize = 16;
+
+/// Maximum number of pins in one removal. A larger removal continues in the next entry.
+pub const MAX_PINS: usize = 128;
+
+/// Maximum number of runs in one discard. A larger discard continues in the next entry.
+pub const MAX_RUNS: usize = 384;
+
+/// Maximum encoded size of an access operation, in bytes. No known operation reaches it.
+pub const MAX_ACCESS_OP: usize = 6_400;
+
+/// The entry up to which a removal preserves one of the member's feeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FeedPin {
+    /// The feed's incarnation.
+    pub incarnation: u64,
+    /// The number of the last preserved entry, starting at 1.
+    pub number: u64,
+    /// The hash of that entry's header.
+    pub hash: Hash,
+}
+
+impl FeedPin {
+    /// Length in bytes.
+    pub const LEN: usize = 8 + 8 + Hash::LEN;
+
+    /// Returns the id of the pinned entry in a member's feed.
+    pub const fn entry(&self, member: PublicKey) -> EntryId {
+        let feed = FeedId { author: member, incarnation: self.incarnation };
+        EntryId { feed, number: self.number, hash: self.hash }
+    }
+}
+
+/// An inclusive range of entry numbers in a feed, starting at 1 or higher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Run {
+    /// The first entry's number.
+    pub first: u64,
+    /// The last entry's number, which may equal `first`.
+    pub last: u64,
+}
+
+impl Run {
+    /// Whether the run contains this number.
+    pub const fn contains(&self, number: u64) -> bool {
+        self.first <= number && number <= self.last
+    }
+}
+
+/// An operation that changes roles or discards payloads. Authorization is checked elsewhere.
+///
+/// | bytes | a grant |
+/// |---|---|
+/// | 1 | kind, 1 |
+/// | 1 | role: 0 reader, 1 writer, 2 admin |
+/// | 32 | the member's public key |
+/// | 1 | number of removals that it overrides, at most 16 |
+/// | 32 each | hashes of the headers of those removals, strictly ascending |
+///
+/// | bytes | a removal |
+/// |---|---|
+/// | 1 | kind, 2 |
+/// | 32 | the member's public key |
+/// | 1 | 1 if the removal continues in the feed's next entry, else 0 |
+/// | 1 | number of pins, at most 128 |
+/// | 48 each | pins: incarnation, number (1 or more), hash; strictly ascending |
+///
+/// | bytes | a discard |
+/// |---|---|
+/// | 1 | kind, 3 |
+/// | 40 | the feed |
+/// | 2 | number of runs, 1 to 384 |
+/// | 16 each | runs: first and last entry number; ascending and non-adjacent |
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AccessOp {
+    /// Grants a member a role, for the feeds that it starts under this grant.
+    Grant {
+        /// The grantee.
+        member: PublicKey,
+        /// The role; never owner.
+        role: Role,
+        /// Header hashes of the member's removals that this grant overrides, strictly ascending.
+        over: Vec<Hash>,
+    },
+    /// Revokes a member's feeds, except for the pinned chains.
+    Remove {
+        /// The removed member.
+        member: PublicKey,
+        /// The tips to preserve, strictly ascending; several for a forked feed.
+        pins: Vec<FeedPin>,
+        /// Whether the removal continues in the feed's next entry. It counts once complete.
+        more: bool,
+    },
+    /// Discards the payloads of entries on every branch of a feed: they have no effect, and no
+    /// replica retains them. Only for owners. See [`compact`](crate::proto::compact).
+    Discard {
+        /// The feed.
+        feed: FeedId,
+        /// The entries, as ascending, non-adjacent runs.
+        runs: Vec<Run>,
+    },
+}
+
+impl AccessOp {
+    /// Encodes the operation as in the tables above, or returns the rule that it violates.
+    pub fn encode(&self) -> Result<Vec<u8>, AccessError> {
+        self.check()?;
+        let mut writer = Writer::default();
+        match self {
+            Self::Grant { member, role, over } => {
+                writer.u8(1).u8(role.to_byte().ok_or(AccessError::Role)?);
+                writer.array(member.as_bytes()).u8(count(over.len()));
+                for hash in over {
+                    writer.array(hash.as_bytes());
+                }
+            }
+            Self::Remove { member, pins, more } => {
+                writer.u8(2).array(member.as_bytes()).u8((*more).into()).u8(count(pins.len()));
+                for pin in pins {
+                    writer.u64(pin.incarnation).u64(pin.number).array(pin.hash.as_bytes());
+                }
+            }
+            Self::Discard { feed, runs } => {
+                writer.u8(3);
+                feed.write(&mut writer);
+                writer.u16(u16::try_from(runs.len()).expect("384 at most"));
+                for run in runs {
+                    writer.u64(run.first).u64(run.last);
+                }
+            }
+        }
+        Ok(writer.finish())
+    }
+
+    /// Decodes the output of [`encode`](Self::encode), and rejects anything else.
+    pub fn decode(bytes: &[u8]) -> Result<Self, AccessError> {
+        let mut reader = Reader::new(bytes);
+        let op = match reader.u8()? {
+            1 => {
+                let role = Role::from_byte(reader.u8()?).ok_or(AccessError::Role)?;
+                let member = PublicKey::from_bytes(reader.array()?);
+                let over = (0..reader.u8()?).map(|_| Ok(Hash::from_bytes(reader.array()?)));
+                Self::Grant { member, role, over: over.collect::<Result<_, WireError>>()? }
+            }
+            2 => {
+                let member = PublicKey::from_bytes(reader.array()?);
+                let more = match reader.u8()? {
+                    0 => false,
+                    1 => true,
+                    _ => return Err(AccessError::More),
+                };
+                let pins = (0..reader.u8()?).map(|_| {
+                    let (incarnation, number) = (reader.u64()?, reader.u64()?);
+                    Ok(FeedPin { incarnation, number, hash: Hash::from_bytes(reader.array()?) })
+                });
+                Self::Remove { member, pins: pins.collect::<Result<_, WireError>>()?, more }
+            }
+            3 => {
+                let feed = FeedId::read(&mut reader)?;
+                let runs = (0..reader.u16()?)
+                    .map(|_| Ok(Run { first: reader.u64()?, last: reader.u64()? }));
+                Self::Discard { feed, runs: runs.collect::<Result<_, WireError>>()? }
+            }
+            kind => return Err(AccessError::Kind { kind }),
+        };
+        reader.end()?;
+        op.check()?;
+        Ok(op)
+    }
+
+    fn check(&self) -> Result<(), AccessError> {
+        match self {
+            Self::Grant { over, .. } => {
+                if over.len() > MAX_OVER {
+                    return Err(AccessError::TooMany);
+                }
+                ascending(over)
+            }
+            Self::Remove { pins, .. } => {
+                if pins.len() > MAX_PINS {
+                    return Err(AccessError::TooMany);
+                }
+                if pins.iter().any(|pin| pin.number == 0) {
+                    return Err(AccessError::Number);
+                }
+                ascending(pins)
+            }
+            Self::Discard { runs, .. } => {
+                if runs.is_empty() || runs.len() > MAX_RUNS {
+                    return Err(AccessError::TooMany);
+                }
+                if runs.iter().any(|run| run.first == 0) {
+                    return Err(AccessError::Number);
+                }
+                let apart = |one: &Run, next: &Run| one.last.saturating_add(1) < next.first;
+                let is_sound =
+                    runs.iter().all(|run| run.first <= run.last) && runs.is_sorted_by(apart);
+                if is_sound { Ok(()) } else { Err(AccessError::Order) }
+            }
+        }
+    }
+}
+
+fn ascending<T: Ord>(list: &[T]) -> Result<(), AccessError> {
+    if list.is_sorted_by(|one, next| one < next) { Ok(()) } else { Err(AccessError::Order) }
+}
+
+/// A length that was checked against a bound below 256.
+fn count(len: usize) -> u8 {
+    u8::try_from(len).expect("the bounds are below 256")
+}
+
+/// An error for an invalid access operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AccessError {
+    /// No such kind.
+    #[error("an operation on access of kind {kind} is not known here")]
+    Kind {
+        /// Kind found.
+        kind: u8,
+    },
+    /// The role can't be granted.
+    #[error("only reader, writer and admin can be granted")]
+    Role,
+    /// The continuation flag is neither 0 nor 1.
+    #[error("a removal says neither that it ends nor that it goes on")]
+    More,
+    /// A list's length is out of bounds.
+    #[error(
+        "a grant overrides at most 16 removals, a removal pins at most 128 entries, a discard \
+         names 1 to 384 runs"
+    )]
+    TooMany,
+    /// A list is unsorted or has duplicates.
+    #[error("a list is not strictly ascending")]
+    Order,
+    /// An entry's number is zero.
+    #[error("the numbers of entries begin at 1")]
+    Number,
+    /// Too short or too long.
+    #[error("the operation on access is torn")]
+    Torn(#[from] WireError),
+}

@@ -1,0 +1,165 @@
+//! Drafts: building valid entries.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::{Hash, SecretKey, wire::Writer};
+
+use super::{
+    AccessOp, Authority, Checked, Collection, Entry, Header, HeaderError, MAX_FRONTIER, MAX_GROUPS,
+    MAX_OPS, MAX_PAYLOAD, Payload, PayloadError, body::Body,
+};
+use crate::log::proto::{
+    id::{EntryId, FeedId, SpaceId},
+    time::{Hybrid, Wall},
+};
+
+/// Bytes of a group without its operations.
+const GROUP_OVERHEAD: usize = 16 + 1 + 4;
+
+/// The place of a new entry in its feed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    space: SpaceId,
+    feed: FeedId,
+    number: u64,
+    previous: Hash,
+    last: Option<Hybrid>,
+    authority: Authority,
+}
+
+impl Place {
+    /// Returns the first place of a feed, which fixes its `authority` permanently.
+    ///
+    /// The incarnation must be fresh: signing two first entries forks the feed.
+    pub const fn first(space: SpaceId, feed: FeedId, authority: Authority) -> Self {
+        let previous = Hash::from_bytes([0; Hash::LEN]);
+        Self { space, feed, number: 1, previous, last: None, authority }
+    }
+
+    /// Returns the place after `parent` in a feed written under `authority`, or `None` if the
+    /// numbers are exhausted.
+    ///
+    /// The parent must be the author's last entry, and durable: signing two entries after one
+    /// parent forks the feed.
+    pub fn after(parent: &Checked<Header>, authority: Authority) -> Option<Self> {
+        Some(Self {
+            space: parent.space(),
+            feed: parent.feed(),
+            number: parent.number().checked_add(1)?,
+            previous: parent.hash(),
+            last: Some(parent.time()),
+            authority,
+        })
+    }
+}
+
+/// An entry under construction: a batch of operations and citations. Its size is bounded; anything
+/// that doesn't fit is refused and belongs in the next entry.
+#[derive(Clone, Debug, Default)]
+pub struct Draft {
+    groups: BTreeMap<Collection, Vec<Vec<u8>>>,
+    bytes: usize,
+    ops: usize,
+    frontier: BTreeSet<EntryId>,
+    cited: Option<Hybrid>,
+    access: Option<AccessOp>,
+}
+
+impl Draft {
+    /// Creates an empty draft. It may stay empty: an author without operations may still have
+    /// entries to acknowledge.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Appends an operation. Fails without effect if the payload is full.
+    pub fn op(&mut self, collection: Collection, op: Vec<u8>) -> Result<&mut Self, DraftError> {
+        let known = self.groups.contains_key(&collection);
+        let more = op.len().saturating_add(4 + if known { 0 } else { GROUP_OVERHEAD });
+        let bytes = self.bytes.saturating_add(more);
+        let crowded = !known && self.groups.len() == MAX_GROUPS;
+        if bytes > MAX_PAYLOAD || self.ops == MAX_OPS || crowded {
+            return Err(DraftError::Full);
+        }
+        (self.bytes, self.ops) = (bytes, self.ops + 1);
+        self.groups.entry(collection).or_default().push(op);
+        Ok(self)
+    }
+
+    /// Cites an entry of another feed, written at `time`. Fails without effect if the frontier is
+    /// full. Citing is idempotent.
+    pub fn cite(&mut self, id: EntryId, time: Hybrid) -> Result<&mut Self, DraftError> {
+        if self.frontier.len() == MAX_FRONTIER && !self.frontier.contains(&id) {
+            return Err(DraftError::Full);
+        }
+        self.frontier.insert(id);
+        self.cited = self.cited.max(Some(time));
+        Ok(self)
+    }
+
+    /// Returns the number of cited entries.
+    pub fn cited(&self) -> usize {
+        self.frontier.len()
+    }
+
+    /// Sets the access operation, replacing any earlier one.
+    pub fn access(&mut self, op: AccessOp) -> &mut Self {
+        self.access = Some(op);
+        self
+    }
+
+    /// Creates the entry at `place`, timestamped by the author's rule in
+    /// [`time`](crate::proto::time). Hashes the payload and signs, about 30 µs.
+    pub fn sign(self, key: &SecretKey, place: Place, wall: Wall) -> Result<Entry, DraftError> {
+        if key.public() != place.feed.author {
+            return Err(DraftError::Key);
+        }
+        let time = Hybrid::next(wall, place.last, self.cited).ok_or(DraftError::Time)?;
+        let payload = Payload::decode(encode(&self.groups, self.bytes))?;
+        let body = Body {
+            space: place.space,
+            feed: place.feed,
+            number: place.number,
+            previous: place.previous,
+            time,
+            content: payload.content(),
+            frontier: self.frontier.into_iter().collect(),
+            authority: (place.number == 1).then_some(place.authority),
+            access: self.access,
+        };
+        Ok(Entry { header: Header::sign(body, key)?, payload })
+    }
+}
+
+fn encode(groups: &BTreeMap<Collection, Vec<Vec<u8>>>, len: usize) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(len);
+    for (collection, ops) in groups {
+        writer.array(collection.id()).u8(collection.kind().to_byte());
+        writer.u32(u32::try_from(ops.len()).expect("at most 65,536 operations"));
+        for op in ops {
+            writer.u32(u32::try_from(op.len()).expect("at most 1 MiB")).slice(op);
+        }
+    }
+    writer.finish()
+}
+
+/// An error building or signing a draft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DraftError {
+    /// The entry is full: sign it and continue with the next.
+    #[error("the entry is full")]
+    Full,
+    /// The key doesn't belong to the feed's author.
+    #[error("the key is not the author's")]
+    Key,
+    /// The feed's timestamps are exhausted.
+    #[error("there is no time after the feed's last")]
+    Time,
+    /// The header would break a rule.
+    #[error("the header would break a rule")]
+    Header(#[from] HeaderError),
+    /// The payload would break a rule.
+    #[error("the payload would break a rule")]
+    Payload(#[from] PayloadError),
+}

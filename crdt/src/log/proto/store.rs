@@ -1,0 +1,586 @@
+//! The entry store: everything that a replica stores of a space.
+//!
+//! Each feed has a [`FeedRecord`] of about 400 bytes in memory; everything else is in [`Rows`].
+//! Every change updates both, so the in-memory state is a function of the rows, and
+//! [`EntryStore::open`] restores it.
+//!
+//! The store knows neither peers nor clocks, and doesn't decide what may be written: it receives
+//! valid entries whose authors may write and whose citations are settled. It decides which entries
+//! of a feed are retained (using [`Feed`]), drops evicted entries, stores evidence headers, and
+//! numbers entries in ingestion order.
+//!
+//! Appending an entry costs its header, payload, order and feed rows and one lookup, plus
+//! [`map::apply`]. For other entries, see the costs in [`Branches`](super::feed::Branches); they
+//! also need 72 bytes of memory for each entry of the feed above the new one.
+
+mod catalog;
+mod discarded;
+mod documents;
+mod layout;
+mod pages;
+mod revocation;
+pub mod salvage;
+mod walk;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use aether_core::PublicKey;
+
+use self::discarded::{Discarded, DropScan};
+pub use self::{
+    catalog::{Catalog, FeedRecord},
+    discarded::Dropped,
+    documents::{BranchFilter, changes, file, file_row},
+    revocation::Staged,
+    walk::{Stored, Walker},
+};
+use super::{
+    entry::{Authority, Checked, Collection, Entry, Header, Kind, Payload},
+    feed::{Evidence, Feed, Kept as _, Node, Nodes, Placed, Tip},
+    id::{EntryId, FeedId, Position, Tag},
+    map::{self, Feeds},
+    rows::{Base, Rows, scan_prefix},
+    time::Hybrid,
+};
+
+/// Number of entry references read per batch while rebuilding a collection.
+const CHUNK: usize = 256;
+
+/// The outcome of ingesting an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Taken {
+    /// The entry's placement in its feed.
+    pub placed: Placed,
+    /// The entry's position in ingestion order, if it is retained, whether new or not.
+    pub position: Option<Position>,
+    /// Whether the fork evidence against the author changed.
+    pub is_forked_anew: bool,
+    /// The evicted entries that had access operations.
+    pub gone: Vec<EntryId>,
+}
+
+/// A replica's storage for one space. See the [module](self).
+#[derive(Clone, Debug)]
+pub struct EntryStore<R> {
+    rows: R,
+    catalog: Catalog,
+    /// The last position assigned.
+    last: Position,
+    /// Collections that no longer match their entries, because some were evicted.
+    stale: BTreeSet<Collection>,
+    /// Whether there are credentials.
+    has_credentials: bool,
+    /// The local authors, whose dropped entries are set aside.
+    own: BTreeSet<PublicKey>,
+    /// The owners' discards, and the progress of dropping those payloads.
+    discarded: BTreeMap<FeedId, Discarded>,
+    dropping: Option<DropScan>,
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Opens the store in these rows, or an empty one if there is none. Costs a scan of feeds.
+    ///
+    /// # Errors
+    /// The rows can't be read. Every method that reads or writes them passes on their errors.
+    ///
+    /// # Panics
+    /// The rows weren't written by an entry store. This applies to every method that reads them.
+    pub fn open(rows: R) -> Result<Self, R::Error> {
+        let mut catalog = Catalog::default();
+        let (first, end) = layout::feeds();
+        for row in rows.scan(&first, Some(&end)) {
+            let (row, value) = row?;
+            let (local, id, authority, feed) = layout::read_feed(&row, &value);
+            let place = catalog.push(FeedRecord { id, authority, feed });
+            assert_eq!(place, local, "feeds are numbered without gaps");
+        }
+        let last = last(&rows)?;
+        let (first, end) = layout::all_stale();
+        let stale = rows.scan(&first, Some(&end)).map(|row| Ok(layout::read_stale(&row?.0)));
+        let stale = stale.collect::<Result<_, R::Error>>()?;
+        let has_credentials = scan_prefix(&rows, &layout::credentials()).next().is_some();
+        Ok(Self {
+            discarded: discarded::read(&rows)?,
+            rows,
+            catalog,
+            last,
+            stale,
+            has_credentials,
+            own: BTreeSet::new(),
+            dropping: None,
+        })
+    }
+
+    /// Sets the local authors, whose entries are set aside when access control drops them.
+    pub fn own(&mut self, authors: impl IntoIterator<Item = PublicKey>) {
+        self.own = authors.into_iter().collect();
+    }
+
+    /// The rows.
+    pub const fn rows(&self) -> &R {
+        &self.rows
+    }
+
+    /// Returns the rows, for writing data that doesn't belong to the store.
+    pub const fn rows_mut(&mut self) -> &mut R {
+        &mut self.rows
+    }
+
+    /// Returns the catalog of known feeds.
+    pub const fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns the record of a feed.
+    pub fn known(&self, feed: &FeedId) -> Option<&FeedRecord> {
+        self.catalog.known(feed)
+    }
+
+    /// A feed's local number.
+    fn local(&self, feed: &FeedId) -> Option<u32> {
+        self.catalog.local(feed)
+    }
+
+    /// The feed with this local number.
+    fn at(&self, local: u32) -> &FeedRecord {
+        self.catalog.at(local)
+    }
+
+    /// Returns the last position assigned.
+    pub const fn last(&self) -> Position {
+        self.last
+    }
+
+    /// The evidence against a feed's author, if there is any.
+    pub fn evidence(&self, feed: &FeedId) -> Option<Evidence> {
+        self.known(feed)?.feed.evidence()
+    }
+
+    /// Collections that have to be rebuilt, as entries that changed them were evicted.
+    pub const fn stale(&self) -> &BTreeSet<Collection> {
+        &self.stale
+    }
+
+    /// Rebuilds a collection from the retained entries, reading them all. This is free for a
+    /// document, which is rebuilt by the task that has it open.
+    pub fn rebuild(&mut self, collection: &Collection) -> Result<(), R::Error> {
+        if collection.kind() == Kind::Document {
+            self.stale.remove(collection);
+            return self.rows.delete(&layout::stale(collection));
+        }
+        map::clear(collection, &mut self.rows)?;
+        let mut after = Position::ZERO;
+        loop {
+            let some = self.order(after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
+            for (at, local, tip) in &some {
+                if !self.counts(*local, *tip)? {
+                    continue;
+                }
+                let entry = self.entry(*local, *tip)?.expect("what has a place is kept");
+                let batch = map::Batch::of(&entry, *at);
+                map::apply_to(collection, &batch, &mut self.rows, &self.catalog)?;
+            }
+            match some.last() {
+                Some((last, ..)) if some.len() == CHUNK => after = *last,
+                _ => break,
+            }
+        }
+        self.stale.remove(collection);
+        self.rows.delete(&layout::stale(collection))
+    }
+
+    /// Returns an entry's position in ingestion order, or `None` if it isn't retained.
+    pub fn position(&self, id: &EntryId) -> Result<Option<Position>, R::Error> {
+        let Some(local) = self.local(&id.feed) else { return Ok(None) };
+        let value = self.rows.get(&layout::header(local, tip(id)))?;
+        Ok(value.map(|value| layout::read_header(&value).0))
+    }
+
+    /// Returns the header of a retained entry.
+    pub fn header(&self, id: &EntryId) -> Result<Option<Checked<Header>>, R::Error> {
+        let Some(local) = self.local(&id.feed) else { return Ok(None) };
+        let value = self.rows.get(&layout::header(local, tip(id)))?;
+        Ok(value.map(|value| restore(layout::read_header(&value).1)))
+    }
+
+    /// Returns a retained entry. It is bare if its payload was discarded and dropped.
+    pub fn entry(&self, local: u32, tip: Tip) -> Result<Option<Entry>, R::Error> {
+        match entry(&self.rows, local, tip)? {
+            None => self.bare(local, tip),
+            entry => Ok(entry),
+        }
+    }
+
+    /// Returns the entries after a position, in ingestion order.
+    pub fn order(
+        &self,
+        after: Position,
+    ) -> impl Iterator<Item = Result<(Position, u32, Tip), R::Error>> {
+        order(&self.rows, after)
+    }
+
+    /// The two headers of the evidence against a feed's author, in the order of their hashes.
+    pub fn witnesses(&self, feed: &FeedId) -> Result<Option<[Vec<u8>; 2]>, R::Error> {
+        let (Some(local), Some(evidence)) = (self.local(feed), self.evidence(feed)) else {
+            return Ok(None);
+        };
+        let [first, second] = evidence.pair();
+        let first = self.rows.get(&layout::witness(local, &first))?;
+        Ok(first.zip(self.rows.get(&layout::witness(local, &second))?).map(<[_; 2]>::from))
+    }
+
+    /// Returns how an entry would be placed, or `None` if its feed is unknown. Costs at most one
+    /// lookup. The signature need not be verified yet.
+    pub fn judge(&self, header: &Header) -> Result<Option<Placed>, R::Error> {
+        let Some(local) = self.local(&header.feed()) else { return Ok(None) };
+        let node = node(header);
+        let kept = self.nodes(local, node.number, node.number)?;
+        Ok(Some(self.at(local).feed.judge(&node, &kept)))
+    }
+
+    /// Whether a header would change the evidence against its author. Costs at most one lookup. The
+    /// signature need not be verified yet.
+    pub fn is_news(&self, header: &Header) -> Result<bool, R::Error> {
+        let Some(local) = self.local(&header.feed()) else { return Ok(false) };
+        let kept = self.nodes(local, header.number(), header.number())?;
+        Ok(self.at(local).feed.clone().witness(&node(header), &kept))
+    }
+
+    /// Ingests a valid entry whose citations are settled, and drops the entries that it evicts. A
+    /// discarded payload isn't stored. `authority` is the feed's authority.
+    pub fn take(&mut self, entry: &Entry, authority: Authority) -> Result<Taken, R::Error> {
+        let stripped = self.stripped(entry);
+        let entry = stripped.as_ref().unwrap_or(entry);
+        let (header, node) = (entry.header(), node(entry.header()));
+        if node.number > 1 && self.local(&header.feed()).is_none() {
+            // A feed gets its local number with its first entry, and no sooner.
+            let (placed, gone) = (Placed::Gap, Vec::new());
+            return Ok(Taken { placed, position: None, is_forked_anew: false, gone });
+        }
+        let local = self.register_feed(header.feed(), authority);
+        let level = self.nodes(local, node.number, node.number)?;
+        let reach = match self.at(local).feed.judge(&node, &level) {
+            // Only an entry that displaces another evicts entries, all of them above it.
+            Placed::Lowered { .. } | Placed::Replaced { .. } => u64::MAX,
+            _ => node.number,
+        };
+        let kept = self.nodes(local, node.number, reach)?;
+        let known = self.catalog.at_mut(local);
+        let (before, fork) = (known.feed.evidence(), documents::fork(&known.feed));
+        let placed = known.feed.insert(node, &kept);
+        let evidence = known.feed.evidence();
+        let is_forked_anew = evidence != before;
+        // If the branch that counts for documents is the same, they stay as they are.
+        let is_recounted = documents::fork(&known.feed) != fork;
+        if is_forked_anew {
+            self.store_witnesses(local, before, &[header])?;
+        }
+        let mut gone = Vec::new();
+        if let Some(evicted) = placed.evicted() {
+            for node in kept.above(evicted) {
+                gone.extend(self.drop_entry(local, node.tip(), is_recounted)?);
+            }
+        }
+        if placed.is_new() {
+            self.put(local, entry)?;
+            self.apply(local, entry)?;
+            if is_recounted {
+                self.recount(local)?;
+            }
+        }
+        if placed.is_new() || is_forked_anew {
+            self.write_feed(local)?;
+        }
+        let position = if placed.is_kept() { self.position(&header.id())? } else { None };
+        Ok(Taken { placed, position, is_forked_anew, gone })
+    }
+
+    /// Records fork evidence for a known feed: two headers with the same number. Returns whether
+    /// the stored evidence changed.
+    pub fn note(
+        &mut self,
+        first: &Checked<Header>,
+        second: &Checked<Header>,
+    ) -> Result<bool, R::Error> {
+        let evidence = Evidence::of(node(first).tip(), node(second).tip());
+        let local = self.local(&first.feed()).filter(|_| first.feed() == second.feed());
+        let (Some(local), Some(evidence)) = (local, evidence) else { return Ok(false) };
+        let known = self.catalog.at_mut(local);
+        let before = known.feed.evidence();
+        if !known.feed.note(evidence) {
+            return Ok(false);
+        }
+        self.store_witnesses(local, before, &[first, second])?;
+        self.write_feed(local)?;
+        Ok(true)
+    }
+
+    /// Checks an authentic header against the retained entries for fork evidence. Returns whether
+    /// the stored evidence changed.
+    pub fn show(&mut self, header: &Checked<Header>) -> Result<bool, R::Error> {
+        let Some(local) = self.local(&header.feed()) else { return Ok(false) };
+        let node = node(header);
+        let kept = self.nodes(local, node.number, node.number)?;
+        let known = self.catalog.at_mut(local);
+        let before = known.feed.evidence();
+        if !known.feed.witness(&node, &kept) {
+            return Ok(false);
+        }
+        self.store_witnesses(local, before, &[header])?;
+        self.write_feed(local)?;
+        Ok(true)
+    }
+
+    /// Returns the feed's local number, assigning one if the feed is unknown. A feed with no
+    /// retained entries may restart under another authority.
+    fn register_feed(&mut self, id: FeedId, authority: Authority) -> u32 {
+        if let Some(local) = self.local(&id) {
+            let known = self.catalog.at_mut(local);
+            if known.feed.tips().is_empty() {
+                known.authority = authority;
+            }
+            return local;
+        }
+        self.catalog.push(FeedRecord { id, authority, feed: Feed::default() })
+    }
+
+    fn put(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
+        self.last = self.last.next();
+        let header = entry.header();
+        let tip = tip(&header.id());
+        let bytes = layout::header_value(self.last, &header.encode());
+        self.rows.put(layout::header(local, tip), bytes)?;
+        if !entry.payload().as_bytes().is_empty() {
+            pages::put(&mut self.rows, self.last, entry.payload().as_bytes())?;
+        }
+        self.rows.put(layout::order(self.last), layout::order_value(local, tip))?;
+        if header.access().is_some() {
+            self.rows.put(layout::operation(local, tip), Vec::new())?;
+        }
+        self.put_changes(local, entry, self.last)?;
+        self.rows.put(layout::last_position().to_vec(), layout::header_value(self.last, &[]))
+    }
+
+    /// Applies the most recently stored entry to the collections.
+    fn apply(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
+        let (id, batch) = (entry.header().id(), map::Batch::of(entry, self.last));
+        if !has_tag_collision(&id, &self.nodes(local, id.number, id.number)?) {
+            return map::apply(&batch, &mut self.rows, &self.catalog);
+        }
+        batch.collections().iter().try_for_each(|collection| self.make_stale(collection))
+    }
+
+    fn make_stale(&mut self, collection: &Collection) -> Result<(), R::Error> {
+        if collection.kind() == Kind::Document {
+            self.rows.delete(&layout::file(collection))?;
+        }
+        if self.stale.insert(*collection) {
+            self.rows.put(layout::stale(collection), Vec::new())?;
+        }
+        Ok(())
+    }
+
+    /// Drops an entry. Returns its id if it had an access operation.
+    fn drop_entry(
+        &mut self,
+        local: u32,
+        tip: Tip,
+        is_recounted: bool,
+    ) -> Result<Option<EntryId>, R::Error> {
+        let row = layout::header(local, tip);
+        let Some(value) = self.rows.get(&row)? else { return Ok(None) };
+        let (position, _) = layout::read_header(&value);
+        let entry = self.entry(local, tip)?.expect("what has a header is kept");
+        let mut gone = None;
+        if entry.header().access().is_some() {
+            gone = Some(entry.header().id());
+            self.rows.delete(&layout::operation(local, tip))?;
+        }
+        self.drop_changes(&entry, position)?;
+        if is_recounted {
+            documents::of(&entry).try_for_each(|document| self.make_stale(document))?;
+        }
+        for collection in map::Batch::of(&entry, position).collections() {
+            self.make_stale(&collection)?;
+        }
+        self.rows.delete(&layout::order(position))?;
+        self.rows.delete(&row)?;
+        pages::delete(&mut self.rows, position, entry.payload().as_bytes().len())?;
+        Ok(gone)
+    }
+
+    /// Stores the headers of the current evidence and drops those of the previous evidence. Each
+    /// must be in `headers`, or already stored as an entry or a witness.
+    fn store_witnesses(
+        &mut self,
+        local: u32,
+        before: Option<Evidence>,
+        headers: &[&Checked<Header>],
+    ) -> Result<(), R::Error> {
+        let Some(evidence) = self.at(local).feed.evidence() else { return Ok(()) };
+        for hash in evidence.pair() {
+            let row = layout::witness(local, &hash);
+            let kept = Tip { number: evidence.number(), hash };
+            let given = headers.iter().find(|header| header.hash() == hash);
+            let bytes = match given {
+                Some(header) => Some(header.encode()),
+                None => self
+                    .rows
+                    .get(&layout::header(local, kept))?
+                    .map(|value| layout::read_header(&value).1.to_vec()),
+            };
+            if let Some(bytes) = bytes {
+                self.rows.put(row, bytes)?;
+            }
+        }
+        let stays = evidence.pair();
+        for hash in before.map(|before| before.pair()).into_iter().flatten() {
+            if !stays.contains(&hash) {
+                self.rows.delete(&layout::witness(local, &hash))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_feed(&mut self, local: u32) -> Result<(), R::Error> {
+        let FeedRecord { id, authority, feed } = self.catalog.at(local);
+        let value = layout::write_feed(id, *authority, feed);
+        self.rows.put(layout::feed(local), value)
+    }
+
+    /// Returns a feed's retained entries with numbers in `from..=to`.
+    fn nodes(&self, local: u32, from: u64, to: u64) -> Result<Nodes, R::Error> {
+        let rows = self
+            .rows
+            .scan(&layout::headers_from(local, from), Some(&layout::headers_end(local, to)));
+        rows.map(|row| {
+            let header = restore(layout::read_header(&row?.1).1);
+            Ok(node(&header))
+        })
+        .collect()
+    }
+}
+
+/// Reads an entry from a store's rows. Returns `None` if its payload was discarded and dropped.
+///
+/// # Errors
+/// The rows can't be read.
+///
+/// # Panics
+/// As [`EntryStore::open`].
+pub fn entry<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<Option<Entry>, B::Error> {
+    let Some(value) = rows.get(&layout::header(local, tip))? else { return Ok(None) };
+    let (position, header) = layout::read_header(&value);
+    let header = restore(header);
+    // A concurrent reader may see a half-evicted entry.
+    let Some(payload) = payload(rows, position, &header)? else { return Ok(None) };
+    let payload = Payload::decode(payload).expect("what was put is read back");
+    Ok(Some(Entry::new(header, payload).expect("what was put is read back")))
+}
+
+/// Whether an entry is retained, with or without its payload.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn is_kept<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<bool, B::Error> {
+    Ok(rows.get(&layout::header(local, tip))?.is_some())
+}
+
+/// Reads the payload of the entry at a position, if it is stored.
+fn payload<B: Base>(rows: &B, at: Position, header: &Header) -> Result<Option<Vec<u8>>, B::Error> {
+    let len = usize::try_from(header.content().bytes).unwrap_or(usize::MAX);
+    pages::part(rows, at, 0..len)
+}
+
+/// Whether a row is written once, after all others of its kind. With an engine that merges its
+/// files, such rows should be stored separately so that they need no merging.
+pub fn is_appended(row: &[u8]) -> bool {
+    row.first() == Some(&layout::PAYLOADS)
+}
+
+/// Returns the id and time of the entry at a position, or `None` if it isn't retained. `feeds`
+/// resolves the local feed numbers in the rows.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn name<B: Base, F: Feeds>(
+    rows: &B,
+    feeds: &F,
+    at: Position,
+) -> Result<Option<(EntryId, Hybrid)>, B::Error> {
+    let row = layout::order(at);
+    let Some(value) = rows.get(&row)? else { return Ok(None) };
+    let (_, local, Tip { number, hash }) = layout::read_order(&row, &value);
+    let Some(value) = rows.get(&layout::header(local, Tip { number, hash }))? else {
+        return Ok(None);
+    };
+    let time = restore(layout::read_header(&value).1).time();
+    Ok(Some((EntryId { feed: feeds.feed(local), number, hash }, time)))
+}
+
+/// Reads a byte range of the payload at a position, or `None` if it isn't stored.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn part<B: Base>(
+    rows: &B,
+    at: Position,
+    part: Range<usize>,
+) -> Result<Option<Vec<u8>>, B::Error> {
+    pages::part(rows, at, part)
+}
+
+/// Reads the entries after a position from a store's rows, in ingestion order.
+///
+/// # Errors
+/// Read errors are yielded as items.
+pub fn order<B: Base>(
+    rows: &B,
+    after: Position,
+) -> impl Iterator<Item = Result<(Position, u32, Tip), B::Error>> {
+    let rows = rows.scan(&layout::order(after.next()), Some(&layout::order_end()));
+    rows.map(|row| row.map(|(row, value)| layout::read_order(&row, &value)))
+}
+
+/// Reads the last assigned position from a store's rows.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn last<B: Base>(rows: &B) -> Result<Position, B::Error> {
+    let value = rows.get(&layout::last_position())?;
+    Ok(value.map_or(Position::ZERO, |value| layout::read_header(&value).0))
+}
+
+fn restore(bytes: &[u8]) -> Checked<Header> {
+    Header::restore(bytes).expect("what was put is read back")
+}
+
+/// Whether another entry of the same number has the same tag, so that a dot means both.
+fn has_tag_collision(id: &EntryId, level: &Nodes) -> bool {
+    level.iter().any(|node| node.hash != id.hash && Tag::of(&node.hash) == id.tag())
+}
+
+fn tip(id: &EntryId) -> Tip {
+    Tip { number: id.number, hash: id.hash }
+}
+
+fn node(header: &Header) -> Node {
+    let parent = header.parent().map_or(Tip::ROOT.hash, |parent| parent.hash);
+    Node { number: header.number(), hash: header.hash(), parent }
+}
+
+#[deprecated = "renamed to `EntryStore`"]
+#[doc(hidden)]
+pub type Book<R> = EntryStore<R>;
+#[deprecated = "renamed to `FeedRecord`"]
+#[doc(hidden)]
+pub type Known = FeedRecord;
+#[deprecated = "renamed to `BranchFilter`"]
+#[doc(hidden)]
+pub type Counting = BranchFilter;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,234 @@
+//! Tracking the owners' discards, and dropping the discarded payloads.
+//!
+//! A discard is recorded immediately. Stored payloads are dropped later, incrementally, once none
+//! of their values is live here. Entries have an effect exactly if they have a payload, so the
+//! collections always match the stored data.
+
+use std::collections::BTreeMap;
+
+use super::{EntryStore, documents, layout, pages, restore, tip};
+use crate::log::proto::{
+    compact::{DeadKeyIndex, is_linear},
+    entry::{Entry, Group, Run},
+    feed::Tip,
+    id::{FeedId, Position},
+    map,
+    rows::Rows,
+};
+
+/// Number of entry references read per batch.
+const CHUNK: usize = 256;
+
+/// The discarded entries of a feed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Discarded {
+    /// Ascending and non-adjacent.
+    pub(super) runs: Vec<Run>,
+    /// Whether some of the payloads may still be stored.
+    pub(super) is_due: bool,
+}
+
+impl Discarded {
+    fn contains(&self, number: u64) -> bool {
+        let next = self.runs.partition_point(|run| run.last < number);
+        self.runs.get(next).is_some_and(|run| run.contains(number))
+    }
+
+    /// Adds runs, and returns whether the set changed.
+    fn add(&mut self, runs: &[Run]) -> bool {
+        let mut all = [&self.runs[..], runs].concat();
+        all.sort_unstable();
+        let mut joined: Vec<Run> = Vec::with_capacity(all.len());
+        for run in all {
+            match joined.last_mut() {
+                Some(last) if run.first <= last.last.saturating_add(1) => {
+                    last.last = last.last.max(run.last);
+                }
+                _ => joined.push(run),
+            }
+        }
+        let is_news = joined != self.runs;
+        self.runs = joined;
+        is_news
+    }
+}
+
+/// A two-pass scan of all entries: the first indexes the retained payloads, the second drops the
+/// discarded ones.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DropScan {
+    keys: DeadKeyIndex,
+    is_second_pass: bool,
+    after: Position,
+    /// Whether a discarded payload was skipped.
+    has_skipped: bool,
+    /// Whether a live value was dropped.
+    dropped_live: bool,
+}
+
+/// The progress of dropping discarded payloads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dropped {
+    /// There is nothing more to drop.
+    Done {
+        /// Whether a live value was dropped.
+        is_seen: bool,
+    },
+    /// There is more.
+    More,
+    /// The remaining payloads aren't dead here yet. The entries that supersede them may still
+    /// arrive.
+    Later,
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Whether the payload of an entry was discarded, on whatever branch of its feed.
+    pub fn is_discarded(&self, feed: &FeedId, number: u64) -> bool {
+        self.discarded.get(feed).is_some_and(|discarded| discarded.contains(number))
+    }
+
+    /// Whether discarded payloads may still be stored.
+    pub fn is_dropping(&self) -> bool {
+        self.discarded.values().any(|discarded| discarded.is_due)
+    }
+
+    /// Records that payloads of a feed are discarded. Returns whether any of them is new.
+    pub fn discard(&mut self, feed: FeedId, runs: &[Run]) -> Result<bool, R::Error> {
+        let discarded = self.discarded.entry(feed).or_default();
+        if !discarded.add(runs) {
+            return Ok(false);
+        }
+        discarded.is_due = true;
+        let value = layout::discarded_value(discarded);
+        self.rows.put(layout::discarded(&feed), value)?;
+        // The first pass is out of date: fewer payloads are retained now.
+        self.dropping = None;
+        Ok(true)
+    }
+
+    /// Returns a bare copy of the entry if its payload was discarded.
+    pub(super) fn stripped(&self, entry: &Entry) -> Option<Entry> {
+        let header = entry.header();
+        let is_gone = !entry.payload().as_bytes().is_empty()
+            && self.is_discarded(&header.feed(), header.number());
+        is_gone.then(|| Entry::bare(header.clone()))
+    }
+
+    /// Drops discarded payloads. Entries that aren't [dead](crate::proto::compact) here are dropped
+    /// only if `must` is set. Each call visits about `budget` operations, at one lookup each; a
+    /// full scan visits all entries twice.
+    pub fn drop_some(&mut self, mut budget: usize, must: bool) -> Result<Dropped, R::Error> {
+        if !self.is_dropping() {
+            return Ok(Dropped::Done { is_seen: false });
+        }
+        let mut dropping = self.dropping.take().unwrap_or_default();
+        while budget > 0 {
+            let some = self.order(dropping.after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
+            let is_end = some.len() < CHUNK;
+            let (mut visited, mut is_cut) = (0, false);
+            for (at, local, tip) in some {
+                if visited >= budget {
+                    is_cut = true;
+                    break;
+                }
+                visited += 1 + self.drop_one(&mut dropping, at, local, tip, must)?;
+                dropping.after = at;
+            }
+            budget = budget.saturating_sub(visited);
+            if is_cut || !is_end {
+                continue;
+            }
+            if dropping.is_second_pass {
+                return self.finish_scan(&dropping);
+            }
+            (dropping.is_second_pass, dropping.after) = (true, Position::ZERO);
+        }
+        self.dropping = Some(dropping);
+        Ok(Dropped::More)
+    }
+
+    /// Visits one entry of the scan. Returns the number of operations visited.
+    fn drop_one(
+        &mut self,
+        dropping: &mut DropScan,
+        at: Position,
+        local: u32,
+        tip: Tip,
+        must: bool,
+    ) -> Result<usize, R::Error> {
+        let is_discarded = self.is_discarded(&self.at(local).id, tip.number);
+        if is_discarded != dropping.is_second_pass {
+            return Ok(0);
+        }
+        let entry = self.entry(local, tip)?;
+        let Some(entry) = entry.filter(|entry| !entry.payload().as_bytes().is_empty()) else {
+            return Ok(0);
+        };
+        let visited = entry.payload().groups().iter().map(Group::len).sum();
+        let is_gone = |feed: &FeedId, number| self.is_discarded(feed, number);
+        let judged = dropping.keys.liveness(self, &entry, at, is_gone)?;
+        if !dropping.is_second_pass {
+            if is_linear(self.at(local).feed()) {
+                dropping.keys.insert(tip.number, judged.dead);
+            }
+        } else if judged.is_dead() {
+            self.drop_payload(local, &entry)?;
+        } else if must && judged.is_free() {
+            dropping.dropped_live |= !judged.alive.is_empty();
+            for (collection, key, index) in judged.alive {
+                map::remove_value(&collection, &key, (local, at, index), &mut self.rows)?;
+            }
+            self.drop_payload(local, &entry)?;
+        } else if must {
+            for collection in map::Batch::of(&entry, at).collections() {
+                self.make_stale(&collection)?;
+            }
+            self.drop_payload(local, &entry)?;
+        } else {
+            dropping.has_skipped = true;
+        }
+        Ok(visited)
+    }
+
+    /// Completes the scan after both passes.
+    fn finish_scan(&mut self, dropping: &DropScan) -> Result<Dropped, R::Error> {
+        if dropping.has_skipped {
+            return Ok(Dropped::Later);
+        }
+        for (feed, discarded) in &mut self.discarded {
+            if discarded.is_due {
+                discarded.is_due = false;
+                let value = layout::discarded_value(discarded);
+                self.rows.put(layout::discarded(feed), value)?;
+            }
+        }
+        Ok(Dropped::Done { is_seen: dropping.dropped_live })
+    }
+
+    fn drop_payload(&mut self, local: u32, entry: &Entry) -> Result<(), R::Error> {
+        let row = layout::header(local, tip(&entry.header().id()));
+        let Some(value) = self.rows.get(&row)? else { return Ok(()) };
+        let (position, _) = layout::read_header(&value);
+        self.drop_changes(entry, position)?;
+        documents::of(entry).try_for_each(|document| self.make_stale(document))?;
+        pages::delete(&mut self.rows, position, entry.payload().as_bytes().len())
+    }
+
+    /// Returns a retained entry whose payload was discarded.
+    pub(super) fn bare(&self, local: u32, tip: Tip) -> Result<Option<Entry>, R::Error> {
+        let feed = self.at(local).id;
+        if !self.is_discarded(&feed, tip.number) {
+            return Ok(None);
+        }
+        let value = self.rows.get(&layout::header(local, tip))?;
+        Ok(value.map(|value| Entry::bare(restore(layout::read_header(&value).1))))
+    }
+}
+
+/// Reads the discards from the rows.
+pub(super) fn read<R: Rows>(rows: &R) -> Result<BTreeMap<FeedId, Discarded>, R::Error> {
+    let (first, end) = layout::all_discarded();
+    rows.scan(&first, Some(&end))
+        .map(|row| row.map(|(row, value)| layout::read_discarded(&row, &value)))
+        .collect()
+}

@@ -1,0 +1,200 @@
+//! Per-document data in the entry store: the index of a document's entries, and its file.
+//!
+//! Automerge accepts one change per actor and sequence number, but an author that forked has signed
+//! two. So only one branch of a forked feed [counts](BranchFilter) for documents: the one with the
+//! smaller head, or the first of the pinned chains. All branches are retained, and replicas with
+//! the same entries choose the same one.
+//!
+//! A *file* is a snapshot of a document at a position, for fast loading. It is deleted when one of
+//! its entries stops counting.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::Hash;
+
+use super::{EntryStore, layout, restore};
+use crate::log::proto::{
+    entry::{Collection, Entry, Header, Kind},
+    feed::{Feed, Shape, Tip},
+    id::Position,
+    rows::{Base, Rows},
+};
+
+/// Returns the entries after a position that change a document, in ingestion order: position, local
+/// feed, tip. Includes entries that don't [count](BranchFilter).
+///
+/// # Errors
+/// Read errors are yielded as items.
+pub fn changes<B: Base>(
+    rows: &B,
+    document: &Collection,
+    after: Position,
+) -> impl Iterator<Item = Result<(Position, u32, Tip), B::Error>> {
+    let (from, below) = layout::changes(document, after.next());
+    let rows = rows.scan(&from, Some(&below));
+    rows.map(|row| row.map(|(row, value)| layout::read_change(&row, &value)))
+}
+
+/// The file of a document, if there is one.
+///
+/// # Errors
+/// The rows can't be read.
+pub fn file<B: Base>(rows: &B, document: &Collection) -> Result<Option<Vec<u8>>, B::Error> {
+    rows.get(&layout::file(document))
+}
+
+/// Returns the key of a document's file.
+pub fn file_row(document: &Collection) -> Vec<u8> {
+    layout::file(document)
+}
+
+/// A filter for the entries that count for documents. Its answer for an entry is valid until the
+/// documents that the entry changes are rebuilt.
+#[derive(Clone, Debug, Default)]
+pub struct BranchFilter {
+    forked: BTreeMap<u32, CountedBranch>,
+}
+
+/// The point at which a feed forks, and the hash that identifies the counted branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fork {
+    /// The last number below all branches. Entries up to it count.
+    trunk: u64,
+    head: Hash,
+}
+
+/// The branch of a forked feed that counts.
+#[derive(Clone, Debug)]
+struct CountedBranch {
+    fork: Fork,
+    above: BTreeSet<Hash>,
+    /// Entries of the other branches.
+    beside: BTreeSet<Hash>,
+}
+
+impl BranchFilter {
+    /// Whether a retained entry counts. Costs one lookup and, once per forked feed, one for each
+    /// entry above the fork.
+    ///
+    /// # Errors
+    /// The rows can't be read.
+    pub fn counts<B: Base>(
+        &mut self,
+        rows: &B,
+        local: u32,
+        header: &Header,
+    ) -> Result<bool, B::Error> {
+        let row = layout::feed(local);
+        let Some(value) = rows.get(&row)? else { return Ok(true) };
+        let (_, _, _, feed) = layout::read_feed(&row, &value);
+        let Some((fork, tip)) = counted_branch(&feed) else { return Ok(true) };
+        let known = self.forked.get(&local).is_some_and(|branch| branch.fork == fork);
+        if !known {
+            self.forked.insert(local, CountedBranch::read(rows, local, fork, tip)?);
+        }
+        match self.forked.get_mut(&local) {
+            Some(branch) => branch.has(rows, local, header),
+            None => Ok(true),
+        }
+    }
+}
+
+impl CountedBranch {
+    fn read<B: Base>(rows: &B, local: u32, fork: Fork, mut tip: Tip) -> Result<Self, B::Error> {
+        let mut above = BTreeSet::new();
+        while tip.number > fork.trunk {
+            // A concurrent reader may reach an evicted entry.
+            let Some(value) = rows.get(&layout::header(local, tip))? else { break };
+            above.insert(tip.hash);
+            let Some(parent) = restore(layout::read_header(&value).1).parent() else { break };
+            tip = Tip { number: parent.number, hash: parent.hash };
+        }
+        Ok(Self { fork, above, beside: BTreeSet::new() })
+    }
+
+    /// Whether an entry is on this branch or the trunk. The branch may have grown since it was
+    /// read.
+    fn has<B: Base>(&mut self, rows: &B, local: u32, header: &Header) -> Result<bool, B::Error> {
+        let trunk = self.fork.trunk;
+        let (mut way, mut parent) = (vec![header.hash()], header.parent());
+        let mut is_on = header.number() <= trunk || self.above.contains(&header.hash());
+        while !is_on && !self.beside.contains(&way[way.len() - 1]) {
+            let Some(below) = parent.filter(|below| below.number > trunk) else { break };
+            is_on = self.above.contains(&below.hash);
+            way.push(below.hash);
+            let tip = Tip { number: below.number, hash: below.hash };
+            let Some(value) = rows.get(&layout::header(local, tip))? else { break };
+            parent = restore(layout::read_header(&value).1).parent();
+        }
+        if header.number() > trunk {
+            let on = if is_on { &mut self.above } else { &mut self.beside };
+            on.extend(way);
+        }
+        Ok(is_on)
+    }
+}
+
+/// Returns the counted branch and its tip, if the feed has several branches.
+fn counted_branch(feed: &Feed) -> Option<(Fork, Tip)> {
+    match feed.shape() {
+        Shape::Open(branches) => {
+            let [first, _] = branches.fork()?;
+            Some((Fork { trunk: branches.trunk().number, head: first.head }, first.tip))
+        }
+        Shape::Pinned(chains) => {
+            let mut tips = chains.tips();
+            let first = tips.next()?;
+            let fork = Fork { trunk: chains.base().number, head: first.hash };
+            tips.next().map(|_| (fork, first))
+        }
+    }
+}
+
+/// Identifies the counted branch, if the feed has several.
+pub(super) fn fork(feed: &Feed) -> Option<Fork> {
+    counted_branch(feed).map(|(fork, _)| fork)
+}
+
+impl<R: Rows> EntryStore<R> {
+    /// Adds the entry at a position to the index of each document that it changes.
+    pub(super) fn put_changes(
+        &mut self,
+        local: u32,
+        entry: &Entry,
+        at: Position,
+    ) -> Result<(), R::Error> {
+        let tip = super::tip(&entry.header().id());
+        for document in of(entry) {
+            self.rows.put(layout::change(document, at), layout::order_value(local, tip))?;
+        }
+        Ok(())
+    }
+
+    /// Removes an entry from the document indexes.
+    pub(super) fn drop_changes(&mut self, entry: &Entry, at: Position) -> Result<(), R::Error> {
+        for document in of(entry) {
+            self.rows.delete(&layout::change(document, at))?;
+        }
+        Ok(())
+    }
+
+    /// Marks the documents changed above the trunk as stale, because another branch counts now.
+    /// Reads all those entries. A Byzantine author can't trigger this often: each time needs a
+    /// smaller hash or a lower fork.
+    pub(super) fn recount(&mut self, local: u32) -> Result<(), R::Error> {
+        let Some((fork, _)) = counted_branch(self.at(local).feed()) else { return Ok(()) };
+        for node in self.nodes(local, fork.trunk.saturating_add(1), u64::MAX)?.iter() {
+            let Some(entry) = self.entry(local, node.tip())? else { continue };
+            for document in of(&entry) {
+                self.make_stale(document)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The documents that an entry changes.
+pub(super) fn of(entry: &Entry) -> impl Iterator<Item = &Collection> {
+    let groups = entry.payload().groups().iter().map(|group| group.collection());
+    groups.filter(|collection| collection.kind() == Kind::Document)
+}

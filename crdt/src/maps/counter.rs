@@ -1,0 +1,71 @@
+//! Counters.
+
+use std::{fmt, marker::PhantomData};
+
+use super::{Key, LookupError, Watch, WriteError};
+use crate::{
+    log::proto::{
+        entry::Collection,
+        id::Position,
+        map::{Action, Edit, counter},
+    },
+    replication::Space,
+};
+
+/// A collection of counters, one per key, each starting at 0. Concurrent increments are summed.
+#[derive(Clone)]
+pub struct Counter<K> {
+    space: Space,
+    collection: Collection,
+    types: PhantomData<fn() -> K>,
+}
+
+impl<K> Counter<K> {
+    pub(crate) const fn new(space: Space, collection: Collection) -> Self {
+        Self { space, collection, types: PhantomData }
+    }
+}
+
+impl<K: Key> Counter<K> {
+    /// Adds to a counter; a negative number subtracts. Returns once locally durable.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. The total added by one node must fit in 64 bits.
+    pub async fn add(&self, key: &K, more: i64) -> Result<(), WriteError> {
+        self.edit(key, Action::Add(more)).await
+    }
+
+    /// Resets a counter to 0 as observed by this node. A concurrent increment survives, along with
+    /// everything its node added earlier.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn reset(&self, key: &K) -> Result<(), WriteError> {
+        self.edit(key, Action::Reset).await
+    }
+
+    async fn edit(&self, key: &K, action: Action) -> Result<(), WriteError> {
+        let edit = Edit::new(self.collection, key.to_key(), action)?;
+        self.space.edit(vec![edit]).await?;
+        Ok(())
+    }
+
+    /// Returns the sum of all nodes' increments.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub fn get(&self, key: &K) -> Result<i128, LookupError> {
+        Ok(counter::value(&self.collection, &key.to_key(), self.space.storage())?)
+    }
+
+    /// Watches for changes from now on, or after a position reached by an earlier watch.
+    pub fn watch(&self, after: Option<Position>) -> Watch<K> {
+        Watch::new(self.space.clone(), self.collection, after)
+    }
+}
+
+impl<K> fmt::Debug for Counter<K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Counter").field("space", &self.space).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,213 @@
+//! Maps.
+
+use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{Key, LookupError, Watch, WriteError, decode, encode};
+use crate::{
+    log::proto::{
+        entry::Collection,
+        id::Position,
+        map::{self, Action, Edit, Element, Keys},
+    },
+    replication::Space,
+};
+
+/// A replicated map in a space.
+///
+/// A put or removal only replaces the values that its node has observed, so concurrent writes are
+/// all retained. [`get`](Self::get) returns the latest by hybrid logical time, [`all`](Self::all)
+/// returns all of them, and the next put resolves the conflict.
+///
+/// Keys are limited to 1,024 bytes and values to about a million. The map holds nothing in memory,
+/// whatever its size. Reads use the local replica and block on disk I/O on a cache miss.
+#[derive(Clone)]
+pub struct Map<K, V> {
+    space: Space,
+    collection: Collection,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K, V> Map<K, V> {
+    pub(crate) const fn new(space: Space, collection: Collection) -> Self {
+        Self { space, collection, types: PhantomData }
+    }
+}
+
+impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
+    /// Sets the value of a key. Returns once locally durable, after one shared disk sync.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn put(&self, key: &K, value: &V) -> Result<(), WriteError> {
+        self.write(self.batch().put(key, value)?).await
+    }
+
+    /// Removes the observed values of a key, with the same durability as [`put`](Self::put). Writes
+    /// nothing if the key is absent.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn remove(&self, key: &K) -> Result<(), WriteError> {
+        self.write(self.batch().remove(key)?).await
+    }
+
+    /// Starts a batch of changes to this map.
+    pub fn batch(&self) -> MapBatch<K, V> {
+        MapBatch { collection: self.collection, edits: Vec::new(), types: PhantomData }
+    }
+
+    /// Writes a batch, which becomes visible and durable on this node atomically. Peers see it
+    /// entry by entry, each with up to 65,536 changes and 1 MiB.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn write(&self, batch: MapBatch<K, V>) -> Result<(), WriteError> {
+        if !batch.edits.is_empty() {
+            self.space.edit(batch.edits).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the value of a key; among concurrent values, the latest by hybrid time.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub fn get(&self, key: &K) -> Result<Option<V>, LookupError> {
+        let (store, names) = (self.space.storage(), self.space.feeds());
+        let alive = map::find(&self.collection, &key.to_key(), store)?;
+        alive.last(store, names)?.map(|latest| decode(&latest)).transpose()
+    }
+
+    /// Returns all concurrent values of a key, the latest last.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub fn all(&self, key: &K) -> Result<Vec<V>, LookupError> {
+        self.elements(key)?.iter().map(|element| decode(&element.value)).collect()
+    }
+
+    /// Iterates lazily over a range of keys in ascending order, each with its latest value.
+    ///
+    /// # Errors
+    /// Each item may be a [`LookupError`].
+    pub fn range(
+        &self,
+        keys: impl RangeBounds<K>,
+    ) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+        // A key's successor is the key followed by a zero byte.
+        let successor = |key: &K| [&key.to_key()[..], &[0]].concat();
+        let from = match keys.start_bound() {
+            Bound::Included(key) => key.to_key(),
+            Bound::Excluded(key) => successor(key),
+            Bound::Unbounded => Vec::new(),
+        };
+        let below = match keys.end_bound() {
+            Bound::Included(key) => Some(successor(key)),
+            Bound::Excluded(key) => Some(key.to_key()),
+            Bound::Unbounded => None,
+        };
+        let keys = match &below {
+            Some(below) => Keys::Range { from: &from, below },
+            None => Keys::From(&from),
+        };
+        self.scan(keys)
+    }
+
+    /// Iterates over the keys with the given byte prefix, like [`range`](Self::range).
+    ///
+    /// # Errors
+    /// Each item may be a [`LookupError`].
+    pub fn prefix(
+        &self,
+        prefix: impl AsRef<[u8]>,
+    ) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+        self.scan(Keys::Prefix(prefix.as_ref()))
+    }
+
+    /// Iterates over all keys and values, like [`range`](Self::range).
+    ///
+    /// # Errors
+    /// Each item may be a [`LookupError`].
+    pub fn iter(&self) -> impl Iterator<Item = Result<(K, V), LookupError>> {
+        self.scan(Keys::All)
+    }
+
+    /// Watches for changes from now on, or after a position reached by an earlier watch.
+    pub fn watch(&self, after: Option<Position>) -> Watch<K> {
+        Watch::new(self.space.clone(), self.collection, after)
+    }
+
+    fn scan(
+        &self,
+        keys: Keys<'_>,
+    ) -> impl Iterator<Item = Result<(K, V), LookupError>> + use<'_, K, V> {
+        let (store, names) = (self.space.storage(), self.space.feeds());
+        map::scan(&self.collection, keys, store).filter_map(|item| {
+            let latest = item.and_then(|(key, alive)| Ok((key, alive.last(store, names)?)));
+            let (key, latest) = match latest {
+                Ok((key, latest)) => (key, latest?),
+                Err(error) => return Some(Err(error.into())),
+            };
+            let key = K::from_key(&key).ok_or(LookupError::Key);
+            Some(key.and_then(|key| Ok((key, decode(&latest)?))))
+        })
+    }
+
+    fn elements(&self, key: &K) -> Result<Vec<Element>, LookupError> {
+        let key = key.to_key();
+        Ok(map::get(&self.collection, &key, self.space.storage(), self.space.feeds())?)
+    }
+}
+
+impl<K, V> fmt::Debug for Map<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Map").field("space", &self.space).finish_non_exhaustive()
+    }
+}
+
+/// A batch of changes to a map, written together by [`Map::write`].
+#[derive(Clone)]
+pub struct MapBatch<K, V> {
+    collection: Collection,
+    edits: Vec<Edit>,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Key, V: Serialize> MapBatch<K, V> {
+    /// Sets the value of a key.
+    ///
+    /// # Errors
+    /// The key or the value is too large, or can't be encoded.
+    pub fn put(mut self, key: &K, value: &V) -> Result<Self, WriteError> {
+        let action = Action::Put(encode(value)?);
+        self.edits.push(Edit::new(self.collection, key.to_key(), action)?);
+        Ok(self)
+    }
+
+    /// Removes the values observed at a key when the batch is written.
+    ///
+    /// # Errors
+    /// The key is too long.
+    pub fn remove(mut self, key: &K) -> Result<Self, WriteError> {
+        self.edits.push(Edit::new(self.collection, key.to_key(), Action::Remove)?);
+        Ok(self)
+    }
+
+    /// Returns the number of changes.
+    pub fn len(&self) -> usize {
+        self.edits.len()
+    }
+
+    /// Whether the batch has no changes.
+    pub fn is_empty(&self) -> bool {
+        self.edits.is_empty()
+    }
+}
+
+impl<K, V> fmt::Debug for MapBatch<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MapBatch").field("edits", &self.edits.len()).finish_non_exhaustive()
+    }
+}

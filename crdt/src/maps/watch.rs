@@ -1,0 +1,112 @@
+//! Watching a collection for changed keys.
+
+use std::{collections::VecDeque, fmt};
+
+use tokio::sync::broadcast::{self, error::RecvError};
+
+use super::{Key, LookupError};
+use crate::{
+    log::proto::{entry::Collection, id::Position, map::Op, store},
+    replication::{Space, SpaceEvent},
+};
+
+/// The number of entries read per batch.
+const CHUNK: usize = 64;
+
+/// A change to a watched collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Changed<K> {
+    /// A key was written, locally or by a peer. Read it to get the current value.
+    Key {
+        /// The key.
+        key: K,
+        /// The position from which a later watch can resume.
+        at: Position,
+    },
+    /// Any key may have changed: an author forked and the collections were rebuilt, or an owner
+    /// discarded entries that the watch hadn't read yet.
+    Rebuilt,
+}
+
+/// A stream of a collection's changed keys, in the order this node accepted the changes. A slow
+/// reader misses nothing, because the backlog is read from disk.
+pub struct Watch<K> {
+    space: Space,
+    collection: Collection,
+    events: broadcast::Receiver<SpaceEvent>,
+    /// The position up to which entries have been read; `None` until the first read.
+    at: Option<Position>,
+    ready: VecDeque<Changed<K>>,
+}
+
+impl<K: Key> Watch<K> {
+    pub(super) fn new(space: Space, collection: Collection, after: Option<Position>) -> Self {
+        let events = space.subscribe();
+        // Start from now, not from the first call to `next`.
+        let at = after.or_else(|| store::last(space.storage()).ok());
+        Self { space, collection, events, at, ready: VecDeque::new() }
+    }
+
+    /// Returns the next change, or `None` once the node has stopped. Cancel safe.
+    ///
+    /// # Errors
+    /// The store can't be read, or the space was left. Keys of another type are skipped.
+    pub async fn next(&mut self) -> Option<Result<Changed<K>, LookupError>> {
+        loop {
+            if let Some(changed) = self.ready.pop_front() {
+                return Some(Ok(changed));
+            }
+            match self.read_batch() {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(error) => return Some(Err(error)),
+            }
+            match self.events.recv().await {
+                // If the space was left, the next read fails.
+                Ok(SpaceEvent::Synced(_) | SpaceEvent::Left) => {}
+                // The missed events may include a rebuild.
+                Ok(SpaceEvent::Rebuilt) | Err(RecvError::Lagged(_)) => {
+                    return Some(Ok(Changed::Rebuilt));
+                }
+                Err(RecvError::Closed) => return None,
+            }
+        }
+    }
+
+    /// Reads the next batch of entries. Returns whether there were any.
+    fn read_batch(&mut self) -> Result<bool, LookupError> {
+        let store = self.space.storage();
+        let after = match self.at {
+            Some(at) => at,
+            None => *self.at.insert(store::last(store)?),
+        };
+        let some = store::order(store, after).take(CHUNK).collect::<Result<Vec<_>, _>>()?;
+        for (at, local, tip) in &some {
+            self.at = Some(*at);
+            let Some(entry) = store::entry(store, *local, *tip)? else {
+                // An eviction is reported by `Rebuilt` anyway. For a discarded entry, the changed
+                // keys are unknown.
+                let is_reported = matches!(self.ready.back(), Some(Changed::Rebuilt));
+                if !is_reported && store::is_kept(store, *local, *tip)? {
+                    self.ready.push_back(Changed::Rebuilt);
+                }
+                continue;
+            };
+            let ops = entry.payload().ops().filter(|(of, _)| **of == self.collection);
+            for (_, bytes) in ops {
+                let Ok(op) = Op::decode(bytes) else { continue };
+                // This application can't read a key of another type, whatever its value.
+                if let Some(key) = K::from_key(op.key()) {
+                    self.ready.push_back(Changed::Key { key, at: *at });
+                }
+            }
+        }
+        Ok(!some.is_empty())
+    }
+}
+
+impl<K> fmt::Debug for Watch<K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("space", &self.space).field("at", &self.at).finish()
+    }
+}

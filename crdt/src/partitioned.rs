@@ -1,0 +1,29 @@
+//! Partitioned maps: maps that are sharded across members, a space per partition.
+
+#[cfg(feature = "net")]
+mod error;
+#[cfg(feature = "net")]
+mod handle;
+#[cfg(feature = "net")]
+mod members;
+#[cfg(feature = "net")]
+mod open_map;
+pub mod proto;
+#[cfg(feature = "net")]
+mod registry;
+#[cfg(feature = "net")]
+mod scan;
+#[cfg(feature = "net")]
+mod service;
+#[cfg(feature = "net")]
+mod task;
+
+#[cfg(feature = "net")]
+pub(crate) use self::registry::{Maps, configure};
+#[cfg(feature = "net")]
+pub use self::{
+    error::PartitionError,
+    handle::PartitionedMap,
+    members::{CopyState, PartitionCopy, PartitionMember, PartitionStatus},
+    scan::{ParseCursorError, ScanCursor, ScanPage},
+};

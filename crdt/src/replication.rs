@@ -1,0 +1,45 @@
+//! Replication: the replicas of a node's spaces, the driver that stores and syncs them, and the
+//! `Space` handle through which the collections reach them.
+
+#[cfg(feature = "net")]
+mod error;
+#[cfg(feature = "net")]
+mod handle;
+#[cfg(feature = "net")]
+mod link;
+#[cfg(feature = "net")]
+mod links;
+pub(crate) mod proto;
+#[cfg(feature = "net")]
+mod request;
+#[cfg(feature = "net")]
+mod space;
+#[cfg(feature = "net")]
+mod status;
+#[cfg(feature = "net")]
+mod storage;
+#[cfg(feature = "net")]
+mod task;
+#[cfg(feature = "net")]
+mod task_set;
+#[cfg(feature = "net")]
+mod ticket;
+
+#[cfg(feature = "net")]
+pub use self::{
+    error::OpenError,
+    request::WriteFailed,
+    space::{ChangeAccessError, Space},
+    status::{Member, Status},
+    task::{REPAIRED, RepairError, RepairProgress, Repaired, StartError, repair_spaces},
+    ticket::{Ticket, TicketError, TicketMesh},
+};
+#[cfg(feature = "net")]
+pub(crate) use self::{
+    handle::{DriverHandle, LOAD_BUDGET_MIB},
+    link::tag,
+    request::{Request, SpaceEvent, SpaceShared, Writer, Written},
+    storage::{FeedTable, SpaceStore},
+    task::{PartitionRequest, owner_key, wall},
+    task_set::{EventSource, TaskSet},
+};

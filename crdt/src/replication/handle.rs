@@ -1,0 +1,86 @@
+//! Starting the driver, and the handle that all spaces of a node share.
+
+use std::{sync::Arc, thread};
+
+use aether_mesh::Node;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::{
+    OpenError, Request, StartError, TaskSet,
+    link::Event,
+    links::{Links, STREAM},
+    task::Driver,
+};
+use crate::log::proto::id::SpaceId;
+
+/// Memory budget for concurrent document loads on a node, in MiB; further loads wait. Editing a
+/// document before it is prepared doesn't wait, and uses memory outside the budget.
+pub(crate) const LOAD_BUDGET_MIB: usize = 512;
+/// Capacity of the driver's request queue.
+const REQUEST_QUEUE: usize = 1024;
+/// Capacity of the driver's queue of link frames, up to a MiB each.
+const EVENT_QUEUE: usize = 32;
+
+/// A handle to the driver, with the resources that all spaces of a node share.
+#[derive(Debug)]
+pub(crate) struct DriverHandle {
+    pub(crate) node: Node,
+    pub(crate) requests: mpsc::Sender<Request>,
+    /// The runtime on which document tasks run.
+    pub(crate) runtime: tokio::runtime::Handle,
+    pub(crate) presences: TaskSet<SpaceId>,
+    /// The memory budget for loading documents, in MiB.
+    pub(crate) loading: Arc<Semaphore>,
+}
+
+impl DriverHandle {
+    /// Starts the driver's thread and its links.
+    pub(crate) async fn spawn(node: &Node) -> Result<Arc<Self>, StartError> {
+        let beside = node.beside();
+        let incoming = beside.accept_streams(STREAM).await.map_err(|error| match error {
+            aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
+            _ => StartError::Closed,
+        })?;
+        let (requests, request_rx) = mpsc::channel(REQUEST_QUEUE);
+        let (events, event_rx) = mpsc::channel::<Event>(EVENT_QUEUE);
+        let (faults, fault_rx) = mpsc::channel(16);
+        let (store, key) = (node.store().clone(), node.secret_key().clone());
+        let (started, opened) = oneshot::channel();
+        let own = beside.clone();
+        let run = move || {
+            let driver = match Driver::open(store, key, faults) {
+                Ok(driver) => driver,
+                // The caller may be gone.
+                Err(error) => return drop(started.send(Err(error))),
+            };
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+            match runtime {
+                Ok(runtime) => {
+                    let _ = started.send(Ok(()));
+                    runtime.block_on(driver.run(request_rx, event_rx, own.stopping()));
+                }
+                Err(error) => drop(started.send(Err(StartError::Thread(error)))),
+            }
+        };
+        let thread = thread::Builder::new().name("aether-spaces".to_owned()).spawn(run);
+        thread.map_err(StartError::Thread)?;
+        opened.await.map_err(|_| StartError::Closed)??;
+        let links = Links::new(beside, events);
+        #[expect(clippy::disallowed_methods, reason = "it ends with the driver, and that with us")]
+        tokio::spawn(links.run(incoming, fault_rx));
+        let runtime = tokio::runtime::Handle::current();
+        let (node, presences) = (node.clone(), TaskSet::default());
+        let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
+        Ok(Arc::new(Self { node, requests, runtime, presences, loading }))
+    }
+
+    /// Sends a request to the driver and waits for the reply.
+    pub(crate) async fn request<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> Result<T, OpenError> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.send(request(reply)).await.map_err(|_| OpenError::Closed)?;
+        answer.await.map_err(|_| OpenError::Closed)
+    }
+}

@@ -1,0 +1,320 @@
+//! The inputs and outputs of a replica.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use aether_core::PublicKey;
+
+use crate::{
+    log::proto::{
+        access::{ChangeError, Full},
+        archive::Record,
+        entry::{Draft, DraftError, Run, SpaceRuleError},
+        feed::{Evidence, Placed},
+        id::{EntryId, FeedId, Position},
+        map::Edit,
+        rows::Changes,
+        space::Role,
+        time::Wall,
+    },
+    replication::proto::sync::Message,
+};
+
+/// The limits of a replica. Their sum bounds the memory that peers can make it use.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Maximum number of feeds, about 500 bytes each. Entries of further feeds are rejected. 65,536
+    /// by default.
+    pub max_feeds: usize,
+    /// Maximum number of sessions. Each uses about 32 KiB for the rows of 256 feeds, and 121 bytes
+    /// per additional feed. 256 by default.
+    pub max_sessions: usize,
+    /// Maximum number of unsynced local entries. 1,024 by default.
+    pub max_writes: usize,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { max_feeds: 65_536, max_sessions: 256, max_writes: 1024 }
+    }
+}
+
+/// An input to a replica.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// The current wall clock time. Send it at startup and whenever the clock is set.
+    Wall(Wall),
+    /// A stream to a peer is open.
+    Connected {
+        /// The authenticated peer.
+        peer: PublicKey,
+        /// Whether this side sends the first hello. Exactly one side does.
+        opens: bool,
+    },
+    /// The stream to a peer was closed.
+    Disconnected {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// A message was received.
+    Message {
+        /// The sender.
+        from: PublicKey,
+        /// The encoded message.
+        bytes: Vec<u8>,
+    },
+    /// A local user writes an entry.
+    Write {
+        /// The token that identifies this write in the reply.
+        token: u64,
+        /// The entry to write. The replica completes its frontier.
+        draft: Draft,
+        /// Feeds that the operations refer to, at most 32. Their retained tips are cited.
+        cites: Vec<FeedId>,
+    },
+    /// A local user edits maps, sets, counters and registers. The edits become visible and durable
+    /// atomically on this replica, in one or more entries; other replicas see one entry at a time.
+    Edit {
+        /// The token that identifies this write in the reply.
+        token: u64,
+        /// The edits, in their order.
+        edits: Vec<Edit>,
+    },
+    /// A local user changes a member's access.
+    Change {
+        /// The token that identifies this write in the reply.
+        token: u64,
+        /// The member.
+        member: PublicKey,
+        /// The change.
+        change: Change,
+    },
+    /// A local owner discards payloads, as returned by [`find`](crate::proto::compact::find).
+    Discard {
+        /// The token that identifies this write in the reply.
+        token: u64,
+        /// The entries, by feed.
+        runs: BTreeMap<FeedId, Vec<Run>>,
+    },
+    /// A local user offers records, for example an archive's, in order. They are ingested as if a
+    /// peer had sent them. The caller must bound the amount of unsynced records.
+    Offer {
+        /// The token that identifies this offer in the reply, distinct from write tokens.
+        token: u64,
+        /// The records.
+        records: Vec<Record>,
+    },
+    /// A peer is known to be behind or ahead. Starts a comparison now, unless one is in progress.
+    Compare {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// All changes up to this generation are synced to disk and visible in the base.
+    Persisted {
+        /// The generation from [`Output::Persist`].
+        generation: u64,
+    },
+    /// A write or sync failed. Nothing more is ingested, written or acknowledged.
+    Failed,
+    /// The deadline from `poll_timeout` has passed.
+    Timeout,
+}
+
+/// A change of a member's access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Grants the member a role.
+    Grant(Role),
+    /// Removes the member, preserving its entries that this replica retains.
+    Remove,
+}
+
+/// An action or event from a replica, to be handled in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Write these changes atomically, after all earlier ones, and report when they are synced.
+    Persist {
+        /// The generation of the changes, starting at 1.
+        generation: u64,
+        /// The rows to put and to delete.
+        changes: Arc<Changes>,
+        /// Each feed's last locally signed entry in the changes, to record at a clean shutdown.
+        own: Vec<EntryId>,
+    },
+    /// Send a message.
+    Send {
+        /// The recipient.
+        to: PublicKey,
+        /// The message.
+        message: Message,
+    },
+    /// An entry is synced: deliver it to readers.
+    Held {
+        /// The entry's id.
+        id: EntryId,
+        /// The entry's position in ingestion order, which follows those of its dependencies.
+        position: Position,
+    },
+    /// Collections were rebuilt, because entries that changed them were evicted or live values were
+    /// discarded. Their state may differ from the per-entry notifications.
+    Rebuilt,
+    /// Discarded payloads were dropped and that is synced: files may be merged.
+    Dropped,
+    /// The user's write is synced.
+    Written {
+        /// The write's token.
+        token: u64,
+        /// The entry, or the last of several; none if there was nothing to write.
+        id: Option<EntryId>,
+    },
+    /// The accepted records of an offer are synced.
+    Offered {
+        /// The offer's token.
+        token: u64,
+        /// The outcome.
+        offered: Offered,
+    },
+    /// The user's write was refused and will never take effect. After a disk failure, however, it
+    /// may be present when the replica is reopened.
+    Refused {
+        /// The write's token.
+        token: u64,
+        /// The reason.
+        why: WriteError,
+    },
+    /// There is new evidence that an author forked a feed, at the same or a lower number.
+    Forked {
+        /// The forked feed.
+        feed: FeedId,
+        /// The conflicting headers.
+        evidence: Evidence,
+    },
+    /// A problem needs attention. The warning is new, or had expired.
+    Warned(Warning),
+    /// Another node has more of the local feed than this node, whose disk must be an old copy. The
+    /// next write starts a new incarnation.
+    Outrun {
+        /// The feed that has ended.
+        feed: FeedId,
+    },
+    /// The base couldn't be read, which stops the replica like [`Input::Failed`].
+    Unreadable {
+        /// The base's error message.
+        error: String,
+    },
+    /// A session has ended: close the stream.
+    Close {
+        /// The peer.
+        peer: PublicKey,
+        /// The peer's protocol violation, if that is the reason.
+        fault: Option<Fault>,
+    },
+}
+
+/// A problem that a replica can't fix itself. It expires if it isn't observed for [some
+/// minutes](super::Replica::warnings).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Warning {
+    /// This node's wall clock is ahead of a peer's, which therefore rejects its entries.
+    Ahead {
+        /// The peer.
+        peer: PublicKey,
+        /// The clock difference.
+        by: Duration,
+    },
+    /// Entries written while this node's clock was ahead will be accepted by peers only later.
+    Waiting {
+        /// The time at which all of them are accepted.
+        until: Wall,
+    },
+    /// Another author's entries are rejected here because their timestamps are in the future.
+    Early {
+        /// The author.
+        author: PublicKey,
+        /// The time at which the last such entry seen is accepted.
+        until: Wall,
+    },
+    /// Another node writes with this node's key, or did after this one was started.
+    Twin,
+}
+
+/// The outcome of offering records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Offered {
+    /// Records that were accepted.
+    pub taken: u64,
+    /// Records that were already stored.
+    pub known: u64,
+    /// Records rejected through nobody's fault: a dependency is missing, another entry has their
+    /// place, or they aren't due yet. They may be offered again.
+    pub left: u64,
+    /// The index and fault of a record that no honest node writes. Later records were skipped.
+    pub fault: Option<(usize, Fault)>,
+}
+
+/// A protocol violation that no honest peer commits. Matters on which honest nodes may disagree
+/// (the time, the retained branches of a fork) aren't faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// A message can't be decoded or breaks a rule.
+    Malformed,
+    /// A signature isn't the author's.
+    Forged,
+    /// A payload doesn't match its header.
+    Payload,
+    /// A message was unsolicited or out of order.
+    Unasked,
+}
+
+/// The reason a write was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// Too many writes aren't synced.
+    #[error("too many writes are not synced yet; wait for some of them")]
+    Busy,
+    /// A disk read or write failed, now or earlier.
+    #[error(
+        "the disk failed, which the node's log tells more of; nothing is written until a restart"
+    )]
+    Failed,
+    /// The feed limit is reached.
+    #[error("the space has as many feeds as are taken")]
+    Feeds,
+    /// The draft doesn't form a valid entry.
+    #[error("the draft makes no entry")]
+    Draft(#[from] DraftError),
+    /// The entry isn't allowed in the space: an owner's key can't write payloads, and no other key
+    /// can discard them.
+    #[error("the entry can't stand in the space")]
+    Misfit(#[from] SpaceRuleError),
+    /// The limit on access operations, which include discards, is reached.
+    #[error("no room")]
+    Full(#[from] Full),
+    /// This node may not write in the space.
+    #[error("this node may not write in the space; ask one of its admins to make it a writer")]
+    NotGranted,
+    /// The access change would have no effect.
+    #[error("the access can't be changed so")]
+    Access(#[from] ChangeError),
+    /// This author's total contribution to a counter would overflow 64 bits. No part of the write
+    /// was applied.
+    #[error("the edits make what this author added to a counter too large")]
+    Overflow,
+}
+
+/// The outcome of offering an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intake {
+    /// The entry was ingested.
+    Accepted(EntryId, Placed),
+    /// The entry was already stored.
+    Known(Position),
+    /// The entry was staged, and is retained once its chain is complete.
+    Staged,
+    /// The entry was rejected through nobody's fault: another entry has its place, or its parent or
+    /// a cited entry is missing.
+    Rejected,
+    /// The entry isn't due yet.
+    Early,
+}

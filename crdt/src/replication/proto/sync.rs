@@ -1,0 +1,56 @@
+//! Anti-entropy: how two replicas of a space find and send each other's missing entries.
+//!
+//! A [`Row`] summarizes one feed by its retained tips and its evidence. Rows cover only data synced
+//! to disk, so a row is also an acknowledgement. A [`digest`] covers all rows.
+//!
+//! | flight | opener | acceptor |
+//! |---|---|---|
+//! | 1 | Hello with its digest | |
+//! | 2 | | Hello with its own; all its Rows, if the digests differ |
+//! | 3 | its Rows that differ, and the Evidence and Entries that the other is missing | |
+//! | 4 | Ack | the Evidence and Entries that the other is missing |
+//!
+//! 1. **Equal replicas** need two messages, 120 bytes in total. Others complete the comparison in
+//!    one round trip.
+//! 2. **Order.** A replica sends in its ingestion order ([`Position`](crate::proto::id::Position)).
+//!    It ingests only settled entries, so that order is a linear extension of causality, and the
+//!    receiver never has to wait. Later local writes follow; other authors' entries wait for the
+//!    next comparison. As the only exception, [discarded](crate::proto::entry::AccessOp::Discard)
+//!    entries are sent after the entries that discard them.
+//! 3. **Flow control.** At most [`MAX_UNACKED`] entries or [`MAX_UNACKED_BYTES`] are in flight,
+//!    though a single entry may be larger. An [`Ack`](Message::Ack) reports them as synced, or as
+//!    rejected through nobody's fault. So the receiver's disk sets the pace.
+//! 4. **Trust.** A peer's rows and acknowledgements affect only what that peer is sent. At worst,
+//!    false ones make it miss entries.
+//!
+//! This module has the building blocks of a session. The caller decides which entries to accept and
+//! when to send a hello.
+
+mod message;
+mod rows;
+mod session;
+
+pub use self::{
+    message::{MAX_MESSAGE, MAX_NOT, MAX_ROWS, Message, WireEntryId},
+    rows::{Row, digest, read_rows, write_rows},
+    session::{ReceiveWindow, RowBuffer},
+};
+
+/// Maximum number of unacknowledged entries per session.
+pub const MAX_UNACKED: usize = 256;
+
+/// Maximum number of unacknowledged bytes per session, unless they are a single entry.
+pub const MAX_UNACKED_BYTES: usize = 1 << 20;
+
+#[deprecated = "renamed to `WireEntryId`"]
+#[doc(hidden)]
+pub type Named = WireEntryId;
+#[deprecated = "renamed to `ReceiveWindow`"]
+#[doc(hidden)]
+pub type Receiving = ReceiveWindow;
+#[deprecated = "renamed to `RowBuffer`"]
+#[doc(hidden)]
+pub type Gathered = RowBuffer;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,184 @@
+//! Requests from handles to the driver, and its replies and events.
+
+use std::collections::BTreeMap;
+
+use aether_core::PublicKey;
+use tokio::sync::oneshot;
+
+use super::{
+    EventSource, FeedTable, Member, OpenError, PartitionRequest, SpaceStore, Status, TaskSet,
+    proto::replica::{Change, Offered, WriteError},
+};
+use crate::log::proto::{
+    archive::Record,
+    entry::{Collection, Run},
+    id::{EntryId, FeedId, Position, SpaceId},
+    map::Edit,
+    space::{Genesis, Role},
+};
+
+/// A request from a handle to the driver.
+#[derive(Debug)]
+pub(crate) enum Request {
+    /// Opens a space and adds it to the list, optionally as the control space of a map.
+    Open {
+        genesis: Genesis,
+        is_map: bool,
+        reply: oneshot::Sender<Result<SpaceShared, OpenError>>,
+    },
+    List {
+        reply: oneshot::Sender<Vec<SpaceShared>>,
+    },
+    Edit {
+        space: SpaceId,
+        edits: Vec<Edit>,
+        reply: oneshot::Sender<Result<Written, WriteFailed>>,
+    },
+    /// Returns the feed to which document changes are written.
+    Writer {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<Writer>>,
+    },
+    /// Appends document changes as the next entry of a feed, if that is still the local feed.
+    Append {
+        space: SpaceId,
+        document: Collection,
+        feed: FeedId,
+        ops: Vec<Vec<u8>>,
+        reply: Reply,
+    },
+    /// Saves a document's file, if the writer hasn't changed since the file was created.
+    SaveFile {
+        space: SpaceId,
+        document: Collection,
+        file: Vec<u8>,
+        writer: Writer,
+    },
+    /// Changes a member's access.
+    Change {
+        space: SpaceId,
+        member: PublicKey,
+        change: Change,
+        reply: Reply,
+    },
+    /// Discards payloads with the owner's key.
+    Discard {
+        space: SpaceId,
+        runs: BTreeMap<FeedId, Vec<Run>>,
+        reply: Reply,
+    },
+    Members {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<Vec<Member>>>,
+    },
+    /// Returns a member's role.
+    Role {
+        space: SpaceId,
+        member: PublicKey,
+        reply: oneshot::Sender<Option<Role>>,
+    },
+    /// Returns this node's role.
+    OwnRole {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<Role>>,
+    },
+    Status {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<Status>>,
+    },
+    /// Returns the active warnings.
+    Warnings {
+        space: SpaceId,
+        reply: oneshot::Sender<Option<Vec<String>>>,
+    },
+    /// Imports archive records, in order.
+    Offer {
+        space: SpaceId,
+        records: Vec<Record>,
+        reply: oneshot::Sender<Result<Offered, WriteFailed>>,
+    },
+    /// Closes a space and, with `deletes`, deletes it.
+    Leave {
+        space: SpaceId,
+        deletes: bool,
+        reply: oneshot::Sender<Result<(), OpenError>>,
+    },
+    /// Opens a space that was closed.
+    Reopen {
+        space: SpaceId,
+        reply: oneshot::Sender<Result<SpaceShared, OpenError>>,
+    },
+    /// Lists the closed spaces.
+    ListClosed {
+        reply: oneshot::Sender<Vec<Genesis>>,
+    },
+    /// A request from a partitioned map.
+    Partition(PartitionRequest),
+}
+
+impl Request {
+    /// Whether a stopping document task may need this request to flush its pending edits.
+    pub(super) const fn is_document_flush(&self) -> bool {
+        matches!(self, Self::Writer { .. } | Self::Append { .. } | Self::SaveFile { .. })
+    }
+}
+
+/// The feed that document changes are written to, and the epoch in which the same entries count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Writer {
+    /// The feed that local entries are appended to.
+    pub(crate) feed: FeedId,
+    /// Number of times collections were rebuilt.
+    pub(crate) rebuilt: u64,
+}
+
+/// The state that a space's handles need for reading.
+#[derive(Clone, Debug)]
+pub(crate) struct SpaceShared {
+    pub(crate) genesis: Genesis,
+    /// Whether this is the control space of a partitioned map.
+    pub(crate) is_map: bool,
+    pub(crate) storage: SpaceStore,
+    pub(crate) feeds: FeedTable,
+    pub(crate) events: EventSource<SpaceEvent>,
+    pub(crate) documents: TaskSet<Collection>,
+}
+
+/// The result of a write: its last entry, or `None` if nothing had to be written.
+pub(crate) type Written = Option<EntryId>;
+
+/// An error writing to a space.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteFailed {
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Closed,
+    /// The space was closed or deleted on this node.
+    #[error("the space was closed on this node: open it again, or join it")]
+    Left,
+    /// The space refused the write.
+    #[error(transparent)]
+    Refused(#[from] WriteError),
+    /// The disk is full, or nearly. Nothing was written.
+    #[error("the disk is nearly full: make room, and write it again")]
+    DiskFull,
+    /// This node's disk turned out to be an old copy, so it writes to a new feed from now on. The
+    /// change depends on entries that other nodes don't have.
+    #[error("others have more of what this node wrote than its disk; try again")]
+    Outrun,
+}
+
+/// An event for the readers of a space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SpaceEvent {
+    /// Everything up to this position is synced and readable.
+    Synced(Position),
+    /// Collections were rebuilt because an author forked.
+    Rebuilt,
+    /// The space was closed or deleted, and can no longer be read.
+    Left,
+}
+
+/// The reply channel of a write.
+pub(super) type Reply = oneshot::Sender<Result<Written, WriteFailed>>;

@@ -1,0 +1,235 @@
+//! The handle to a space.
+
+use std::{fmt, sync::Arc};
+
+use aether_mesh::{PeerId, identity};
+use aether_store::{ReadError, Store};
+use tokio::sync::{Semaphore, broadcast, oneshot};
+
+use super::{
+    DriverHandle, FeedTable, Member, OpenError, Request, SpaceEvent, SpaceShared, SpaceStore,
+    Status, TaskSet, Ticket, WriteFailed, Written, proto::replica::Change,
+};
+use crate::log::proto::{
+    entry::Collection,
+    id::SpaceId,
+    map::{self, Edit},
+    space::{Genesis, Role},
+};
+
+/// A space: documents, maps, sets, counters and registers that are replicated together.
+///
+/// **Guarantees.** A write needs no coordination, and is visible and durable on this node once
+/// acknowledged. Reads use the local replica. Replicas with the same entries show the same state,
+/// regardless of arrival order and Byzantine writers ([`proto`](crate::proto)). Two connected
+/// replicas converge a few seconds after the last write. Writes of different nodes aren't ordered:
+/// concurrent values of a key coexist.
+///
+/// Cloning is cheap. Once the space is [closed](crate::Spaces::close) or deleted, this handle and
+/// all handles derived from it permanently return errors that say so. Reopening the space returns a
+/// new handle.
+#[derive(Clone)]
+pub struct Space {
+    driver: Arc<DriverHandle>,
+    opened: SpaceShared,
+}
+
+impl Space {
+    pub(crate) const fn new(driver: Arc<DriverHandle>, opened: SpaceShared) -> Self {
+        Self { driver, opened }
+    }
+
+    /// Returns the space's permanent, globally unique id: the hash of its genesis.
+    pub fn id(&self) -> SpaceId {
+        self.opened.genesis.space_id()
+    }
+
+    /// Returns the name that the founder gave the space.
+    pub fn name(&self) -> &str {
+        self.opened.genesis.name()
+    }
+
+    /// Returns the space's genesis.
+    pub const fn genesis(&self) -> &Genesis {
+        &self.opened.genesis
+    }
+
+    /// Returns a ticket for joining the space, with this node's addresses. Share it only with those
+    /// who may read and write the whole space.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ticket(&self) -> Result<Ticket, OpenError> {
+        let addresses = self.driver.node.addresses().await.map_err(|_| OpenError::Closed)?;
+        let ticket = Ticket::new(self.opened.genesis.clone(), addresses);
+        Ok(ticket.of_mesh(&self.driver.node.config().genesis))
+    }
+
+    /// Grants a member a role, with an entry that all replicas evaluate identically. A
+    /// [`Reader`](Role::Reader) may read a restricted space, a [`Writer`](Role::Writer) may write,
+    /// and an [`Admin`](Role::Admin) admits and removes writers. The owner's node may grant all
+    /// three, an admin's node the first two. The grant is durable on this node when the call
+    /// returns; other nodes admit the member once they receive it.
+    ///
+    /// # Errors
+    /// This node may not grant the role, the member already has it, or the disk fails.
+    pub async fn grant(&self, member: &PeerId, role: Role) -> Result<(), ChangeAccessError> {
+        self.change(member, Change::Grant(role)).await
+    }
+
+    /// Removes a member. The member's entries that this node holds stay. All others are permanently
+    /// void, whether signed later or withheld. A removal wins over a concurrent grant; a later
+    /// grant readmits the member. In an open space this only bans a key, and its holder may return
+    /// under another.
+    ///
+    /// Other nodes accept the member's writes until they receive the removal, and then drop them.
+    ///
+    /// # Errors
+    /// This node may not remove the member, there is no such member, or the disk fails.
+    pub async fn remove(&self, member: &PeerId) -> Result<(), ChangeAccessError> {
+        self.change(member, Change::Remove).await
+    }
+
+    async fn change(&self, member: &PeerId, change: Change) -> Result<(), ChangeAccessError> {
+        let member = identity::public_key(member).ok_or(ChangeAccessError::Key)?;
+        if self.storage().is_left() {
+            return Err(WriteFailed::Left.into());
+        }
+        let written = self.request(|space, reply| Request::Change { space, member, change, reply });
+        written.await.unwrap_or(Err(WriteFailed::Closed))?;
+        Ok(())
+    }
+
+    /// Returns the members that have a role, ordered by key. An open space has none, unless a role
+    /// was granted.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn members(&self) -> Result<Vec<Member>, OpenError> {
+        let members = self.request(|space, reply| Request::Members { space, reply }).await;
+        let members = members.ok_or(OpenError::Closed)?.filter(|_| !self.storage().is_left());
+        members.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
+    }
+
+    /// Returns the status of the space on this node.
+    ///
+    /// # Errors
+    /// The node has stopped, or the space was closed or deleted.
+    pub async fn status(&self) -> Result<Status, OpenError> {
+        let status = self.request(|space, reply| Request::Status { space, reply }).await;
+        let status = status.ok_or(OpenError::Closed)?.filter(|_| !self.storage().is_left());
+        status.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
+    }
+
+    /// Returns descriptions of problems that need attention: wrong clocks that delay entries, and
+    /// another node using this node's key. Each is also logged. Usually empty.
+    ///
+    /// # Errors
+    /// The node has stopped, or the space was closed or deleted.
+    pub async fn warnings(&self) -> Result<Vec<String>, OpenError> {
+        let warnings = self.request(|space, reply| Request::Warnings { space, reply }).await;
+        let warnings = warnings.ok_or(OpenError::Closed)?.filter(|_| !self.is_left());
+        warnings.ok_or_else(|| OpenError::Left { name: self.name().to_owned() })
+    }
+
+    /// Returns a hash of the state of all collections, equal on nodes with the same entries. Reads
+    /// everything, so call it only where blocking is acceptable.
+    ///
+    /// # Errors
+    /// The store can't be read.
+    pub fn state_hash(&self) -> Result<aether_core::Hash, ReadError> {
+        map::state_hash(self.storage(), self.feeds())
+    }
+
+    /// Whether the space was closed or deleted since this handle was created. If so, the handle can
+    /// no longer read or write, even if the space was reopened.
+    pub fn is_left(&self) -> bool {
+        self.opened.storage.is_left()
+    }
+
+    /// Whether this is the control space of a partitioned map in which this node participates.
+    pub const fn is_partitioned(&self) -> bool {
+        self.opened.is_map
+    }
+
+    pub(crate) const fn storage(&self) -> &SpaceStore {
+        &self.opened.storage
+    }
+
+    pub(crate) const fn feeds(&self) -> &FeedTable {
+        &self.opened.feeds
+    }
+
+    pub(crate) const fn documents(&self) -> &TaskSet<Collection> {
+        &self.opened.documents
+    }
+
+    pub(crate) fn presences(&self) -> &TaskSet<SpaceId> {
+        &self.driver.presences
+    }
+
+    pub(crate) fn node(&self) -> &aether_mesh::Node {
+        &self.driver.node
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        self.driver.node.store()
+    }
+
+    pub(crate) fn runtime(&self) -> &tokio::runtime::Handle {
+        &self.driver.runtime
+    }
+
+    /// Sends a request to the driver and waits for the reply.
+    pub(crate) async fn request<T>(
+        &self,
+        request: impl FnOnce(SpaceId, oneshot::Sender<T>) -> Request,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.driver.requests.send(request(self.id(), reply)).await.ok()?;
+        answer.await.ok()
+    }
+
+    /// Sends the driver a request that has no reply.
+    pub(crate) async fn notify(&self, request: Request) {
+        // The driver may have stopped.
+        let _ = self.driver.requests.send(request).await;
+    }
+
+    /// Returns the memory budget for loading documents.
+    pub(crate) fn loading(&self) -> Arc<Semaphore> {
+        self.driver.loading.clone()
+    }
+
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<SpaceEvent> {
+        self.opened.events.subscribe()
+    }
+
+    /// Makes edits visible and durable, atomically.
+    pub(crate) async fn edit(&self, edits: Vec<Edit>) -> Result<Written, WriteFailed> {
+        if self.storage().is_left() {
+            // The space may have been reopened, so this handle's view may be out of date.
+            return Err(WriteFailed::Left);
+        }
+        let written = self.request(|space, reply| Request::Edit { space, edits, reply }).await;
+        written.unwrap_or(Err(WriteFailed::Closed))
+    }
+}
+
+impl fmt::Debug for Space {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Space({:?}, {})", self.name(), self.id())
+    }
+}
+
+/// An error changing a member's access.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChangeAccessError {
+    /// The member's id doesn't contain an Ed25519 key, as every node's id does.
+    #[error("the member's id holds no Ed25519 key; give the id that its node shows")]
+    Key,
+    /// The change wasn't written.
+    #[error(transparent)]
+    Write(#[from] WriteFailed),
+}

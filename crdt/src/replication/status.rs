@@ -1,0 +1,69 @@
+//! The members and the status of a space, as reported to users.
+
+use aether_core::PublicKey;
+use aether_mesh::{PeerId, identity};
+use serde::Serialize;
+
+use super::{
+    SpaceStore,
+    proto::{replica::Replica, sync},
+};
+use crate::log::proto::space::Role;
+
+/// A member of a space: a node that an owner or admin granted a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The node's key.
+    pub key: PublicKey,
+    /// The member's highest current role.
+    pub role: Role,
+}
+
+impl Member {
+    pub(crate) fn all(replica: &Replica<SpaceStore>) -> Vec<Self> {
+        replica.access().members().map(|(key, role)| Self { key, role }).collect()
+    }
+
+    /// Returns the member's peer id in the mesh.
+    pub fn peer(&self) -> PeerId {
+        identity::peer_id(&self.key)
+    }
+}
+
+/// The status of a space on this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Status {
+    /// Number of entries ingested, including evicted ones.
+    pub entries: u64,
+    /// Number of feeds: one per author and incarnation of its data folder.
+    pub feeds: usize,
+    /// Number of feeds whose authors signed two entries with the same number.
+    pub forked: usize,
+    /// Number of peers with which the space is being synced.
+    pub peers: usize,
+    /// A hash of the stored entries, equal on two nodes exactly if they hold the same.
+    pub digest: String,
+    /// This node's role: `owner`, `admin`, `writer` or `reader`. `None` if it has no role and
+    /// reading requires one.
+    pub role: Option<String>,
+    /// Whether this node still has discarded payloads to drop.
+    pub is_compacting: bool,
+    /// Whether the disk failed, so that nothing is written until a restart.
+    pub has_failed: bool,
+}
+
+impl Status {
+    pub(crate) fn of(replica: &Replica<SpaceStore>) -> Self {
+        let rows = replica.rows();
+        Self {
+            entries: replica.synced().as_number(),
+            feeds: rows.len(),
+            forked: rows.values().filter(|row| row.evidence().is_some()).count(),
+            peers: replica.peers().count(),
+            digest: sync::digest(rows.values()).to_string(),
+            role: replica.own_role().map(|role| role.to_string()),
+            is_compacting: replica.book().is_dropping(),
+            has_failed: replica.has_failed(),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Storage of each space's rows in the node's store.
+
+use std::{
+    ops::Range,
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use aether_store::{Batch, Keyspace, KeyspaceError, ReadError, Slice, Snapshot, Store};
+
+use crate::log::proto::{
+    id::{EntryId, FeedId, Position},
+    map::{Entries, Feeds},
+    rows::{Base, Changes, Scanned},
+    store,
+    time::Hybrid,
+};
+
+/// The keyspaces that hold the rows of all spaces.
+#[derive(Clone, Debug)]
+pub(crate) struct Keyspaces {
+    rows: Keyspace,
+    /// Append-only rows. They are separate because the engine merges per keyspace, and they make up
+    /// most of the bytes.
+    appended: Keyspace,
+    is_merging: Arc<AtomicBool>,
+}
+
+impl Keyspaces {
+    /// The names of the keyspaces.
+    pub(crate) const NAMES: [&str; 2] = ["spaces", "space-payloads"];
+
+    pub(crate) fn open(store: &Store) -> Result<Self, KeyspaceError> {
+        let [rows, appended] = Self::NAMES;
+        let (rows, appended) = (store.keyspace(rows)?, store.keyspace(appended)?);
+        Ok(Self { rows, appended, is_merging: Arc::default() })
+    }
+
+    pub(crate) const fn all(&self) -> [&Keyspace; 2] {
+        [&self.rows, &self.appended]
+    }
+
+    /// Returns the total size of the keyspaces' files.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.all().iter().map(|keyspace| keyspace.disk_bytes()).sum()
+    }
+
+    /// Merges the files to reclaim the space of deleted rows, on a blocking thread of the caller's
+    /// runtime. Does nothing if a merge is already running.
+    pub(crate) fn merge(&self) {
+        if self.is_merging.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let keyspaces = self.clone();
+        tokio::task::spawn_blocking(move || {
+            for keyspace in keyspaces.all() {
+                if let Err(error) = keyspace.merge() {
+                    // The keyspace is unchanged, and will be merged later.
+                    tracing::warn!(keyspace = keyspace.name(), %error, "files can't be merged");
+                }
+            }
+            keyspaces.is_merging.store(false, Ordering::Release);
+        });
+    }
+
+    /// Returns the keyspace of a row, and of all rows that a scan from it may reach.
+    fn for_row(&self, row: &[u8]) -> &Keyspace {
+        if store::is_appended(row) { &self.appended } else { &self.rows }
+    }
+}
+
+/// The rows of one space. Their keys are prefixed with the space's number in this store.
+///
+/// Reads see durable data, and block on the disk on a cache miss. All reads fail once the space is
+/// closed or deleted.
+#[derive(Clone, Debug)]
+pub(crate) struct SpaceStore {
+    keyspaces: Keyspaces,
+    space: u32,
+    is_left: Arc<AtomicBool>,
+}
+
+impl SpaceStore {
+    pub(crate) fn new(keyspaces: Keyspaces, space: u32) -> Self {
+        Self { keyspaces, space, is_left: Arc::default() }
+    }
+
+    /// Returns the space's number in the store.
+    pub(crate) const fn number(&self) -> u32 {
+        self.space
+    }
+
+    /// Makes all further reads fail, on this value and its clones.
+    pub(crate) fn leave(&self) {
+        self.is_left.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_left(&self) -> bool {
+        self.is_left.load(Ordering::Acquire)
+    }
+
+    /// Returns all readable rows with this prefix; see [`Keyspace::salvage`].
+    pub(crate) fn salvage(&self, prefix: &[u8]) -> impl Iterator<Item = Scanned<Self>> + use<> {
+        let rows = self.keyspaces.for_row(prefix).salvage(&self.key(prefix));
+        rows.map(|row| row.map(without_number))
+    }
+
+    /// Returns the space's rows as of a store snapshot.
+    pub(crate) fn snapshot(&self, snapshot: Snapshot) -> Result<SpaceSnapshot, ReadError> {
+        self.check()?;
+        Ok(SpaceSnapshot { snapshot, storage: self.clone() })
+    }
+
+    fn check(&self) -> Result<(), ReadError> {
+        match self.is_left() {
+            true => Err(ReadError::Closed { keyspace: self.keyspaces.rows.name().to_owned() }),
+            false => Ok(()),
+        }
+    }
+
+    fn key(&self, row: &[u8]) -> Vec<u8> {
+        [&self.space.to_be_bytes()[..], row].concat()
+    }
+
+    /// Returns the key range of the rows from `from` up to, but excluding, `below`.
+    fn keys(&self, from: &[u8], below: Option<&[u8]>) -> Range<Vec<u8>> {
+        let below = match below {
+            Some(below) => self.key(below),
+            None => self.space.saturating_add(1).to_be_bytes().to_vec(),
+        };
+        self.key(from)..below
+    }
+
+    /// Adds changes to the next commit's batch.
+    pub(crate) fn write(&self, changes: &Changes, batch: &mut Batch) {
+        for (row, value) in changes {
+            let keyspace = self.keyspaces.for_row(row);
+            match value {
+                Some(value) => batch.put(keyspace, self.key(row), value),
+                None => batch.remove(keyspace, self.key(row)),
+            };
+        }
+    }
+}
+
+impl Base for SpaceStore {
+    type Error = ReadError;
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        self.check()?;
+        Ok(self.keyspaces.for_row(key).get(&self.key(key))?.map(|value| value.to_vec()))
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        below: Option<&[u8]>,
+    ) -> impl Iterator<Item = Scanned<Self>> + use<'_> {
+        self.keyspaces.for_row(from).range(self.keys(from, below)).map(|row| {
+            self.check()?;
+            row.map(without_number)
+        })
+    }
+}
+
+/// A point-in-time view of one space's rows.
+#[derive(Clone)]
+pub(crate) struct SpaceSnapshot {
+    snapshot: Snapshot,
+    storage: SpaceStore,
+}
+
+impl Base for SpaceSnapshot {
+    type Error = ReadError;
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        let found =
+            self.snapshot.get(self.storage.keyspaces.for_row(key), &self.storage.key(key))?;
+        Ok(found.map(|value| value.to_vec()))
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        below: Option<&[u8]>,
+    ) -> impl Iterator<Item = Scanned<Self>> + use<'_> {
+        let keyspace = self.storage.keyspaces.for_row(from);
+        let rows = self.snapshot.range(keyspace, self.storage.keys(from, below));
+        rows.map(|row| row.map(without_number))
+    }
+}
+
+/// Strips the space number from a row's key.
+fn without_number((key, value): (Slice, Slice)) -> (Vec<u8>, Vec<u8>) {
+    (key.get(size_of::<u32>()..).unwrap_or_default().to_vec(), value.to_vec())
+}
+
+/// The local numbers of a space's feeds, for readers outside the driver. A feed is added before any
+/// row refers to it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FeedTable(Arc<RwLock<Vec<FeedId>>>);
+
+impl FeedTable {
+    pub(crate) fn len(&self) -> usize {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
+    pub(crate) fn extend(&self, feeds: impl IntoIterator<Item = FeedId>) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).extend(feeds);
+    }
+}
+
+impl Feeds for FeedTable {
+    fn local(&self, feed: &FeedId) -> Option<u32> {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let place = all.iter().position(|known| known == feed)?;
+        u32::try_from(place).ok()
+    }
+
+    fn feed(&self, local: u32) -> FeedId {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        all[usize::try_from(local).expect("usize has 32 bits or more")]
+    }
+}
+
+impl<R: Base> Entries<R> for FeedTable {
+    fn name(&self, rows: &R, at: Position) -> Result<Option<(EntryId, Hybrid)>, R::Error> {
+        store::name(rows, self, at)
+    }
+
+    fn part(
+        &self,
+        rows: &R,
+        at: Position,
+        part: Range<usize>,
+    ) -> Result<Option<Vec<u8>>, R::Error> {
+        store::part(rows, at, part)
+    }
+}

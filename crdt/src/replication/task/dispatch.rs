@@ -1,0 +1,139 @@
+//! Request handling.
+
+use std::time::Duration;
+
+use aether_core::Time;
+use aether_store::CommitError;
+
+use super::{
+    Driver, OpenSpace, Reply, Request, WRITE_CLOCK_INTERVAL, WriteFailed, active_space,
+    list::SpaceState,
+};
+use crate::{
+    log::proto::id::SpaceId,
+    replication::{Member, Status, proto::replica::Input},
+};
+
+/// Free disk space required to accept users' writes, in bytes.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+/// How long the result of a disk space check is cached.
+pub(super) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The result of the last disk space check.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskCheck {
+    has_space: bool,
+    checked_at: Time,
+}
+
+impl DiskCheck {
+    pub(super) const UNKNOWN: Self = Self { has_space: true, checked_at: Time::ZERO };
+}
+
+impl Driver {
+    pub(super) fn on_request(&mut self, request: Request) {
+        self.refresh_clock(WRITE_CLOCK_INTERVAL);
+        if self.must_defer(&request) {
+            return self.removals.defer(request);
+        }
+        if self.stopped.is_some() && !request.is_document_flush() {
+            // The caller sees its reply channel close.
+            return;
+        }
+        self.dispatch(request);
+    }
+
+    fn dispatch(&mut self, request: Request) {
+        match request {
+            // Send errors are ignored: the caller may be gone.
+            Request::Edit { reply, .. }
+            | Request::Change { reply, .. }
+            | Request::Discard { reply, .. }
+                if !self.has_disk_space() =>
+            {
+                let _ = reply.send(Err(WriteFailed::DiskFull));
+            }
+            Request::Offer { reply, .. } if !self.has_disk_space() => {
+                let _ = reply.send(Err(WriteFailed::DiskFull));
+            }
+            Request::Open { genesis, is_map, reply } => {
+                let listing = if is_map { SpaceState::Map } else { SpaceState::Open };
+                let _ = reply.send(self.open_space(genesis, listing));
+            }
+            Request::List { reply } => {
+                let is_users = |open: &&OpenSpace| !open.is_leaving && open.part.is_none();
+                let spaces = self.spaces.values().filter(is_users);
+                let _ = reply.send(spaces.map(|open| open.opened.clone()).collect());
+            }
+            Request::Edit { space, edits, reply } => match active_space(&mut self.spaces, &space) {
+                Some(open) => {
+                    self.queued_edits += edits.len();
+                    open.edits.push_back((edits, reply));
+                }
+                None => drop(reply.send(Err(WriteFailed::Left))),
+            },
+            Request::Writer { space, reply } => {
+                let now = self.now();
+                let _ =
+                    reply.send(active_space(&mut self.spaces, &space).map(|open| open.writer(now)));
+            }
+            Request::Append { space, document, feed, ops, reply } => {
+                self.append(space, document, feed, ops, reply);
+            }
+            Request::SaveFile { space, document, file, writer } => {
+                self.save_file(space, &document, &file, writer);
+            }
+            Request::Change { space, member, change, reply } => {
+                self.write(space, reply, |token| Input::Change { token, member, change });
+            }
+            Request::Discard { space, runs, reply } => {
+                self.write(space, reply, |token| Input::Discard { token, runs });
+            }
+            Request::Members { space, reply } => {
+                let open = active_space(&mut self.spaces, &space);
+                let _ = reply.send(open.map(|open| Member::all(&open.replica)));
+            }
+            Request::Role { space, member, reply } => {
+                let open = active_space(&mut self.spaces, &space);
+                let _ = reply.send(open.and_then(|open| open.replica.access().role_of(&member)));
+            }
+            Request::OwnRole { space, reply } => {
+                let open = active_space(&mut self.spaces, &space);
+                let _ = reply.send(open.and_then(|open| open.replica.own_role()));
+            }
+            Request::Status { space, reply } => {
+                let open = active_space(&mut self.spaces, &space);
+                let _ = reply.send(open.map(|open| Status::of(&open.replica)));
+            }
+            Request::Warnings { space, reply } => drop(reply.send(self.warnings(&space))),
+            Request::Offer { space, records, reply } => self.import(space, records, reply),
+            Request::Leave { space, deletes, reply } => self.leave(space, deletes, Some(reply)),
+            Request::Reopen { space, reply } => drop(reply.send(self.reopen(&space))),
+            Request::ListClosed { reply } => drop(reply.send(self.removals.closed())),
+            Request::Partition(part) => self.on_part(part),
+        }
+    }
+
+    /// Whether the disk has space for users' writes. A commit that is in flight when the disk fills
+    /// up waits for space, since later changes depend on it.
+    pub(super) fn has_disk_space(&mut self) -> bool {
+        let now = self.now();
+        if now >= self.disk.checked_at + DISK_CHECK_INTERVAL {
+            let is_full =
+                matches!(self.store.check_room(MIN_FREE_BYTES), Err(CommitError::DiskFull { .. }));
+            self.disk = DiskCheck { has_space: !is_full, checked_at: now };
+        }
+        self.disk.has_space
+    }
+
+    /// Submits a write other than an edit.
+    fn write(&mut self, space: SpaceId, reply: Reply, input: impl FnOnce(u64) -> Input) {
+        let Some(open) = active_space(&mut self.spaces, &space) else {
+            return drop(reply.send(Err(WriteFailed::Left)));
+        };
+        open.last_token += 1;
+        let token = open.last_token;
+        open.waiting.insert(token, vec![(Vec::new(), reply)]);
+        self.handle(space, input(token));
+    }
+}

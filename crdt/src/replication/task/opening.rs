@@ -1,0 +1,229 @@
+//! Opening spaces: the listed ones at startup, and others on request.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use aether_core::{Domain, Protocol as _, PublicKey, SecretKey, Time};
+use aether_mesh::PeerId;
+use aether_store::{Batch, Durability, Store};
+use tokio::sync::{broadcast, mpsc};
+
+use super::{
+    Commit, DiskCheck, Driver, FeedTable, Keyspaces, MAX_EVENTS, OpenSpace, SpaceShared,
+    SpaceStore,
+    list::{SpaceList, SpaceRecord, SpaceState},
+    partitions,
+    removal::SpaceRemovals,
+    saved_tips, start_time, wall,
+};
+use crate::{
+    log::proto::{
+        access::Access,
+        id::{EntryId, SpaceId},
+        space::{Genesis, Mode, Role},
+    },
+    replication::{
+        EventSource, OpenError, TaskSet,
+        proto::replica::{Change, Config, Input, Keys, Replica},
+    },
+};
+
+/// An error opening the spaces of a node.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A keyspace can't be opened.
+    #[error(transparent)]
+    Keyspace(#[from] aether_store::KeyspaceError),
+    /// The log of local feed tips can't be opened.
+    #[error(transparent)]
+    Log(#[from] aether_store::LogError),
+    /// The list of spaces can't be written.
+    #[error("the list of spaces can't be written")]
+    Write(#[source] aether_store::CommitError),
+    /// The store can't be read.
+    #[error(transparent)]
+    Read(#[from] aether_store::ReadError),
+    /// The list of spaces is in a format unknown to this release.
+    #[error(
+        "the list of spaces is of another release, whose rows this one can't read; export the \
+         spaces by that release, and import them"
+    )]
+    List,
+    /// A space can't be opened.
+    #[error("space {space} can't be opened")]
+    Space {
+        /// The space.
+        space: SpaceId,
+        /// The cause.
+        #[source]
+        source: OpenError,
+    },
+    /// Spaces are open already on this node.
+    #[error("the spaces of this node are open already; clone their handle")]
+    Taken,
+    /// The driver's thread can't be started.
+    #[error("no thread can be had for the spaces")]
+    Thread(#[source] std::io::Error),
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Closed,
+}
+
+impl Driver {
+    /// Opens all spaces that the node's store lists.
+    pub(crate) fn open(
+        store: Store,
+        key: SecretKey,
+        faults: mpsc::Sender<PeerId>,
+    ) -> Result<Self, StartError> {
+        let keyspaces = Keyspaces::open(&store)?;
+        let (list, listed) = SpaceList::open(&store)?;
+        // The list used to be in this keyspace, whose contents would be silently ignored.
+        if store.keyspaces().iter().any(|name| name == "space-list") {
+            return Err(StartError::List);
+        }
+        let aether_store::Opened { log, records, .. } = store.log("space-ends")?;
+        let tips = saved_tips::read(&store, &records)?;
+        let mut driver = Self {
+            keyspaces,
+            list,
+            tips_log: log,
+            has_saved_tips: !records.is_empty(),
+            tips,
+            key,
+            started: start_time(),
+            clock_read_at: Time::ZERO,
+            spaces: BTreeMap::new(),
+            removals: SpaceRemovals::new(listed.unswept),
+            links: BTreeMap::new(),
+            pending: Commit::default(),
+            queued_edits: 0,
+            committing: None,
+            commit_started: Time::ZERO,
+            answered: 0,
+            linger_until: Time::ZERO,
+            disk: DiskCheck::UNKNOWN,
+            faults,
+            stopped: None,
+            store,
+        };
+        for (space, listed) in listed.spaces {
+            driver.removals.reserve_number(listed.number);
+            // Partitions are opened when their map is.
+            if !matches!(listed.listing, SpaceState::Open | SpaceState::Map) {
+                driver.removals.close(listed);
+                continue;
+            }
+            let opened = driver.load_space(listed.number, listed.genesis, listed.listing);
+            opened.map_err(|source| StartError::Space { space, source })?;
+        }
+        Ok(driver)
+    }
+
+    /// Opens a space, possibly a new one, and offers it to all peers. A map's control space remains
+    /// one.
+    pub(super) fn open_space(
+        &mut self,
+        genesis: Genesis,
+        listing: SpaceState,
+    ) -> Result<SpaceShared, OpenError> {
+        let space = genesis.space_id();
+        let (number, listing) = match self.spaces.get(&space).map(|open| &open.opened) {
+            Some(opened) if opened.is_map || listing != SpaceState::Map => {
+                return Ok(opened.clone());
+            }
+            Some(opened) => (opened.storage.number(), listing),
+            None if self.removals.is_map(&space) => {
+                (self.removals.number_of(&space), SpaceState::Map)
+            }
+            None => (self.removals.number_of(&space), listing),
+        };
+        // Don't list a space that can't be opened: the driver would never start again.
+        Access::new(genesis.clone()).map_err(|_| OpenError::Mode(genesis.mode()))?;
+        let listed = SpaceRecord { listing, number, genesis: genesis.clone() };
+        let mut batch = Batch::new();
+        self.list.put(&listed, &mut batch);
+        self.store.commit(batch, Durability::Synced).wait()?;
+        if let Some(open) = self.spaces.get_mut(&space) {
+            open.opened.is_map = true;
+            return Ok(open.opened.clone());
+        }
+        self.removals.reserve_number(number);
+        let opened = self.load_space(number, genesis, listing)?;
+        self.removals.reopen(&space);
+        self.offer_to_all(space);
+        Ok(opened)
+    }
+
+    /// Loads a space from the store.
+    pub(super) fn load_space(
+        &mut self,
+        number: u32,
+        genesis: Genesis,
+        listing: SpaceState,
+    ) -> Result<SpaceShared, OpenError> {
+        let space = genesis.space_id();
+        let storage = SpaceStore::new(self.keyspaces.clone(), number);
+        let first = (space, PublicKey::from_bytes([0; 32]));
+        let tips = self.tips.range(first..).take_while(|((of, _), _)| *of == space);
+        let own: Vec<EntryId> = tips.map(|(_, tip)| *tip).collect();
+        let owner = owner_key(&self.key, genesis.salt());
+        let keys = Keys { own: self.key.clone(), owner: Some(owner) };
+        let config = Config::default();
+        let mut replica =
+            Replica::open(config, genesis.clone(), keys, seed(), storage.clone(), own)?;
+        replica.handle(self.now(), Input::Wall(wall()));
+        let feeds = FeedTable::default();
+        feeds.extend(replica.book().catalog().feeds().iter().map(|known| known.id()));
+        let part = (listing == SpaceState::Part).then(partitions::PartitionState::default);
+        // Nobody watches a partition.
+        let (events, _) = broadcast::channel(if part.is_some() { 1 } else { MAX_EVENTS });
+        let is_map = listing == SpaceState::Map;
+        let (weak_events, documents) = (EventSource::of(&events), TaskSet::default());
+        let opened =
+            SpaceShared { genesis, is_map, storage, feeds, events: weak_events, documents };
+        let open = OpenSpace {
+            replica,
+            opened: opened.clone(),
+            events,
+            edits: VecDeque::new(),
+            waiting: BTreeMap::new(),
+            offers: BTreeMap::new(),
+            last_token: 0,
+            wake: None,
+            rebuilt: 0,
+            is_leaving: false,
+            part,
+        };
+        self.spaces.insert(space, open);
+        self.drain(space);
+        self.admit_founder(space);
+        Ok(opened)
+    }
+
+    /// Makes the founder's node an admin of a space with restricted writing, since the owner's key
+    /// only signs access changes.
+    fn admit_founder(&mut self, space: SpaceId) {
+        let member = self.key.public();
+        let Some(open) = self.spaces.get_mut(&space) else { return };
+        let is_new = open.replica.access().is_empty() && open.replica.owns();
+        if is_new && open.opened.genesis.mode() != Mode::Open {
+            open.last_token += 1;
+            let (token, change) = (open.last_token, Change::Grant(Role::Admin));
+            self.handle(space, Input::Change { token, member, change });
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the driver draws entropy")]
+pub(super) fn seed() -> [u8; 32] {
+    rand::random()
+}
+
+/// Derives a space's owner key from the node's key. It is a separate key so that it can be given
+/// away.
+pub(crate) fn owner_key(node: &SecretKey, salt: &[u8; 16]) -> SecretKey {
+    const OWNER: Domain = Domain::new("aether 2026-11 space owner key v1");
+    let hash = OWNER.hasher().update(&node.to_bytes()).update(salt).finish();
+    SecretKey::from_bytes(*hash.as_bytes())
+}

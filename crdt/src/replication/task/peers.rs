@@ -1,0 +1,188 @@
+//! Linked peers and the frames exchanged with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::PublicKey;
+use aether_mesh::PeerId;
+use tokio::sync::mpsc;
+
+use super::{Driver, OpenSpace};
+use crate::{
+    log::proto::id::SpaceId,
+    replication::{
+        link::{Event, Frame, Tag, TagPrefix, tag, tag_prefix},
+        proto::replica::{Fault, Input},
+    },
+};
+
+/// Maximum offers remembered per peer, for spaces that this node may open later.
+const MAX_OFFERS: usize = 4096;
+
+/// A link to a peer.
+#[derive(Debug)]
+pub(super) struct Link {
+    number: u64,
+    key: PublicKey,
+    frames: mpsc::Sender<Frame>,
+    /// The tag expected from the peer for each local space, and the prefixes of active sessions.
+    expected: BTreeMap<Tag, SpaceId>,
+    spaces: BTreeMap<TagPrefix, SpaceId>,
+    /// The peer's offers for spaces that aren't open here.
+    offers: BTreeSet<Tag>,
+}
+
+impl Driver {
+    pub(super) fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Up { peer, number, frames } => self.on_up(peer, number, frames),
+            Event::Frame { peer, number, frame } => {
+                if self.links.get(&peer).is_some_and(|link| link.number == number) {
+                    self.on_frame(peer, frame);
+                }
+            }
+            Event::Down { peer, number } => {
+                if self.links.get(&peer).is_some_and(|link| link.number == number) {
+                    self.drop_link(&peer);
+                }
+            }
+        }
+    }
+
+    fn on_up(&mut self, peer: PeerId, number: u64, frames: mpsc::Sender<Frame>) {
+        self.drop_link(&peer);
+        let Some(key) = aether_mesh::identity::public_key(&peer) else { return };
+        let link = Link {
+            number,
+            key,
+            frames,
+            expected: BTreeMap::new(),
+            spaces: BTreeMap::new(),
+            offers: BTreeSet::new(),
+        };
+        self.links.insert(peer, link);
+        for space in self.spaces.keys().copied().collect::<Vec<_>>() {
+            self.offer(&peer, space);
+        }
+    }
+
+    /// Offers a space to all peers.
+    pub(super) fn offer_to_all(&mut self, space: SpaceId) {
+        for peer in self.links.keys().copied().collect::<Vec<_>>() {
+            self.offer(&peer, space);
+        }
+    }
+
+    /// Offers a space to a peer. The offer is meaningless to a peer without that space.
+    pub(super) fn offer(&mut self, peer: &PeerId, space: SpaceId) {
+        let me = self.key.public();
+        let is_staying = self.spaces.get(&space).is_some_and(OpenSpace::is_open);
+        let Some(link) = self.links.get_mut(peer).filter(|_| is_staying) else { return };
+        let theirs = tag(&space, &link.key, &me);
+        link.expected.insert(theirs, space);
+        let ours = tag(&space, &me, &link.key);
+        if link.frames.try_send(Frame::Offer(ours)).is_err() {
+            return self.drop_link(peer);
+        }
+        if link.offers.remove(&theirs) {
+            self.start_session(peer, theirs);
+        }
+    }
+
+    fn on_frame(&mut self, peer: PeerId, frame: Frame) {
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        let key = link.key;
+        match frame {
+            Frame::Offer(tag) if link.expected.contains_key(&tag) => self.start_session(&peer, tag),
+            Frame::Offer(tag) => {
+                if link.offers.len() < MAX_OFFERS {
+                    link.offers.insert(tag);
+                }
+            }
+            Frame::End(named) => {
+                // The offer may have arrived before this node had the space.
+                link.offers.retain(|tag| tag_prefix(tag) != named);
+                if let Some(space) = link.spaces.remove(&named) {
+                    self.handle(space, Input::Disconnected { peer: key });
+                    self.offer(&peer, space);
+                }
+            }
+            Frame::Message(front, bytes) => {
+                if let Some(space) = link.spaces.get(&front).copied() {
+                    self.handle(space, Input::Message { from: key, bytes: bytes.into() });
+                }
+            }
+        }
+    }
+
+    /// Starts a session with a peer that has the space.
+    fn start_session(&mut self, peer: &PeerId, theirs: Tag) {
+        let me = self.key.public();
+        let Some(link) = self.links.get_mut(peer) else { return };
+        let Some(space) = link.expected.get(&theirs).copied() else { return };
+        let key = link.key;
+        if link.spaces.insert(tag_prefix(&theirs), space).is_some() {
+            self.handle(space, Input::Disconnected { peer: key });
+        }
+        self.handle(space, Input::Connected { peer: key, opens: me < key });
+    }
+
+    /// Withdraws a space from all peers. They offer it again, and those offers are remembered.
+    pub(super) fn withdraw(&mut self, space: SpaceId) {
+        let me = self.key.public();
+        for peer in self.links.keys().copied().collect::<Vec<_>>() {
+            let Some(link) = self.links.get_mut(&peer) else { continue };
+            let key = link.key;
+            let theirs = tag(&space, &key, &me);
+            link.expected.remove(&theirs);
+            let session = link.spaces.remove(&tag_prefix(&theirs));
+            let sent = link.frames.try_send(Frame::End(tag_prefix(&tag(&space, &me, &key))));
+            if session.is_some() {
+                self.handle(space, Input::Disconnected { peer: key });
+            }
+            if sent.is_err() {
+                self.drop_link(&peer);
+            }
+        }
+    }
+
+    fn drop_link(&mut self, peer: &PeerId) {
+        let Some(link) = self.links.remove(peer) else { return };
+        for space in link.spaces.into_values() {
+            self.handle(space, Input::Disconnected { peer: link.key });
+        }
+    }
+
+    fn link_of(&self, key: &PublicKey) -> Option<PeerId> {
+        let peer = aether_mesh::identity::peer_id(key);
+        self.links.contains_key(&peer).then_some(peer)
+    }
+
+    pub(super) fn send(&mut self, space: SpaceId, to: &PublicKey, message: Vec<u8>) {
+        let Some(peer) = self.link_of(to) else { return };
+        let ours = tag_prefix(&tag(&space, &self.key.public(), to));
+        let Some(link) = self.links.get(&peer) else { return };
+        if link.frames.try_send(Frame::Message(ours, message.into())).is_err() {
+            tracing::debug!(%peer, "a link of spaces is full, and ends");
+            self.drop_link(&peer);
+        }
+    }
+
+    /// Handles a closed session: restarts it, or drops the link if the peer was at fault.
+    pub(super) fn close(&mut self, space: SpaceId, key: &PublicKey, fault: Option<Fault>) {
+        let Some(peer) = self.link_of(key) else { return };
+        if let Some(fault) = fault {
+            tracing::warn!(%space, %peer, ?fault, "a peer broke the protocol of spaces");
+            // Makes the link task delay redialing. If it is busy, a later fault will reach it.
+            let _ = self.faults.try_send(peer);
+            return self.drop_link(&peer);
+        }
+        let ours = tag(&space, &self.key.public(), key);
+        let theirs = tag_prefix(&tag(&space, key, &self.key.public()));
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        link.spaces.remove(&theirs);
+        let sent = link.frames.try_send(Frame::End(tag_prefix(&ours)));
+        if sent.and_then(|()| link.frames.try_send(Frame::Offer(ours))).is_err() {
+            self.drop_link(&peer);
+        }
+    }
+}

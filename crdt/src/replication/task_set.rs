@@ -1,0 +1,102 @@
+//! Tasks that are spawned on demand and run while they have handles.
+
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use tokio::{
+    runtime::Handle,
+    sync::{broadcast, mpsc},
+    task::JoinHandle,
+};
+
+/// Capacity of a task's command queue.
+const MAX_COMMANDS: usize = 256;
+/// Maximum number of events that a subscriber may lag behind.
+const MAX_EVENTS: usize = 1024;
+
+/// The source of a task's events. Handles outlive the task, so the sender is weak: all
+/// subscriptions end when the task stops.
+#[derive(Clone, Debug)]
+pub(crate) struct EventSource<E>(broadcast::WeakSender<E>);
+
+impl<E: Clone> EventSource<E> {
+    pub(super) fn of(sender: &broadcast::Sender<E>) -> Self {
+        Self(sender.downgrade())
+    }
+
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<E> {
+        match self.0.upgrade() {
+            Some(sender) => sender.subscribe(),
+            None => broadcast::channel(1).1,
+        }
+    }
+}
+
+type WeakChannels<C, E> = (mpsc::WeakSender<C>, EventSource<E>);
+
+#[derive(Debug)]
+struct Task {
+    /// The task's [`WeakChannels`], whose message types only its feature knows.
+    channels: Box<dyn Any + Send>,
+    join: JoinHandle<()>,
+}
+
+/// Tasks of one kind, of which at most one runs per key.
+#[derive(Clone, Debug)]
+pub(crate) struct TaskSet<K>(Arc<Mutex<BTreeMap<K, Task>>>);
+
+impl<K> Default for TaskSet<K> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K: Ord> TaskSet<K> {
+    /// Returns the channels of a key's task, spawning the task if necessary. A new task waits for
+    /// its predecessor, so a task must exit when its command queue closes.
+    pub(crate) fn get_or_spawn<C, E, F>(
+        &self,
+        runtime: &Handle,
+        key: K,
+        run: impl FnOnce(mpsc::Receiver<C>, broadcast::Sender<E>) -> F,
+    ) -> (mpsc::Sender<C>, EventSource<E>)
+    where
+        C: Send + 'static,
+        E: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(task) = tasks.get(&key) {
+            let (commands, events): &WeakChannels<C, E> =
+                task.channels.downcast_ref().expect("the tasks of a set are of one kind");
+            // A task may have exited although handles remain, as when its space was closed.
+            if let Some(commands) = commands.upgrade().filter(|commands| !commands.is_closed()) {
+                return (commands, events.clone());
+            }
+        }
+        let before = tasks.remove(&key).map(|task| task.join);
+        tasks.retain(|_, task| !task.join.is_finished());
+        let (commands, inbox) = mpsc::channel(MAX_COMMANDS);
+        let (sender, _) = broadcast::channel(MAX_EVENTS);
+        let events = EventSource::of(&sender);
+        let task = run(inbox, sender);
+        let join = runtime.spawn(async move {
+            if let Some(before) = before {
+                let _ = before.await;
+            }
+            task.await;
+        });
+        let channels: WeakChannels<C, E> = (commands.downgrade(), events.clone());
+        tasks.insert(key, Task { channels: Box::new(channels), join });
+        (commands, events)
+    }
+
+    /// Whether all tasks have exited.
+    pub(super) fn is_finished(&self) -> bool {
+        let tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks.values().all(|task| task.join.is_finished())
+    }
+}

@@ -1,0 +1,8 @@
+//! Building blocks that every feature uses.
+
+pub(crate) mod proto;
+
+#[cfg(feature = "net")]
+pub(crate) mod clock;
+#[cfg(feature = "net")]
+pub(crate) mod handle;

@@ -1,0 +1,5 @@
+//! Pure types and rules shared by the protocols of several features.
+
+pub mod budget;
+pub(crate) mod frame_kind;
+pub(crate) mod gossip;

@@ -1,0 +1,177 @@
+//! The address book: previously reached peers, persisted across restarts.
+//!
+//! Stored in the keyspace `book`. The key is the peer id; the value is a CBOR array of its
+//! addresses (as text, newest first) and the write time in seconds since the Unix epoch. Writes
+//! don't wait for the disk, since lost entries are rediscovered.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_core::wire::{from_cbor, to_cbor};
+use aether_store::{Batch, Durability, Keyspace, Store};
+use libp2p::{Multiaddr, PeerId};
+
+use crate::common::clock::wall_millis;
+
+const MAX_PEERS: usize = 1024;
+const MAX_ADDRESSES: usize = 4;
+/// Time since a peer was last seen after which its entry is ignored: 30 days.
+pub(crate) const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+pub(crate) struct AddressBook {
+    store: Store,
+    keyspace: Keyspace,
+    known: BTreeMap<PeerId, (Vec<Multiaddr>, u64)>,
+}
+
+impl AddressBook {
+    /// Loads the entries no older than `max_age`, skipping unreadable ones.
+    pub(crate) fn open(
+        store: Store,
+        max_age: Duration,
+    ) -> Result<Self, aether_store::KeyspaceError> {
+        let keyspace = store.keyspace("book")?;
+        let oldest = now().saturating_sub(max_age.as_secs());
+        let mut known = BTreeMap::new();
+        for entry in keyspace.prefix(b"") {
+            let entry = entry.ok().and_then(|(key, value)| decode(&key, &value));
+            match entry {
+                Some((peer, addresses, at)) if at >= oldest => {
+                    known.insert(peer, (addresses, at));
+                }
+                Some(_) => {}
+                None => tracing::warn!("forgot an address book entry that can't be read"),
+            }
+        }
+        let mut address_book = Self { store, keyspace, known };
+        // Evicted entries remain on disk if the store's queue was full.
+        while address_book.known.len() > MAX_PEERS {
+            address_book.evict_oldest();
+        }
+        Ok(address_book)
+    }
+
+    fn evict_oldest(&mut self) -> Option<PeerId> {
+        let oldest = self.known.iter().min_by_key(|(_, (_, at))| *at);
+        let oldest = oldest.map(|(peer, _)| *peer)?;
+        self.known.remove(&oldest);
+        Some(oldest)
+    }
+
+    pub(crate) fn entries(&self) -> Vec<(PeerId, Multiaddr)> {
+        let all = self.known.iter();
+        all.flat_map(|(peer, (addresses, _))| addresses.iter().map(|a| (*peer, a.clone())))
+            .collect()
+    }
+
+    /// Records an address advertised by a peer that was reached.
+    pub(crate) fn insert(&mut self, peer: PeerId, address: &Multiaddr) {
+        let now = now();
+        let mut batch = Batch::new();
+        if !self.known.contains_key(&peer)
+            && self.known.len() >= MAX_PEERS
+            && let Some(oldest) = self.evict_oldest()
+        {
+            batch.remove(&self.keyspace, oldest.to_bytes());
+        }
+        let (addresses, at) = self.known.entry(peer).or_default();
+        // Skip the write for a known address if the entry is less than an hour old.
+        if addresses.contains(address) && now < *at + 3600 {
+            return;
+        }
+        addresses.retain(|known| known != address);
+        addresses.insert(0, address.clone());
+        addresses.truncate(MAX_ADDRESSES);
+        *at = now;
+        batch.put(&self.keyspace, peer.to_bytes(), &encode(addresses, now));
+        // Never blocks: if the queue is full, the next sighting retries.
+        if self.store.try_commit(batch, Durability::Buffered).is_err() {
+            self.known.remove(&peer);
+        }
+    }
+}
+
+fn now() -> u64 {
+    wall_millis() / 1000
+}
+
+fn encode(addresses: &[Multiaddr], at: u64) -> Vec<u8> {
+    let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    to_cbor(&(addresses, at))
+}
+
+fn decode(key: &[u8], value: &[u8]) -> Option<(PeerId, Vec<Multiaddr>, u64)> {
+    let peer = PeerId::from_bytes(key).ok()?;
+    let (addresses, at): (Vec<String>, u64) = from_cbor(value).ok()?;
+    let addresses = addresses.iter().filter_map(|text| text.parse().ok()).take(MAX_ADDRESSES);
+    Some((peer, addresses.collect(), at))
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_store::Options;
+
+    use super::*;
+
+    fn address(port: u16) -> Multiaddr {
+        format!("/ip4/127.0.0.1/tcp/{port}").parse().unwrap()
+    }
+
+    #[test]
+    fn what_was_remembered_is_there_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store");
+        let peer = PeerId::random();
+        {
+            let mut address_book =
+                AddressBook::open(Store::open(&path, Options::default()).unwrap(), MAX_AGE)
+                    .unwrap();
+            for port in 1..10 {
+                address_book.insert(peer, &address(port));
+            }
+            address_book.store.commit(Batch::new(), Durability::Synced).wait().unwrap();
+        }
+        let address_book =
+            AddressBook::open(Store::open(&path, Options::default()).unwrap(), MAX_AGE).unwrap();
+        let expected: Vec<_> = (6..10).rev().map(|port| (peer, address(port))).collect();
+        assert_eq!(address_book.entries(), expected, "the newest four, newest first");
+    }
+
+    #[test]
+    fn the_address_book_is_bounded() {
+        let mut address_book =
+            AddressBook::open(Store::temporary(Options::default()).unwrap(), MAX_AGE).unwrap();
+        for _ in 0..MAX_PEERS + 50 {
+            address_book.insert(PeerId::random(), &address(1));
+            // Drain the store's queue: entries that don't fit in it would be dropped.
+            address_book.store.commit(Batch::new(), Durability::Buffered).wait().unwrap();
+        }
+        assert_eq!(address_book.known.len(), MAX_PEERS);
+        assert_eq!(AddressBook::open(address_book.store, MAX_AGE).unwrap().known.len(), MAX_PEERS);
+    }
+
+    #[test]
+    fn of_too_many_on_disk_the_oldest_are_left_out() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("book").unwrap();
+        let mut batch = Batch::new();
+        let now = now();
+        for age in 0..MAX_PEERS as u64 + 50 {
+            let entry = encode(&[address(1)], now - age);
+            batch.put(&keyspace, PeerId::random().to_bytes(), &entry);
+        }
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+        let address_book = AddressBook::open(store, MAX_AGE).unwrap();
+        let oldest = address_book.known.values().map(|(_, at)| now - at).max();
+        assert_eq!((address_book.known.len(), oldest), (MAX_PEERS, Some(MAX_PEERS as u64 - 1)));
+    }
+
+    #[test]
+    fn an_unreadable_entry_is_skipped() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("book").unwrap();
+        let mut batch = Batch::new();
+        batch.put(&keyspace, b"no peer id", b"no cbor");
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+        assert_eq!(AddressBook::open(store, MAX_AGE).unwrap().entries(), []);
+    }
+}

@@ -1,0 +1,295 @@
+//! The roster: membership and failure detection, by a bounded SWIM-style protocol.
+//!
+//! Based on SWIM (Das, Gupta, Motivala 2002), with two of Lifeguard's remedies for false positives
+//! (Dadgar, Phillips, Currey 2018) and one change: **only a node's own probes can declare a member
+//! dead.** Rules:
+//!
+//! 1. **Cards.** A member is described by its self-signed *card*: its addresses, agent and roles. A
+//!    later card, by (incarnation, revision), replaces an earlier one. So no node can forge
+//!    another's profile or addresses.
+//! 2. **Probes.** Every `probe_interval` the next member of a shuffled round is pinged. Without an
+//!    ack within `probe_timeout`, `indirect` other members are requested to ping it.
+//! 3. **Suspicion.** A member that none of our probes reached is suspected, and the suspicion is
+//!    gossiped. The suspect refutes it with a card of a higher revision. Other receivers soon probe
+//!    the member themselves; the report alone changes nothing. Every `probe_interval` one suspect
+//!    is probed again, in addition to the round.
+//! 4. **Death.** A member is removed once our own probes have kept it suspected for `suspicion`
+//!    intervals, scaled by the logarithm of the roster's size and our worst local health in that
+//!    time. A tombstone with its last (incarnation, revision) keeps old gossip from reviving it. If
+//!    it sends a message, it gets a suspicion back and refutes it with a higher revision. An
+//!    unknown sender gets one too, and replies with its card.
+//! 5. **Local health** (Lifeguard): a timer that fires late, or a probe that fails while nothing at
+//!    all is received, lengthens our timeouts, up to ninefold; a successful probe shortens them. A
+//!    late timer also extends each pending probe once by the lost time, from now and by at most
+//!    `probe_timeout`, since its ack may be waiting unread. So a node that is CPU-starved or
+//!    partitioned suspects itself before others.
+//! 6. **Piggyback.** Updates are piggybacked on pings and acks, least transmitted first, each at
+//!    most `retransmit · log2(n + 1)` times. Each of our pings also carries one random card, new or
+//!    not, so that lost updates are eventually recovered.
+//! 7. **Leaving.** A node that leaves gracefully signs a final card marked as leaving. Connected
+//!    peers receive it first, even unlisted ones, since they may already know the node.
+//! 8. **Bounds.** Members, tombstones, updates per message and card size are bounded. Beyond
+//!    `max_members` a new member can still communicate but isn't listed.
+//!
+//! Cost: a node sends about one ping and one ack per `probe_interval`, regardless of the roster's
+//! size, plus one ping while it has suspects. A failure is detected within two rounds.
+
+mod card;
+mod merging;
+mod message;
+mod probing;
+mod suspicion;
+mod types;
+mod updates;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+use aether_core::{MeshId, Protocol, PublicKey, SecretKey, Time};
+use rand_chacha::{
+    ChaCha12Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
+
+pub use self::{
+    card::{Card, CardError, Profile},
+    message::{MAX_UPDATES, Message, Update},
+    types::{Config, Input, Member, Output},
+};
+use self::{
+    probing::{IndirectProbe, Probe},
+    updates::Updates,
+};
+
+/// The membership state machine. See the [module](self).
+#[derive(Debug)]
+pub struct Roster {
+    config: Config,
+    mesh: MeshId,
+    key: SecretKey,
+    card: Card,
+    rng: ChaCha12Rng,
+    members: BTreeMap<PublicKey, Member>,
+    connected: BTreeSet<PublicKey>,
+    /// Tombstones: the last (incarnation, revision) of removed members, and the time of removal.
+    dead: BTreeMap<PublicKey, (u64, u64, Time)>,
+    /// The remaining probe targets of this round, taken from the end.
+    round: Vec<PublicKey>,
+    urgent: VecDeque<PublicKey>,
+    probes: BTreeMap<u64, Probe>,
+    /// Pings sent on behalf of other members, by our sequence number.
+    indirect: BTreeMap<u64, IndirectProbe>,
+    updates: Updates,
+    next_number: u64,
+    next_probe: Time,
+    /// Lifeguard's local health multiplier, 0 to 8.
+    local_health: u32,
+    /// Time of the last message from any peer.
+    last_received: Time,
+    now: Time,
+    outputs: VecDeque<Output>,
+}
+
+impl Roster {
+    /// Creates an empty roster for this incarnation of the node with `key`.
+    pub fn new(
+        config: Config,
+        mesh: MeshId,
+        key: SecretKey,
+        incarnation: u64,
+        profile: Profile,
+        seed: u64,
+    ) -> Self {
+        let card = Card::sign(&key, &mesh, incarnation, 1, false, profile);
+        let mut rng = ChaCha12Rng::seed_from_u64(seed);
+        let next_number = rng.next_u64() >> 1;
+        Self {
+            config,
+            mesh,
+            key,
+            card,
+            rng,
+            members: BTreeMap::new(),
+            connected: BTreeSet::new(),
+            dead: BTreeMap::new(),
+            round: Vec::new(),
+            urgent: VecDeque::new(),
+            probes: BTreeMap::new(),
+            indirect: BTreeMap::new(),
+            updates: Updates::default(),
+            next_number,
+            next_probe: Time::ZERO,
+            local_health: 0,
+            last_received: Time::ZERO,
+            now: Time::ZERO,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Returns this node's card.
+    pub fn card(&self) -> &Card {
+        &self.card
+    }
+
+    /// Returns the other members, by key.
+    pub fn members(&self) -> &BTreeMap<PublicKey, Member> {
+        &self.members
+    }
+
+    /// Returns Lifeguard's local health multiplier: 0 is healthy, 8 is starved.
+    pub fn doubt(&self) -> u32 {
+        self.local_health
+    }
+
+    fn me(&self) -> PublicKey {
+        self.card.peer()
+    }
+
+    /// Scales a duration by the local health multiplier.
+    fn scaled(&self, duration: Duration) -> Duration {
+        duration * (1 + self.local_health)
+    }
+
+    fn number(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number
+    }
+
+    fn random_below(&mut self, n: usize) -> usize {
+        (self.rng.next_u64() % n.max(1) as u64) as usize
+    }
+
+    fn on_message(&mut self, from: PublicKey, mut message: Message) {
+        let updates = std::mem::take(message.updates());
+        for update in updates.into_iter().take(MAX_UPDATES) {
+            self.on_update(from, update);
+        }
+        self.mark_alive(from);
+        match message {
+            Message::Ping { number, .. } => {
+                self.send(from, Message::Ack { number, updates: Vec::new() });
+            }
+            Message::Ack { number, .. } => self.on_ack(from, number),
+            Message::PingFor { number, target, .. } => {
+                self.on_ping_for(from, number, PublicKey::from_bytes(target.into()));
+            }
+            Message::Hello { .. } => {}
+        }
+    }
+
+    fn on_timeout(&mut self) {
+        self.indirect.retain(|_, probe| probe.until > self.now);
+        self.expire_probes();
+        self.remove_dead();
+        if self.now >= self.next_probe {
+            self.next_probe = self.now + self.scaled(self.config.probe_interval);
+            for target in [self.next_in_round(), self.next_suspect()].into_iter().flatten() {
+                self.probe(target);
+            }
+        }
+        while let Some(target) = self.urgent.pop_front() {
+            if self.members.contains_key(&target) {
+                self.probe(target);
+            }
+        }
+    }
+
+    fn leave(&mut self) {
+        self.revise_card(true, self.card.profile.clone());
+        let farewell = Update::Card(self.card.clone());
+        let connected: Vec<PublicKey> = self.connected.iter().copied().collect();
+        let others = self.members.keys().filter(|key| !self.connected.contains(key));
+        let others: Vec<PublicKey> = others.copied().collect();
+        let mut peers = self.rotated(connected);
+        peers.extend(self.rotated(others));
+        // Notify as many peers as one gossip round would; they spread it to the rest.
+        for to in peers.into_iter().take(16) {
+            let message = Message::Hello { updates: vec![farewell.clone()] };
+            self.outputs.push_back(Output::Send { to, message });
+        }
+    }
+
+    /// Rotates `peers` to start at a random one.
+    fn rotated(&mut self, mut peers: Vec<PublicKey>) -> Vec<PublicKey> {
+        let start = self.random_below(peers.len());
+        peers.rotate_left(start);
+        peers
+    }
+
+    fn send(&mut self, to: PublicKey, mut message: Message) {
+        let limit = self.config.retransmit * (self.members.len() + 2).ilog2().max(1);
+        let capacity = MAX_UPDATES.saturating_sub(message.updates().len());
+        message.updates().extend(self.updates.take(capacity, limit));
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Sends a peer our card and a few random members' cards.
+    fn send_hello(&mut self, to: PublicKey, mut updates: Vec<Update>) {
+        updates.push(Update::Card(self.card.clone()));
+        let keys: Vec<PublicKey> = self.members.keys().copied().filter(|key| *key != to).collect();
+        let capacity = MAX_UPDATES - updates.len();
+        for key in self.rotated(keys).into_iter().take(capacity) {
+            updates.push(Update::Card(self.members[&key].card.clone()));
+        }
+        self.outputs.push_back(Output::Send { to, message: Message::Hello { updates } });
+    }
+
+    fn revise_card(&mut self, leaving: bool, profile: Profile) {
+        let (incarnation, revision) = (self.card.life, self.card.revision + 1);
+        self.card = Card::sign(&self.key, &self.mesh, incarnation, revision, leaving, profile);
+        self.updates.push(Update::Card(self.card.clone()), self.config.max_members);
+    }
+}
+
+impl Protocol for Roster {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: Input) {
+        let due = self.poll_timeout();
+        self.now = self.now.max(now);
+        match input {
+            Input::Message { from, message } if from != self.me() => self.on_message(from, message),
+            Input::Message { .. } => {}
+            Input::Connected { peer } => {
+                self.connected.insert(peer);
+                self.send_hello(peer, Vec::new());
+            }
+            Input::Disconnected { peer } => {
+                self.connected.remove(&peer);
+                if self.members.contains_key(&peer) && !self.urgent.contains(&peer) {
+                    self.urgent.push_back(peer);
+                }
+            }
+            Input::Profile(profile) => {
+                let profile = profile.bounded();
+                if profile != self.card.profile && !self.card.is_leaving() {
+                    self.revise_card(false, profile);
+                }
+            }
+            Input::Leave => self.leave(),
+            Input::Timeout => {
+                self.detect_starvation(due);
+                self.on_timeout();
+            }
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    fn poll_timeout(&self) -> Option<Time> {
+        if self.members.is_empty() || self.card.is_leaving() {
+            return None;
+        }
+        let urgent = (!self.urgent.is_empty()).then_some(self.now);
+        let probes = self.probes.values().map(|probe| probe.deadline).min();
+        urgent.into_iter().chain(probes).chain([self.next_probe]).min()
+    }
+}
+
+#[cfg(test)]
+mod tests;

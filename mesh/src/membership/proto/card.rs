@@ -1,0 +1,175 @@
+//! The card: a member's signed description of itself.
+
+use aether_core::{Domain, Hash, InvalidSignature, MeshId, PublicKey, SecretKey, Signature, wire};
+use minicbor::{Decode, Encode, bytes::ByteArray};
+
+const CARD: Domain = Domain::new("aether 2026-11 roster card v1");
+
+const MAX_BODY: usize = 2048;
+const MAX_ADDRESSES: usize = 8;
+const MAX_ADDRESS: usize = 128;
+const MAX_AGENT: usize = 64;
+const MAX_ROLES: usize = 8;
+const MAX_ROLE: usize = 32;
+
+/// The information that a node advertises about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Profile {
+    /// The node's multiaddresses: at most 8 of at most 128 bytes.
+    #[n(0)]
+    pub addresses: Vec<String>,
+    /// The program and its version, at most 64 bytes.
+    #[n(1)]
+    pub agent: String,
+    /// The services that it provides, such as `relay`: at most 8 of at most 32 bytes.
+    #[n(2)]
+    pub roles: Vec<String>,
+    /// Whether the node is behind a symmetric NAT, which defeats hole punching. `None`, and omitted
+    /// on the wire, while unknown.
+    #[n(3)]
+    pub is_symmetric: Option<bool>,
+}
+
+impl Profile {
+    /// Trims the profile to its limits.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        self.addresses.retain(|address| address.len() <= MAX_ADDRESS);
+        self.addresses.truncate(MAX_ADDRESSES);
+        let mut end = self.agent.len().min(MAX_AGENT);
+        while !self.agent.is_char_boundary(end) {
+            end -= 1;
+        }
+        self.agent.truncate(end);
+        self.roles.retain(|role| role.len() <= MAX_ROLE);
+        self.roles.truncate(MAX_ROLES);
+        self
+    }
+}
+
+/// A profile with its owner's key, version and signature.
+///
+/// Encoded as a CBOR array of two byte strings: a body and a 64-byte Ed25519 signature. The
+/// signature is over BLAKE3, context `aether 2026-11 roster card v1`, of the mesh id and the body
+/// as received, so that a later release's card with unknown keys still verifies and is forwarded
+/// intact. The body is a CBOR map: 0 key, 1 incarnation, 2 revision, 3 leaving, 4 profile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Card {
+    /// The node's incarnation, which increases with each start.
+    pub life: u64,
+    /// The card's version within an incarnation.
+    pub revision: u64,
+    /// The advertised profile.
+    pub profile: Profile,
+    peer: PublicKey,
+    leaving: bool,
+    body: Vec<u8>,
+    signature: Signature,
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Body {
+    #[n(0)]
+    peer: ByteArray<32>,
+    #[n(1)]
+    incarnation: u64,
+    #[n(2)]
+    revision: u64,
+    #[n(3)]
+    leaving: bool,
+    #[n(4)]
+    profile: Profile,
+}
+
+impl Card {
+    /// Signs a card, trimming the [`Profile`] to its limits.
+    pub fn sign(
+        key: &SecretKey,
+        mesh: &MeshId,
+        incarnation: u64,
+        revision: u64,
+        leaving: bool,
+        profile: Profile,
+    ) -> Self {
+        let (peer, profile) = (key.public(), profile.bounded());
+        let body = Body {
+            peer: (*peer.as_bytes()).into(),
+            incarnation,
+            revision,
+            leaving,
+            profile: profile.clone(),
+        };
+        let body = wire::to_cbor(&body);
+        let signature = key.sign(&digest(mesh, &body));
+        Self { life: incarnation, revision, profile, peer, leaving, body, signature }
+    }
+
+    /// Returns the owner's key.
+    pub fn peer(&self) -> PublicKey {
+        self.peer
+    }
+
+    /// Whether the card announces that its owner is leaving.
+    pub fn is_leaving(&self) -> bool {
+        self.leaving
+    }
+
+    /// Checks the signature and limits. Takes about 60 µs.
+    pub fn verify(&self, mesh: &MeshId) -> Result<(), CardError> {
+        if self.body.len() > MAX_BODY || self.profile.clone().bounded() != self.profile {
+            return Err(CardError::TooLarge);
+        }
+        Ok(self.peer.verify(&digest(mesh, &self.body), &self.signature)?)
+    }
+}
+
+fn digest(mesh: &MeshId, body: &[u8]) -> Hash {
+    CARD.hasher().update(mesh.as_hash().as_ref()).update(body).finish()
+}
+
+impl<C> Encode<C> for Card {
+    fn encode<W: minicbor::encode::Write>(
+        &self,
+        e: &mut minicbor::Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+        e.array(2)?.bytes(&self.body)?.bytes(self.signature.as_bytes())?;
+        Ok(())
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Card {
+    fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
+        let malformed = || minicbor::decode::Error::message("malformed card");
+        if d.array()? != Some(2) {
+            return Err(malformed());
+        }
+        let body = d.bytes()?;
+        let signature = d.bytes()?.try_into().map_err(|_| malformed())?;
+        let Body { peer, incarnation, revision, leaving, profile } =
+            wire::from_cbor(body).map_err(|_| malformed())?;
+        Ok(Self {
+            life: incarnation,
+            revision,
+            profile,
+            peer: PublicKey::from_bytes(peer.into()),
+            leaving,
+            body: body.to_vec(),
+            signature: Signature::from_bytes(signature),
+        })
+    }
+}
+
+/// An error verifying a card.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CardError {
+    /// A field is over its limit.
+    #[error("the card is larger than a card may be")]
+    TooLarge,
+    /// The card is not signed by its owner.
+    #[error("the card is not signed by its owner")]
+    Forged(#[from] InvalidSignature),
+}

@@ -1,0 +1,131 @@
+//! Roster messages and the updates piggybacked on them.
+
+use minicbor::{Decode, Encode, bytes::ByteArray};
+
+use super::Card;
+
+/// Maximum updates in one message.
+pub const MAX_UPDATES: usize = 16;
+
+/// A roster protocol message.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(flat)]
+pub enum Message {
+    /// A liveness probe, answered by an ack with the same number.
+    #[n(0)]
+    Ping {
+        /// A sequence number chosen by the sender.
+        #[n(0)]
+        number: u64,
+        /// Piggybacked updates.
+        #[n(1)]
+        #[cbor(with = "news")]
+        updates: Vec<Update>,
+    },
+    /// The reply to a ping.
+    #[n(1)]
+    Ack {
+        /// The ping's sequence number.
+        #[n(0)]
+        number: u64,
+        /// Piggybacked updates.
+        #[n(1)]
+        #[cbor(with = "news")]
+        updates: Vec<Update>,
+    },
+    /// A request to ping `target` and relay its ack under this number.
+    #[n(2)]
+    PingFor {
+        /// A sequence number chosen by the sender.
+        #[n(0)]
+        number: u64,
+        /// The member to ping.
+        #[n(1)]
+        target: ByteArray<32>,
+        /// Piggybacked updates.
+        #[n(2)]
+        #[cbor(with = "news")]
+        updates: Vec<Update>,
+    },
+    /// The sender's card, followed by some members' cards. Sent on connecting.
+    #[n(3)]
+    Hello {
+        /// Cards.
+        #[n(0)]
+        #[cbor(with = "news")]
+        updates: Vec<Update>,
+    },
+}
+
+impl Message {
+    pub(super) fn updates(&mut self) -> &mut Vec<Update> {
+        match self {
+            Self::Ping { updates, .. }
+            | Self::Ack { updates, .. }
+            | Self::PingFor { updates, .. }
+            | Self::Hello { updates } => updates,
+        }
+    }
+}
+
+/// A membership update, encoded as an array that starts with its kind. Unknown kinds are skipped,
+/// so that later releases can add more.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(flat)]
+pub enum Update {
+    /// A member's signed card.
+    #[n(0)]
+    Card(#[n(0)] Card),
+    /// A report that a member is unreachable at this incarnation and revision.
+    #[n(1)]
+    Suspect {
+        /// The suspected member.
+        #[n(0)]
+        peer: ByteArray<32>,
+        /// The member's incarnation.
+        #[n(1)]
+        life: u64,
+        /// The revision of its card.
+        #[n(2)]
+        revision: u64,
+    },
+}
+
+mod news {
+    //! The wire encoding of updates.
+
+    use minicbor::{Decode as _, Decoder, Encode as _, Encoder};
+
+    use super::{MAX_UPDATES, Update};
+
+    /// Number of update kinds in this release.
+    const KINDS: u32 = 2;
+
+    pub(super) fn encode<C, W: minicbor::encode::Write>(
+        updates: &[Update],
+        e: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+        updates.encode(e, context)
+    }
+
+    pub(super) fn decode<'b, C>(
+        d: &mut Decoder<'b>,
+        context: &mut C,
+    ) -> Result<Vec<Update>, minicbor::decode::Error> {
+        let count = d
+            .array()?
+            .ok_or_else(|| minicbor::decode::Error::message("updates of unknown length"))?;
+        let mut updates = Vec::new();
+        for _ in 0..count {
+            let mut ahead = d.probe();
+            ahead.array()?;
+            if ahead.u32()? < KINDS && updates.len() < MAX_UPDATES {
+                updates.push(Update::decode(d, context)?);
+            } else {
+                d.skip()?;
+            }
+        }
+        Ok(updates)
+    }
+}

@@ -1,0 +1,111 @@
+//! Configuration, inputs, outputs and member state of the roster.
+
+use std::time::Duration;
+
+use aether_core::{PublicKey, Time};
+
+use super::{Card, Message, Profile};
+
+/// Roster configuration.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Time between two probes.
+    pub probe_interval: Duration,
+    /// Time to wait for an ack before probing indirectly.
+    pub probe_timeout: Duration,
+    /// Number of members requested to probe indirectly.
+    pub indirect: usize,
+    /// Minimum suspicion timeout, in probe intervals; longer in a large roster.
+    pub suspicion: u32,
+    /// Transmissions of each update, per doubling of the roster.
+    pub retransmit: u32,
+    /// Maximum members listed.
+    pub max_members: usize,
+    /// Maximum tombstones of removed members.
+    pub max_dead: usize,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            probe_interval: Duration::from_secs(1),
+            probe_timeout: Duration::from_millis(500),
+            indirect: 3,
+            suspicion: 4,
+            retransmit: 3,
+            max_members: 1024,
+            max_dead: 1024,
+        }
+    }
+}
+
+/// An input to the roster.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// A message arrived from a connected peer.
+    Message {
+        /// The sender.
+        from: PublicKey,
+        /// The message.
+        message: Message,
+    },
+    /// A peer that supports the link connected.
+    Connected {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// The last connection to a peer closed. The peer is probed next.
+    Disconnected {
+        /// The peer.
+        peer: PublicKey,
+    },
+    /// This node's addresses or roles changed.
+    Profile(Profile),
+    /// This node is leaving and must announce it.
+    Leave,
+    /// The requested deadline has passed.
+    Timeout,
+}
+
+/// An action that the roster requests from the driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Send a message, dialing the peer if necessary. Failures need not be reported.
+    Send {
+        /// The recipient.
+        to: PublicKey,
+        /// The message.
+        message: Message,
+    },
+    /// Notify the user that a member joined.
+    Joined(Card),
+    /// Notify the user that a member has a new card.
+    Updated(Card),
+    /// Notify the user that a member left or failed.
+    Left {
+        /// The member.
+        peer: PublicKey,
+        /// Whether the member left gracefully.
+        farewell: bool,
+    },
+    /// Penalize a peer that sent a card with an invalid signature.
+    Forged {
+        /// The sender.
+        from: PublicKey,
+    },
+}
+
+/// The local view of a member.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its latest card.
+    pub card: Card,
+    /// Smoothed time from ping to ack, if it was ever pinged.
+    pub latency: Option<Duration>,
+    /// Time of its last message, or of its last new card relayed by others.
+    pub last_seen: Time,
+    /// The time since which our probes of the member have failed.
+    pub suspect_since: Option<Time>,
+    /// Time from suspicion to removal. Never decreases during one suspicion.
+    pub(super) suspicion_timeout: Duration,
+}

@@ -1,0 +1,190 @@
+//! The roster driver, which reports membership changes to the program and to other features.
+
+use aether_core::{Protocol as _, PublicKey, Time};
+use tokio::sync::{broadcast, mpsc, oneshot};
+
+use super::{
+    Member, MemberEvent,
+    proto::{self as roster, Card, Roster},
+};
+use crate::{
+    blobs::BlobsEvent,
+    common::{
+        clock::Clock,
+        proto::{budget::Fault, frame_kind},
+    },
+    driver::{self, Command},
+    identity::peer_id,
+    metrics::Metrics,
+    services::ServicesEvent,
+};
+
+/// The role advertised on the card of a node that renews members.
+pub(crate) const ADMIN_ROLE: &str = "admin";
+
+/// An event for the roster driver.
+#[derive(Debug)]
+pub(crate) enum RosterEvent {
+    Message { from: PublicKey, message: roster::Message },
+    Connected { peer: PublicKey },
+    Disconnected { peer: PublicKey },
+    Profile(roster::Profile),
+}
+
+#[derive(Debug)]
+pub(crate) enum Request {
+    List { reply: oneshot::Sender<Vec<Member>> },
+    Leave { reply: oneshot::Sender<()> },
+}
+
+/// Runs the roster and passes its frames to the network driver.
+pub(crate) struct RosterDriver {
+    pub(crate) roster: Roster,
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Metrics,
+    pub(crate) network: mpsc::Sender<Command>,
+    pub(crate) events: broadcast::Sender<MemberEvent>,
+    pub(crate) services: mpsc::Sender<ServicesEvent>,
+    pub(crate) blobs: mpsc::Sender<BlobsEvent>,
+}
+
+/// Roster outputs to send to the other drivers.
+#[derive(Debug, Default)]
+struct Effects {
+    commands: Vec<Command>,
+    events: Vec<ServicesEvent>,
+}
+
+impl RosterDriver {
+    /// Runs until the network driver stops or all handles are dropped.
+    pub(crate) async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<Request>,
+        mut events: mpsc::Receiver<RosterEvent>,
+    ) {
+        loop {
+            let wake = self.roster.poll_timeout();
+            // Process received messages before acting on a timeout.
+            let effects = tokio::select! {
+                biased;
+                event = events.recv() => match event {
+                    None => return,
+                    Some(event) => self.drive(input(event)),
+                },
+                request = requests.recv() => match request {
+                    None => return,
+                    Some(Request::List { reply }) => {
+                        let _ = reply.send(self.list());
+                        continue;
+                    }
+                    Some(Request::Leave { reply }) => {
+                        let effects = self.drive(roster::Input::Leave);
+                        self.send(effects).await;
+                        let _ = reply.send(());
+                        continue;
+                    }
+                },
+                () = self.clock.sleep_until(wake) => self.drive(roster::Input::Timeout),
+            };
+            if !self.send(effects).await {
+                return;
+            }
+        }
+    }
+
+    async fn send(&self, mut effects: Effects) -> bool {
+        // During shutdown the services and blobs drivers stop before this one.
+        if !effects.events.is_empty() {
+            let nodes = self.roster.members().len() + 1;
+            let _ = self.blobs.send(BlobsEvent::Nodes(nodes)).await;
+        }
+        for event in effects.events {
+            let _ = self.services.send(event).await;
+        }
+        driver::flush(&self.network, &mut effects.commands).await.is_ok()
+    }
+
+    #[tracing::instrument(level = "trace", skip_all)]
+    fn drive(&mut self, input: roster::Input) -> Effects {
+        self.roster.handle(self.clock.now(), input);
+        let mut effects = Effects::default();
+        while let Some(output) = self.roster.poll_output() {
+            match output {
+                roster::Output::Send { to, message } => {
+                    effects.commands.push(Command::send(to, frame_kind::ROSTER, &message));
+                }
+                roster::Output::Joined(card) => {
+                    tracing::info!(peer = %peer_id(&card.peer()), "member joined");
+                    let _ = self.events.send(MemberEvent::Joined(peer_id(&card.peer())));
+                    effects.push_card(card);
+                }
+                roster::Output::Updated(card) => {
+                    let _ = self.events.send(MemberEvent::Updated(peer_id(&card.peer())));
+                    effects.push_card(card);
+                }
+                roster::Output::Left { peer, farewell } => {
+                    effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
+                    let peer = peer_id(&peer);
+                    tracing::info!(%peer, farewell, "member gone");
+                    let event = match farewell {
+                        true => MemberEvent::Left(peer),
+                        false => MemberEvent::Failed(peer),
+                    };
+                    let _ = self.events.send(event);
+                }
+                roster::Output::Forged { from } => {
+                    effects.commands.push(Command::Penalize { peer: from, fault: Fault::Forged });
+                }
+            }
+        }
+        let members = self.roster.members().len();
+        self.metrics.members.set(i64::try_from(members).unwrap_or(i64::MAX));
+        self.metrics.doubt.set(self.roster.doubt().into());
+        effects
+    }
+
+    fn list(&self) -> Vec<Member> {
+        let now: Time = self.clock.now();
+        let member = |(peer, member): (_, &roster::Member)| Member {
+            peer: peer_id(peer),
+            addresses: member
+                .card
+                .profile
+                .addresses
+                .iter()
+                .filter_map(|text| text.parse().ok())
+                .collect(),
+            agent: member.card.profile.agent.clone(),
+            roles: member.card.profile.roles.clone(),
+            is_symmetric: member.card.profile.is_symmetric,
+            started: member.card.life,
+            latency: member.latency,
+            last_seen: now.since(member.last_seen),
+            suspect: member.suspect_since.is_some(),
+        };
+        self.roster.members().iter().map(member).collect()
+    }
+}
+
+impl Effects {
+    fn push_card(&mut self, card: Card) {
+        let (peer, incarnation) = (card.peer(), card.life);
+        self.events.push(ServicesEvent::Member { peer, incarnation });
+        let admits = card.profile.roles.iter().any(|role| role == ADMIN_ROLE);
+        self.commands.push(Command::Card {
+            peer,
+            incarnation,
+            addresses: card.profile.addresses,
+            admits,
+        });
+    }
+}
+
+fn input(event: RosterEvent) -> roster::Input {
+    match event {
+        RosterEvent::Message { from, message } => roster::Input::Message { from, message },
+        RosterEvent::Connected { peer } => roster::Input::Connected { peer },
+        RosterEvent::Disconnected { peer } => roster::Input::Disconnected { peer },
+        RosterEvent::Profile(profile) => roster::Input::Profile(profile),
+    }
+}

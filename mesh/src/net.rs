@@ -1,0 +1,13 @@
+//! The libp2p swarm: transports, behaviours, and the driver that routes events to the features.
+
+pub(crate) mod behaviour;
+mod channels;
+mod gossipsub;
+mod task;
+pub(crate) mod transport;
+
+pub use self::task::{Connection, Direction, NetworkStatus, WrongClock};
+pub(crate) use self::{
+    channels::{AccessHooks, EventSenders},
+    task::{Network, Parts},
+};

@@ -1,0 +1,196 @@
+//! The libp2p behaviours of a node, in one struct.
+
+use std::{io, num::NonZeroU32, time::Duration};
+
+use aether_core::MeshId;
+use libp2p::{
+    PeerId, StreamProtocol,
+    allow_block_list::{self, BlockedPeers},
+    autonat,
+    connection_limits::{self, ConnectionLimits},
+    dcutr, gossipsub, identify, identity,
+    kad::{
+        self,
+        store::{MemoryStore, MemoryStoreConfig},
+    },
+    memory_connection_limits, ping, relay, rendezvous,
+    request_response::{self, ProtocolSupport},
+    swarm::{NetworkBehaviour, behaviour::toggle::Toggle},
+    upnp,
+};
+use prometheus_client::registry::Registry;
+
+use crate::{config::Config, discovery::mdns::MeshMdns, link::codec::Codec, streams};
+
+#[derive(NetworkBehaviour)]
+pub(crate) struct Behaviour {
+    // Limits come first, so that no other behaviour sees a refused connection. The rest are ordered
+    // by protocol count, fewest first: a connection lists all protocols on every poll, and each
+    // protocol passes through all behaviours below its own.
+    pub(crate) limits: connection_limits::Behaviour,
+    pub(crate) memory: Toggle<memory_connection_limits::Behaviour>,
+    pub(crate) blocked: allow_block_list::Behaviour<BlockedPeers>,
+    pub(crate) mdns: Toggle<MeshMdns>,
+    pub(crate) upnp: Toggle<upnp::tokio::Behaviour>,
+    pub(crate) rendezvous_client: rendezvous::client::Behaviour,
+    pub(crate) rendezvous: Toggle<rendezvous::server::Behaviour>,
+    pub(crate) autonat_client: Toggle<autonat::v2::client::Behaviour>,
+    pub(crate) autonat_server: Toggle<autonat::v2::server::Behaviour>,
+    pub(crate) dcutr: Toggle<dcutr::Behaviour>,
+    pub(crate) relay: Toggle<relay::Behaviour>,
+    pub(crate) relay_client: relay::client::Behaviour,
+    pub(crate) ping: ping::Behaviour,
+    pub(crate) identify: identify::Behaviour,
+    pub(crate) kad: kad::Behaviour<MemoryStore>,
+    pub(crate) link: request_response::Behaviour<Codec>,
+    pub(crate) gossip: gossipsub::Behaviour,
+    pub(crate) streams: streams::Behaviour,
+}
+
+/// Returns the protocol version string with which identify announces the mesh.
+pub(crate) fn identify_protocol(mesh: &MeshId) -> String {
+    format!("/aether/{}", mesh.short())
+}
+
+/// Returns the name of the given version of the link protocol.
+pub(crate) fn link_protocol(mesh: &MeshId, version: u32) -> StreamProtocol {
+    let name = format!("/aether/{}/link/{version}", mesh.short());
+    StreamProtocol::try_from_owned(name).expect("begins with a slash")
+}
+
+/// Returns the rendezvous namespace of a mesh.
+pub(crate) fn namespace(mesh: &MeshId) -> rendezvous::Namespace {
+    rendezvous::Namespace::new(format!("aether/{}", mesh.short())).expect("shorter than 255 bytes")
+}
+
+impl Behaviour {
+    pub(crate) fn new(
+        config: &Config,
+        key: &identity::Keypair,
+        relay_client: relay::client::Behaviour,
+        registry: &mut Registry,
+    ) -> Result<Self, io::Error> {
+        let local = key.public().to_peer_id();
+        let mesh = config.genesis.mesh_id();
+        let internet = config.preset.is_internet();
+        let mdns = config.mdns.then(|| MeshMdns::new(&mesh, local)).transpose()?;
+        Ok(Self {
+            limits: connection_limits::Behaviour::new(limits(config)),
+            memory: config
+                .limits
+                .max_memory
+                .map(memory_connection_limits::Behaviour::with_max_bytes)
+                .into(),
+            blocked: allow_block_list::Behaviour::default(),
+            identify: identify::Behaviour::new(
+                // Identify's cache would offer all of a peer's listen addresses for dialing,
+                // including loopback. The first responder ends a dial, and on loopback that is this
+                // node. The dialer tracks the usable addresses instead.
+                identify::Config::new(identify_protocol(&mesh), key.public())
+                    .with_cache_size(0)
+                    .with_agent_version(config.agent.clone())
+                    .with_push_listen_addr_updates(true),
+            ),
+            ping: ping::Behaviour::new(ping()),
+            kad: kademlia(local, &mesh, internet),
+            gossip: super::gossipsub::behaviour(
+                config.preset,
+                config.limits.max_connections,
+                registry,
+            )
+            .map_err(io::Error::other)?,
+            link: request_response::Behaviour::with_codec(
+                Codec::default(),
+                config
+                    .link_versions
+                    .iter()
+                    .map(|version| (link_protocol(&mesh, *version), ProtocolSupport::Full)),
+                request_response::Config::default()
+                    .with_request_timeout(Duration::from_secs(5))
+                    .with_max_concurrent_streams(64),
+            ),
+            streams: streams::Behaviour::new(
+                local,
+                streams::common_protocol(&mesh),
+                config.limits.max_streams,
+            ),
+            mdns: mdns.into(),
+            relay_client,
+            relay: relay_server(local, config).into(),
+            dcutr: internet.then(|| dcutr::Behaviour::new(local)).into(),
+            autonat_client: internet.then(autonat::v2::client::Behaviour::default).into(),
+            autonat_server: internet.then(autonat::v2::server::Behaviour::default).into(),
+            upnp: internet.then(upnp::tokio::Behaviour::default).into(),
+            rendezvous_client: rendezvous::client::Behaviour::new(key.clone()),
+            rendezvous: (config.roles.rendezvous || internet)
+                .then(|| rendezvous::server::Behaviour::new(rendezvous::server::Config::default()))
+                .into(),
+        })
+    }
+}
+
+fn limits(config: &Config) -> ConnectionLimits {
+    let limits = &config.limits;
+    ConnectionLimits::default()
+        .with_max_established(Some(limits.max_connections))
+        .with_max_established_per_peer(Some(limits.max_connections_per_peer))
+        .with_max_pending_incoming(Some(limits.max_pending))
+        .with_max_pending_outgoing(Some(limits.max_pending))
+}
+
+fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<MemoryStore> {
+    let name = format!("/aether/{}/kad/1", mesh.short());
+    let name = StreamProtocol::try_from_owned(name).expect("begins with a slash");
+    let mut config = kad::Config::new(name);
+    config.set_query_timeout(Duration::from_secs(20));
+    config.set_periodic_bootstrap_interval(Some(Duration::from_secs(60)));
+    config.set_record_filtering(kad::StoreInserts::FilterBoth);
+    // Remote records are bounded where they are received, and local ones where they are created.
+    let store = MemoryStoreConfig { max_provided_keys: usize::MAX, ..Default::default() };
+    let mut kad =
+        kad::Behaviour::with_config(local, MemoryStore::with_config(local, store), config);
+    if !internet {
+        // Clients appear in no routing table. Private addresses are never confirmed externally, so
+        // in client mode the mesh would remain a star around its seed.
+        kad.set_mode(Some(kad::Mode::Server));
+    }
+    kad
+}
+
+/// Configures ping to detect a vanished peer after two failures, that is 40 seconds.
+fn ping() -> ping::Config {
+    ping::Config::new().with_interval(Duration::from_secs(10)).with_timeout(Duration::from_secs(10))
+}
+
+/// Burst of circuit and reservation requests allowed per peer, refilled at one per second. Each
+/// dial opens one circuit per relay address. Upstream allows 30 plus one every two minutes, and 60
+/// per IP address, which an office would soon exhaust.
+const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("more than none");
+
+/// Builds the relay server, unless this node never relays. It carries whole connections, not just
+/// hole punching, so it allows longer, larger and more circuits than upstream: members probe each
+/// other, so three sites of ten nodes need 300.
+fn relay_server(local: PeerId, config: &Config) -> Option<relay::Behaviour> {
+    let is_asked = config.roles.relay;
+    if !is_asked && (!config.relay_when_public || !config.preset.is_internet()) {
+        return None;
+    }
+    let limits = relay::Config {
+        max_circuit_duration: Duration::from_secs(3600),
+        max_circuit_bytes: 1 << 30,
+        max_circuits: 1024,
+        max_circuits_per_peer: 64,
+        reservation_rate_limiters: Vec::new(),
+        circuit_src_rate_limiters: Vec::new(),
+        ..relay::Config::default()
+    };
+    let limits = limits
+        .reservation_rate_per_peer(RELAY_BURST, Duration::from_secs(1))
+        .circuit_src_per_peer(RELAY_BURST, Duration::from_secs(1));
+    let mut relay = relay::Behaviour::new(local, limits);
+    // An explicitly configured relay is enabled even without a confirmed address. Other nodes start
+    // relaying once they are reachable.
+    let status = if is_asked { relay::Status::Enable } else { relay::Status::Disable };
+    relay.set_status(Some(status));
+    Some(relay)
+}

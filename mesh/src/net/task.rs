@@ -1,0 +1,395 @@
+//! The network driver: owns the swarm and executes the other drivers' commands.
+//!
+//! A single task turns libp2p events into inputs for the other drivers, and their outputs into
+//! libp2p calls. It owns the dialer, the budget and the table of connected peers, and never waits
+//! for another driver. When a driver's queue is full, remote messages are dropped and counted
+//! (topic repair recovers them). Events that must not be lost wait in an ordered backlog, with one
+//! entry per state change of a connected peer.
+
+mod blocking;
+mod cards;
+mod events;
+mod external_addresses;
+mod gossip;
+mod lan;
+mod link;
+mod maintenance;
+mod probes;
+mod providers;
+mod status;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
+
+use aether_core::{MeshId, Protocol as _, PublicKey, Time};
+use bytes::Bytes;
+use futures::{StreamExt as _, future::OptionFuture};
+use libp2p::{
+    Multiaddr, PeerId, Swarm,
+    gossipsub::{IdentTopic, MessageAcceptance, MessageId, TopicHash},
+    multiaddr::Protocol,
+    request_response::OutboundRequestId,
+    swarm::{ConnectionId, SwarmEvent, dial_opts::DialOpts},
+};
+use tokio::sync::{mpsc, oneshot};
+
+pub use self::status::{Connection, Direction, NetworkStatus, WrongClock};
+use self::{
+    external_addresses::ExternalState,
+    providers::{Records, Searches},
+};
+use super::{
+    behaviour::{Behaviour, BehaviourEvent},
+    channels::{AccessHooks, BacklogSender, EventSenders},
+};
+use crate::{
+    access::{AccessEvent, Admission},
+    blobs::BlobsEvent,
+    common::{
+        clock::Clock,
+        proto::{
+            budget::{self, Budget, Fault},
+            gossip::{TopicId, Verdict},
+        },
+    },
+    config::{Config, Preset, Roles},
+    discovery::{
+        self, Scope,
+        address_book::AddressBook,
+        dialer::{Dial, Dialer},
+        dns::Dns,
+        nat::{Egress, Reachability},
+        relays::Relays,
+    },
+    driver::Command,
+    identity::{peer_id, public_key},
+    link::proto::Frame,
+    membership::{ADMIN_ROLE, RosterEvent, proto as roster},
+    metrics::Metrics,
+    pubsub::{Outcome, TopicsEvent},
+    services::ServicesEvent,
+    streams,
+};
+
+const TICK: Duration = Duration::from_millis(500);
+/// Interval between queries to the discovery sources that need polling.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// Grace period before one of two connections to the same peer is closed.
+const SETTLE: Duration = Duration::from_secs(3);
+/// Minimum interval between resets of a peer that announces no subscriptions.
+const RESET_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum DNS names queried for nodes.
+const MAX_NAMES: usize = 64;
+/// Time that shutdown waits for the last frames to be acknowledged.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Network {
+    pub(crate) swarm: Swarm<Behaviour>,
+    pub(crate) config: Config,
+    pub(crate) mesh: MeshId,
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Metrics,
+    pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
+    pub(crate) address_book: AddressBook,
+    dialer: Dialer,
+    dns: Dns,
+    /// DNS names to query for nodes, each optionally restricted to one peer.
+    names: Vec<(String, Option<PeerId>)>,
+    resolved: (mpsc::Sender<Vec<Multiaddr>>, mpsc::Receiver<Vec<Multiaddr>>),
+    budget: Budget,
+    /// Peers blocked by the user.
+    blocked: BTreeSet<PeerId>,
+    peers: BTreeMap<PeerId, Peer>,
+    /// The latest known incarnation of each peer, at most `MAX_INCARNATIONS`.
+    incarnations: BTreeMap<PeerId, u64>,
+    /// Peers whose connections were recently reset, and when.
+    resets: BTreeMap<PeerId, Time>,
+    /// Peers with a large clock skew, in milliseconds ahead of our clock.
+    clocks: BTreeMap<PeerId, i64>,
+    topics: BTreeMap<TopicHash, TopicId>,
+    /// Verdicts not yet reported to gossipsub; a few loop iterations' worth.
+    verdicts: Vec<([u8; 20], PublicKey, Verdict)>,
+    to_topics: BacklogSender<TopicsEvent>,
+    to_roster: BacklogSender<RosterEvent>,
+    to_services: BacklogSender<ServicesEvent>,
+    to_blobs: BacklogSender<BlobsEvent>,
+    /// Set only in a closed mesh.
+    to_access: Option<BacklogSender<AccessEvent>>,
+    searches: Searches,
+    records: Records,
+    /// The admission check of a closed mesh.
+    admission: Option<Admission>,
+    relays: Relays,
+    external: ExternalState,
+    requests: BTreeSet<OutboundRequestId>,
+    next_tick: Time,
+    next_discovery: Time,
+    next_bootstrap: Time,
+    draining: Option<(Time, oneshot::Sender<()>)>,
+    /// Swarm events received before this driver started.
+    early: Vec<SwarmEvent<BehaviourEvent>>,
+}
+
+#[derive(Debug)]
+struct Peer {
+    key: PublicKey,
+    connections: BTreeMap<ConnectionId, Link>,
+    topics: BTreeSet<TopicId>,
+    linked: bool,
+    agent: String,
+    /// Number of failed hole punches, and the time of the last.
+    failed_punches: Option<(u32, Time)>,
+}
+
+#[derive(Debug)]
+struct Link {
+    address: Multiaddr,
+    dialed: bool,
+    relayed: bool,
+    /// The relay, if the address names it.
+    relay: Option<PeerId>,
+    /// Whether hole punching created the connection.
+    punched: bool,
+    /// Whether this is a TCP connection that beat a QUIC dial.
+    beat_quic: bool,
+    /// Whether the peer connected although this node can't have opened a NAT mapping for it.
+    unsolicited: bool,
+    since: Time,
+    /// The time of the outstanding probe, if any.
+    probed: Option<Time>,
+    /// This node's IP address as observed by the peer.
+    observed_ip: Option<IpAddr>,
+    /// This node's UDP port as observed by the peer.
+    observed_port: Option<u16>,
+}
+
+impl Network {
+    pub(crate) fn new(
+        swarm: Swarm<Behaviour>,
+        config: Config,
+        parts: Parts,
+        senders: EventSenders,
+    ) -> Self {
+        let mesh = config.genesis.mesh_id();
+        let dialing = discovery::dialer::Config {
+            target: config.limits.target_peers,
+            max_wait: match config.preset {
+                Preset::Local => Duration::from_secs(5),
+                Preset::Lan | Preset::Internet | Preset::Closed => Duration::from_secs(60),
+            },
+            ..discovery::dialer::Config::default()
+        };
+        let dialer = Dialer::new(dialing, *swarm.local_peer_id(), parts.seed);
+        let budget = Budget::new(config.limits.budget.clone());
+        let access = parts.access;
+        Self {
+            swarm,
+            mesh,
+            clock: parts.clock,
+            metrics: parts.metrics,
+            libp2p_metrics: parts.libp2p_metrics,
+            address_book: parts.address_book,
+            dialer,
+            dns: parts.dns,
+            names: config.dns.iter().map(|name| (name.clone(), None)).collect(),
+            resolved: mpsc::channel(16),
+            budget,
+            blocked: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
+            resets: BTreeMap::new(),
+            clocks: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            verdicts: Vec::new(),
+            to_topics: BacklogSender::new(senders.topics),
+            to_roster: BacklogSender::new(senders.roster),
+            to_services: BacklogSender::new(senders.services),
+            to_blobs: BacklogSender::new(senders.blobs),
+            to_access: access.as_ref().map(|access| BacklogSender::new(access.events.clone())),
+            searches: Searches::default(),
+            records: Records::default(),
+            admission: access.map(|access| access.admission),
+            relays: Relays::new(config.relays.clone()),
+            external: ExternalState::default(),
+            requests: BTreeSet::new(),
+            next_tick: Time::ZERO,
+            next_discovery: Time::ZERO,
+            next_bootstrap: Time::ZERO,
+            draining: None,
+            early: parts.early,
+            config,
+        }
+    }
+
+    /// Runs until shutdown, or until all command senders are dropped.
+    pub(crate) async fn run(
+        mut self,
+        mut commands: mpsc::Receiver<Command>,
+        mut status: mpsc::Receiver<oneshot::Sender<NetworkStatus>>,
+    ) {
+        self.start();
+        let mut batch = Vec::new();
+        let access = self.to_access.as_ref().map(BacklogSender::queue);
+        let mut yielded = std::pin::pin!(tokio::task::yield_now());
+        loop {
+            let wake = self.budget.poll_timeout().into_iter().chain([self.next_tick]).min();
+            tokio::select! {
+                event = self.swarm.select_next_some() => self.on_event(event),
+                received = commands.recv_many(&mut batch, 64) => {
+                    if received == 0 {
+                        break;
+                    }
+                    for command in batch.drain(..) {
+                        self.on_command(command);
+                    }
+                }
+                Some(reply) = status.recv() => drop(reply.send(self.status())),
+                Some(addresses) = self.resolved.1.recv() => self.on_resolved(addresses),
+                // Yield before forwarding. The task resumes after the runtime has polled its
+                // sockets, so pending input is received before the copies go out.
+                () = &mut yielded, if !self.verdicts.is_empty() => {
+                    yielded.set(tokio::task::yield_now());
+                    for (id, from, verdict) in std::mem::take(&mut self.verdicts) {
+                        self.report_verdict(id, from, verdict);
+                    }
+                }
+                () = self.to_topics.flush(), if self.to_topics.has_backlog() => {}
+                () = self.to_roster.flush(), if self.to_roster.has_backlog() => {}
+                () = self.to_services.flush(), if self.to_services.has_backlog() => {}
+                () = self.to_blobs.flush(), if self.to_blobs.has_backlog() => {}
+                Some(()) = OptionFuture::from(self.to_access.as_mut().map(BacklogSender::flush)),
+                    if self.to_access.as_ref().is_some_and(BacklogSender::has_backlog) => {}
+                // A node of a closed mesh drops all peers if its access driver stops.
+                Some(()) = OptionFuture::from(access.as_ref().map(mpsc::Sender::closed)) => break,
+                () = self.clock.sleep_until(wake) => self.on_tick(),
+            }
+            if self.is_drained() {
+                break;
+            }
+        }
+        tracing::debug!("network stopped");
+    }
+
+    fn start(&mut self) {
+        for address in self.config.external.clone() {
+            self.swarm.add_external_address(address);
+        }
+        for (peer, address) in self.address_book.entries() {
+            self.dialer.add_address(peer, address);
+        }
+        let points = self.config.rendezvous.clone();
+        for address in self.config.seeds.clone().into_iter().chain(points) {
+            self.add_seed(address);
+        }
+        for event in std::mem::take(&mut self.early) {
+            self.on_event(event);
+        }
+        self.on_addresses();
+        self.on_tick();
+    }
+
+    /// Adds a seed address, or schedules a lookup if it is a `/dnsaddr`.
+    fn add_seed(&mut self, address: Multiaddr) {
+        let (bare, peer) = discovery::split_peer(address.clone());
+        let Some(Protocol::Dnsaddr(name)) = bare.iter().next() else {
+            if !discovery::has_transport(&bare) {
+                tracing::warn!(%address, "can't be dialed: write /udp/PORT/quic-v1 or /tcp/PORT");
+            }
+            return self.dialer.add_seed(address);
+        };
+        let name = (name.into_owned(), peer);
+        if !self.names.contains(&name) && self.names.len() < MAX_NAMES {
+            self.names.push(name);
+            self.next_discovery = Time::ZERO;
+        }
+    }
+
+    fn on_command(&mut self, command: Command) {
+        match command {
+            Command::Join { topic } => self.join(topic),
+            Command::Leave { topic } => self.leave(topic),
+            Command::Publish { topic, number, envelope } => self.publish(topic, number, envelope),
+            Command::Verdict { id, from, verdict } => self.verdicts.push((id, from, verdict)),
+            Command::Send { to, frame } => self.send(to, frame),
+            Command::Penalize { peer, fault } => self.penalize(peer, fault),
+            Command::Clock { peer, ahead } => self.on_clock(peer_id(&peer), ahead),
+            Command::Card { peer, incarnation, addresses, admits } => {
+                if let Some(admission) = self.admission.as_ref().filter(|_| admits) {
+                    admission.on_admin_announced(peer);
+                }
+                self.on_card(peer, incarnation, addresses);
+            }
+            Command::Dial { address } => {
+                self.add_seed(address);
+                self.dial();
+            }
+            Command::Block { peer, reply } => drop(reply.send(self.block(peer))),
+            Command::Unblock { peer } => self.unblock(peer),
+            Command::Disconnect { peer, why } => {
+                let peer = peer_id(&peer);
+                tracing::info!(%peer, why, "cut off");
+                let _ = self.swarm.disconnect_peer_id(peer);
+            }
+            Command::Stream(streams::Request::Accept { protocol, name, queue, reply }) => {
+                let streams = &mut self.swarm.behaviour_mut().streams;
+                let _ = reply.send(streams.accept(protocol, name, queue));
+            }
+            Command::Stream(streams::Request::Open { peer, opening }) => {
+                let addresses = self.dialer.addresses(&peer).to_vec();
+                self.swarm.behaviour_mut().streams.open(peer, addresses, opening);
+            }
+            Command::Provide { key } => self.provide(&key),
+            Command::StopProviding { key } => self.stop_providing(&key),
+            Command::FindProviders { key, reply } => self.find_providers(&key, reply),
+            Command::Shutdown { reply } => {
+                self.draining = Some((self.clock.now() + DRAIN_TIMEOUT, reply));
+            }
+        }
+    }
+
+    fn is_drained(&mut self) -> bool {
+        let Some((until, _)) = &self.draining else { return false };
+        if !self.requests.is_empty() && self.clock.now() < *until {
+            return false;
+        }
+        if let Some((_, reply)) = self.draining.take() {
+            let _ = reply.send(());
+        }
+        true
+    }
+
+    /// Returns the key of a connected peer.
+    fn key_of(&self, peer: &PeerId) -> Option<PublicKey> {
+        self.peers.get(peer).map(|peer| peer.key)
+    }
+
+    /// Sends an event to the access driver without loss. Does nothing in an open mesh.
+    fn notify_access(&mut self, event: AccessEvent) {
+        if let Some(access) = &mut self.to_access {
+            access.send(event);
+        }
+    }
+
+    fn on_resolved(&mut self, addresses: Vec<Multiaddr>) {
+        for address in addresses {
+            self.dialer.add_seed(address);
+        }
+        self.dial();
+    }
+}
+
+/// The network driver's dependencies other than the swarm.
+pub(crate) struct Parts {
+    pub(crate) clock: Clock,
+    pub(crate) metrics: Metrics,
+    pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
+    pub(crate) address_book: AddressBook,
+    pub(crate) dns: Dns,
+    pub(crate) access: Option<AccessHooks>,
+    pub(crate) seed: u64,
+    /// Swarm events received during startup.
+    pub(crate) early: Vec<SwarmEvent<BehaviourEvent>>,
+}

@@ -1,0 +1,94 @@
+//! Roster cards: what this node advertises, and how it reacts to its peers' cards.
+
+use libp2p::PeerId;
+
+use super::*;
+
+/// Maximum peers whose incarnation is tracked.
+const MAX_INCARNATIONS: usize = 4096;
+
+/// Time that a peer has to reconnect after a reset before it is dialed.
+const REDIAL_DELAY: Duration = Duration::from_secs(3);
+
+impl Network {
+    /// Sends the roster the current profile for our card.
+    pub(super) fn announce(&mut self) {
+        let addresses = self.own_addresses();
+        let admits = self.admission.as_ref().is_some_and(|admission| admission.status().admits);
+        let roles = self.roles().names().into_iter();
+        let profile = roster::Profile {
+            addresses: addresses.iter().map(ToString::to_string).collect(),
+            agent: self.config.agent.clone(),
+            roles: roles.chain(admits.then(|| ADMIN_ROLE.to_owned())).collect(),
+            is_symmetric: match self.reachability() {
+                None | Some(Reachability::Unknown) => None,
+                Some(reachability) => Some(reachability == Reachability::Symmetric),
+            },
+        };
+        self.to_roster.send(RosterEvent::Profile(profile));
+    }
+
+    pub(super) fn roles(&self) -> Roles {
+        let is_volunteer = self.is_public() && self.config.preset.is_internet();
+        let rendezvous = self.config.roles.rendezvous || is_volunteer;
+        Roles { relay: self.is_relay(), rendezvous }
+    }
+
+    /// Returns the addresses to advertise, confirmed ones first.
+    pub(super) fn own_addresses(&self) -> Vec<Multiaddr> {
+        let mut addresses: Vec<Multiaddr> = Vec::new();
+        for address in self.swarm.external_addresses().chain(self.swarm.listeners()) {
+            let bare = discovery::split_peer(address.clone()).0;
+            if self.is_routable(&bare) && !addresses.contains(&bare) {
+                addresses.push(bare);
+            }
+        }
+        addresses
+    }
+
+    /// Whether an address is meaningful to peers under this node's preset.
+    pub(super) fn is_routable(&self, address: &Multiaddr) -> bool {
+        let least = match self.config.preset {
+            Preset::Local => Scope::Machine,
+            Preset::Lan => Scope::Local,
+            Preset::Internet | Preset::Closed => Scope::Global,
+        };
+        discovery::scope(address) >= least
+    }
+
+    pub(super) fn on_card(&mut self, peer: PublicKey, incarnation: u64, addresses: Vec<String>) {
+        let peer = peer_id(&peer);
+        let addresses = addresses.iter().filter_map(|address| address.parse().ok());
+        for address in discovery::one_per_relay(addresses) {
+            if self.is_routable(&address) {
+                self.dialer.add_address(peer, address);
+            }
+        }
+        self.on_incarnation(peer, incarnation);
+        self.dial();
+    }
+
+    /// Resets a restarted peer. After a crash it reconnects before QUIC times out its old
+    /// connection, and would otherwise never receive our subscriptions.
+    fn on_incarnation(&mut self, peer: PeerId, incarnation: u64) {
+        let before = self.incarnations.insert(peer, incarnation);
+        if self.incarnations.len() > MAX_INCARNATIONS {
+            self.incarnations.pop_first();
+        }
+        let restarted = before.is_some_and(|before| before < incarnation);
+        let connections = self.peers.get(&peer).map_or(0, |peer| peer.connections.len());
+        if restarted && connections > 1 {
+            self.reset_peer(peer, "it has restarted");
+        }
+    }
+
+    /// Closes all connections to a peer. Gossipsub sends subscriptions only on a peer's first
+    /// connection, so a stale one at either end suppresses them. The next connection must be the
+    /// first for the peer too, so the peer redials: our dial could arrive before it has noticed the
+    /// close.
+    pub(super) fn reset_peer(&mut self, peer: PeerId, why: &str) {
+        tracing::debug!(%peer, why, "closed: the next connection is fresh");
+        let _ = self.swarm.disconnect_peer_id(peer);
+        self.dialer.defer(peer, self.clock.now() + REDIAL_DELAY);
+    }
+}

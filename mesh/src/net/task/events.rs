@@ -1,0 +1,317 @@
+//! Handlers for libp2p swarm events.
+
+use std::io;
+
+use libp2p::{
+    PeerId, TransportError,
+    core::ConnectedPoint,
+    identify, kad, ping, relay, rendezvous,
+    swarm::{ConnectionId, DialError},
+};
+
+use super::*;
+use crate::{
+    discovery::mdns::Discovered,
+    metrics::Reason,
+    net::{
+        behaviour::{identify_protocol, link_protocol},
+        transport::WrongPeer,
+    },
+};
+
+impl Network {
+    pub(super) fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        use libp2p::metrics::Recorder as _;
+        self.libp2p_metrics.record(&event);
+        match event {
+            SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+                self.on_established(peer_id, connection_id, &endpoint);
+            }
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
+                let cause = cause.map_or_else(|| "closed".to_owned(), |cause| cause.to_string());
+                tracing::debug!(peer = %peer_id, %connection_id, cause, "connection closed");
+                self.on_closed(peer_id, connection_id);
+            }
+            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
+                self.on_dial_failed(peer_id, &error);
+            }
+            SwarmEvent::NewListenAddr { listener_id, address } => {
+                self.relays.on_accepted(listener_id);
+                self.on_listening(address);
+            }
+            SwarmEvent::ExpiredListenAddr { address, .. } => self.on_listen_expired(&address),
+            SwarmEvent::ExternalAddrConfirmed { .. } | SwarmEvent::ExternalAddrExpired { .. } => {
+                self.on_addresses();
+            }
+            SwarmEvent::ListenerClosed { listener_id, reason, .. } => {
+                match self.relays.on_closed(self.clock.now(), listener_id) {
+                    Some(relay) => tracing::info!(%relay, ?reason, "not reached through the relay"),
+                    None if reason.is_ok() => tracing::debug!("stopped listening"),
+                    None => tracing::warn!(?reason, "stopped listening"),
+                }
+            }
+            SwarmEvent::ListenerError { error, .. } => tracing::warn!(%error, "listener"),
+            event => tracing::trace!(?event, "swarm"),
+        }
+    }
+
+    fn on_behaviour_event(&mut self, event: BehaviourEvent) {
+        use libp2p::metrics::Recorder as _;
+        match event {
+            BehaviourEvent::Gossip(event) => {
+                self.libp2p_metrics.record(&event);
+                self.on_gossip(event);
+            }
+            BehaviourEvent::Link(event) => self.on_link(event),
+            BehaviourEvent::Streams(streams::Event::BacklogFull) => {
+                self.metrics.record_drop("stream_queue");
+            }
+            BehaviourEvent::Streams(streams::Event::OverLimit) => {
+                self.metrics.over_budget.get_or_create(&Reason { reason: "streams" }).inc();
+            }
+            BehaviourEvent::Identify(event) => {
+                self.libp2p_metrics.record(&event);
+                if let identify::Event::Received { peer_id, info, connection_id } = event {
+                    self.on_identified(peer_id, connection_id, info);
+                }
+            }
+            BehaviourEvent::Kad(event) => {
+                self.libp2p_metrics.record(&event);
+                self.on_kad(event);
+            }
+            BehaviourEvent::Ping(event) => {
+                self.libp2p_metrics.record(&event);
+                self.on_ping(&event);
+            }
+            BehaviourEvent::AutonatClient(event) => {
+                self.on_autonat_result(event.server, &event.tested_addr, event.result.is_ok());
+            }
+            BehaviourEvent::Mdns(Discovered(seen)) => self.on_discovered(seen.into_iter()),
+            BehaviourEvent::RendezvousClient(event) => self.on_rendezvous(event),
+            BehaviourEvent::Relay(event) => self.libp2p_metrics.record(&event),
+            BehaviourEvent::RelayClient(relay::client::Event::ReservationReqAccepted {
+                renewal: false,
+                ..
+            }) => self.on_reserved(),
+            BehaviourEvent::Dcutr(event) => {
+                self.libp2p_metrics.record(&event);
+                if let Ok(connection) = event.result {
+                    self.on_punched(event.remote_peer_id, connection);
+                }
+            }
+            event => tracing::debug!(?event, "behaviour"),
+        }
+    }
+
+    /// Closes a connection whose pings fail, since an unplugged or suspended peer never closes it.
+    /// That can't happen on a single machine, where a busy peer is tolerated instead.
+    fn on_ping(&mut self, event: &ping::Event) {
+        let is_gone =
+            matches!(event.result, Err(ping::Failure::Timeout | ping::Failure::Other { .. }));
+        if is_gone && self.config.preset != Preset::Local {
+            tracing::info!(peer = %event.peer, "closed: it doesn't answer any more");
+            self.swarm.close_connection(event.connection);
+        }
+    }
+
+    fn on_kad(&mut self, event: kad::Event) {
+        match event {
+            kad::Event::InboundRequest { request } => self.on_kad_request(request),
+            kad::Event::RoutingUpdated { peer, is_new_peer, addresses, .. } => {
+                if is_new_peer {
+                    self.on_routing_grown();
+                }
+                self.on_discovered(addresses.iter().map(|address| (peer, address.clone())));
+            }
+            kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
+                self.on_query(id, result, step.last);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_discovered(&mut self, found: impl Iterator<Item = (PeerId, Multiaddr)>) {
+        for (peer, address) in found {
+            let bare = discovery::split_peer(address).0;
+            if self.is_routable(&bare) {
+                self.dialer.add_address(peer, bare);
+            }
+        }
+        self.dial();
+    }
+
+    fn on_rendezvous(&mut self, event: rendezvous::client::Event) {
+        match event {
+            rendezvous::client::Event::Discovered { registrations, .. } => {
+                let found: Vec<(PeerId, Multiaddr)> = registrations
+                    .iter()
+                    .flat_map(|registration| {
+                        let record = &registration.record;
+                        let peer = record.peer_id();
+                        record.addresses().iter().map(move |address| (peer, address.clone()))
+                    })
+                    .collect();
+                self.on_discovered(found.into_iter());
+            }
+            event => tracing::debug!(?event, "rendezvous"),
+        }
+    }
+
+    #[tracing::instrument(level = "debug", skip_all, fields(%peer))]
+    fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint) {
+        let Some(key) = public_key(&peer) else {
+            tracing::info!(%peer, "closed: every member has an Ed25519 key, this one hasn't");
+            let _ = self.swarm.disconnect_peer_id(peer);
+            return;
+        };
+        tracing::debug!(%peer, connection = %id, ?endpoint, "connected");
+        let link = self.new_link(&peer, endpoint);
+        let state = self.peers.entry(peer).or_insert_with(|| Peer {
+            key,
+            connections: BTreeMap::new(),
+            topics: BTreeSet::new(),
+            linked: false,
+            agent: String::new(),
+            failed_punches: None,
+        });
+        let (now, is_relayed) = (link.since, link.relayed);
+        state.connections.insert(id, link);
+        match endpoint {
+            ConnectedPoint::Dialer { address, .. } => self.dialer.on_dial_succeeded(address),
+            // A direct connection next to a relayed one is normal.
+            ConnectedPoint::Listener { .. } => {
+                self.probe(peer, |old| now >= old.since + SETTLE && (is_relayed || !old.relayed));
+            }
+        }
+        self.dialer.on_connected(peer);
+        self.notify_access(AccessEvent::Connected { peer: key });
+    }
+
+    fn on_closed(&mut self, peer: PeerId, id: ConnectionId) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        state.connections.remove(&id);
+        if !state.connections.is_empty() {
+            return;
+        }
+        let Some(state) = self.peers.remove(&peer) else { return };
+        self.dialer.on_disconnected(peer);
+        self.relays.on_disconnected(&peer);
+        let key = state.key;
+        self.notify_access(AccessEvent::Disconnected { peer: key });
+        self.to_topics.send(TopicsEvent::Left { peer: key });
+        for topic in state.topics {
+            let count = self.readers(&topic);
+            self.to_topics.send(TopicsEvent::Readers { topic, count });
+        }
+        if state.linked {
+            self.to_roster.send(RosterEvent::Disconnected { peer: key });
+            self.to_services.send(ServicesEvent::Disconnected { peer: key });
+        }
+        self.dial();
+    }
+
+    fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
+        match error {
+            DialError::LocalPeerId { address } => self.dialer.on_dialed_self(address),
+            DialError::Transport(errors) => {
+                tracing::debug!(?peer, %error, "dial failed");
+                self.warn_wrong_peer(peer, errors);
+            }
+            error => tracing::debug!(?peer, %error, "dial failed"),
+        }
+        self.record_dial_failure(peer, error);
+        if let Some(peer) = peer {
+            self.dialer.on_dial_failed(self.clock.now(), peer);
+        }
+    }
+
+    /// Warns if a different node answers at a seed's address, as the seed won't come back.
+    fn warn_wrong_peer(
+        &mut self,
+        peer: Option<PeerId>,
+        errors: &[(Multiaddr, TransportError<io::Error>)],
+    ) {
+        let Some(peer) = peer else { return };
+        for (address, error) in errors {
+            if let TransportError::Other(error) = error
+                && let Some(found) = WrongPeer::of(error)
+                && self.dialer.on_wrong_peer(&peer, found)
+            {
+                let address = discovery::split_peer(address.clone()).0;
+                tracing::warn!(
+                    "at the seed {address} answers {found}, and not {peer}: if it was installed \
+                     anew, use {address}/p2p/{found}"
+                );
+            }
+        }
+    }
+
+    #[tracing::instrument(level = "debug", skip_all, fields(%peer))]
+    fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
+        let theirs = &info.protocol_version;
+        if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
+            tracing::info!(%peer, theirs, "closed: a node of another mesh");
+            let _ = self.swarm.disconnect_peer_id(peer);
+            return;
+        }
+        let speaks_link = self
+            .config
+            .link_versions
+            .iter()
+            .any(|version| info.protocols.contains(&link_protocol(&self.mesh, *version)));
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        let key = state.key;
+        state.agent = info.agent_version.chars().take(64).collect();
+        let link = state.connections.get_mut(&connection);
+        let seen = link.as_ref().map(|link| discovery::scope(&link.address));
+        let is_unsolicited = link.as_ref().is_some_and(|link| link.unsolicited);
+        if let Some(link) = link.filter(|link| !link.relayed) {
+            link.observed_ip = external_addresses::ip(&info.observed_addr);
+            link.observed_port = external_addresses::udp_port(&info.observed_addr);
+            if link.dialed && info.protocols.contains(&relay::HOP_PROTOCOL_NAME) {
+                let bare = discovery::split_peer(link.address.clone()).0;
+                self.relays.on_discovered(bare.with(Protocol::P2p(peer)));
+            }
+        }
+        let newly = speaks_link && !state.linked;
+        state.linked |= speaks_link;
+        let topics: Vec<TopicId> = state.topics.iter().copied().collect();
+        self.dial_on_lan(peer, &info.listen_addrs);
+        // Ignore the loopback addresses of a peer on another machine.
+        let is_remote = seen.is_some_and(|reach| reach > Scope::Machine);
+        let useful = info.listen_addrs.into_iter().filter(|address| {
+            self.is_routable(address) && !(is_remote && discovery::scope(address) == Scope::Machine)
+        });
+        let bare = useful.take(16).map(|address| discovery::split_peer(address).0);
+        for bare in discovery::one_per_relay(bare) {
+            if speaks_link {
+                self.swarm.behaviour_mut().kad.add_address(&peer, bare.clone());
+                self.address_book.insert(peer, &bare);
+            }
+            self.dialer.add_address(peer, bare);
+        }
+        if is_unsolicited {
+            self.on_reached_at(info.observed_addr);
+        }
+        self.withdraw_outdated();
+        self.detect_nat();
+        if newly {
+            self.to_roster.send(RosterEvent::Connected { peer: key });
+            self.to_services.send(ServicesEvent::Connected { peer: key });
+            self.notify_access(AccessEvent::Linked { peer: key });
+            for topic in topics {
+                self.to_topics.send(TopicsEvent::Neighbour { topic, peer: key });
+            }
+            self.bootstrap();
+            if self
+                .config
+                .rendezvous
+                .iter()
+                .any(|a| discovery::split_peer(a.clone()).1 == Some(peer))
+            {
+                self.rendezvous_at(peer);
+            }
+        }
+    }
+}

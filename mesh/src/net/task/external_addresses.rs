@@ -1,0 +1,342 @@
+//! External addresses: which ones this node advertises, and when it withdraws them.
+//!
+//! | address | advertised |
+//! |---|---|
+//! | interface address within the preset's scope | while the interface has it |
+//! | public IPv6 address | likewise, but it doesn't make the node public: home routers block inbound connections |
+//! | observed address | once a peer has reached it (AutoNAT v2, or unsolicited), until no peer observes it |
+//! | relayed address | while the reservation lasts |
+//! | configured address | always |
+
+use std::net::IpAddr;
+
+use libp2p::{core::ConnectedPoint, kad, relay, swarm::DialError};
+
+use super::*;
+use crate::discovery::nat::{self, PathKind};
+
+/// Number of peers that must report an address unreachable before it is withdrawn.
+const MIN_REPORTS: usize = 2;
+/// Maximum addresses for which such reports are tracked.
+const MAX_DENIED: usize = 64;
+
+/// Number of advertised addresses beyond which peer observations add no more.
+const MAX_ADVERTISED: usize = 8;
+
+/// The known state of this node's external addresses.
+#[derive(Debug, Default)]
+pub(super) struct ExternalState {
+    /// Whether this node is reachable without a relay.
+    is_public: bool,
+    /// The peers that failed to reach each address.
+    denied: BTreeMap<Multiaddr, BTreeSet<PeerId>>,
+    /// The NAT type inferred from peers' observations.
+    nat: Reachability,
+    /// The kinds of dials to public addresses that failed since the network last changed.
+    failed: BTreeSet<PathKind>,
+}
+
+impl Network {
+    pub(super) fn on_listening(&mut self, address: Multiaddr) {
+        tracing::info!(%address, "listening");
+        let is_guarded =
+            self.config.preset.is_internet() && matches!(ip(&address), Some(IpAddr::V6(_)));
+        if self.is_routable(&address) && !discovery::is_relayed(&address) && !is_guarded {
+            self.swarm.add_external_address(address.clone());
+        }
+        if !discovery::is_relayed(&address) {
+            self.external.failed.clear();
+        }
+        self.on_network_changed();
+    }
+
+    /// Handles the loss of a listen address.
+    pub(super) fn on_listen_expired(&mut self, address: &Multiaddr) {
+        tracing::info!(%address, "no longer listening");
+        if !self.config.external.contains(address) {
+            self.swarm.remove_external_address(address);
+        }
+        if !discovery::is_relayed(address) {
+            for peer in self.peers.keys().copied().collect::<Vec<_>>() {
+                self.probe(peer, |_| true);
+            }
+        }
+        self.on_network_changed();
+    }
+
+    /// Resets backoffs, since failed dials may succeed now.
+    fn on_network_changed(&mut self) {
+        self.dialer.reset_backoff();
+        self.relays.reset_backoff();
+        self.on_addresses();
+    }
+
+    /// Handles the result of a peer's attempt to reach one of this node's addresses.
+    pub(super) fn on_autonat_result(&mut self, by: PeerId, address: &Multiaddr, is_reached: bool) {
+        // An inbound connection from the Internet outweighs reports of failure.
+        let links = self.peers.values().flat_map(|peer| peer.connections.values());
+        let comes_from_outside = |link: &Link| {
+            !link.dialed && !link.relayed && discovery::scope(&link.address) == Scope::Global
+        };
+        let is_reached = is_reached || links.into_iter().any(comes_from_outside);
+        let denied = &mut self.external.denied;
+        if is_reached || !denied.contains_key(address) && denied.len() >= MAX_DENIED {
+            denied.remove(address);
+            return;
+        }
+        let reporters = denied.entry(address.clone()).or_default();
+        reporters.insert(by);
+        if reporters.len() >= MIN_REPORTS && !self.config.external.contains(address) {
+            denied.remove(address);
+            tracing::warn!(%address, "others can't reach this address: a firewall may be closed");
+            self.swarm.remove_external_address(address);
+            self.on_addresses();
+        }
+    }
+
+    /// Handles the address that an unsolicited inbound peer reports having dialed. AutoNAT only
+    /// queries peers that this node dialed, so a mesh's first node has no other way to learn the
+    /// address that a cloud or a router forwards to it.
+    pub(super) fn on_reached_at(&mut self, address: Multiaddr) {
+        let address = discovery::split_peer(address).0;
+        let Some(seen) = ip(&address) else { return };
+        let is_alike = |own: &&Multiaddr| {
+            ip(own).is_some_and(|ip| ip.is_ipv4() == seen.is_ipv4())
+                && own.iter().skip(1).eq(address.iter().skip(1))
+        };
+        let alike: Vec<&Multiaddr> = self.swarm.listeners().filter(is_alike).collect();
+        let is_forwarded = !alike.is_empty() && !alike.iter().any(|own| self.is_routable(own));
+        let advertised: Vec<&Multiaddr> = self.swarm.external_addresses().collect();
+        let is_new = advertised.len() < MAX_ADVERTISED && !advertised.contains(&&address);
+        if is_new && self.is_routable(&address) && (is_forwarded || alike.contains(&&address)) {
+            self.swarm.add_external_address(address);
+            self.on_addresses();
+        }
+    }
+
+    /// Withdraws addresses that no peer observes any more, if peers observe different ones.
+    pub(super) fn withdraw_outdated(&mut self) {
+        let links = self.peers.values().flat_map(|peer| peer.connections.values());
+        // A peer on the same network observes a private address, which is no evidence here.
+        let seen: BTreeSet<IpAddr> = links
+            .filter_map(|link| link.observed_ip)
+            .filter(|ip| discovery::scope(&(*ip).into()) == Scope::Global)
+            .collect();
+        let listeners: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
+        let is_outdated = |address: &&Multiaddr| {
+            let Some(ip) = ip(address) else { return false };
+            let is_own = self.config.external.contains(address) || listeners.contains(address);
+            let is_elsewhere = seen.iter().any(|seen| seen.is_ipv4() == ip.is_ipv4());
+            !is_own && !discovery::is_relayed(address) && is_elsewhere && !seen.contains(&ip)
+        };
+        let outdated: Vec<Multiaddr> =
+            self.swarm.external_addresses().filter(is_outdated).cloned().collect();
+        for address in &outdated {
+            tracing::info!(%address, "others see this node elsewhere now");
+            self.swarm.remove_external_address(address);
+        }
+        if !outdated.is_empty() {
+            self.on_addresses();
+        }
+    }
+
+    /// Advertises the current addresses and updates this node's server roles.
+    ///
+    /// On the Internet, a directly reachable node serves Kademlia queries and, unless disabled,
+    /// acts as a relay. This is stricter than libp2p's rule, which also accepts a relayed address.
+    pub(super) fn on_addresses(&mut self) {
+        let is_direct = |a: &Multiaddr| self.is_routable(a) && !discovery::is_relayed(a);
+        let is_public = self.swarm.external_addresses().any(is_direct);
+        if is_public != self.external.is_public {
+            self.external.is_public = is_public;
+            self.serve_as_public(is_public);
+        }
+        self.announce();
+    }
+
+    fn serve_as_public(&mut self, is_public: bool) {
+        if !self.config.preset.is_internet() {
+            return;
+        }
+        let relays = self.is_relay();
+        let behaviour = self.swarm.behaviour_mut();
+        let mode = if is_public { kad::Mode::Server } else { kad::Mode::Client };
+        behaviour.kad.set_mode(Some(mode));
+        if let Some(relay) = behaviour.relay.as_mut() {
+            let status = if relays { relay::Status::Enable } else { relay::Status::Disable };
+            relay.set_status(Some(status));
+        }
+        tracing::info!(
+            is_public,
+            relays,
+            "others reach this node {}",
+            match is_public {
+                true => "directly",
+                false => "through relays alone",
+            }
+        );
+    }
+
+    /// Whether this node is reachable without a relay.
+    pub(super) const fn is_public(&self) -> bool {
+        self.external.is_public
+    }
+
+    /// Returns this node's reachability, or `None` if the preset expects no NAT.
+    pub(super) fn reachability(&self) -> Option<Reachability> {
+        let nat = if self.is_public() { Reachability::Public } else { self.external.nat };
+        self.config.preset.is_internet().then_some(nat)
+    }
+
+    /// Builds the state of a new connection.
+    pub(super) fn new_link(&self, peer: &PeerId, endpoint: &ConnectedPoint) -> Link {
+        let address = endpoint.get_remote_address().clone();
+        let through = match endpoint {
+            ConnectedPoint::Dialer { address, .. } => address,
+            ConnectedPoint::Listener { local_addr, .. } => local_addr,
+        };
+        // All addresses of a peer are dialed concurrently, with a 250 ms head start for QUIC.
+        let is_tcp = matches!(PathKind::of(&address), Some(PathKind::Tcp | PathKind::Https));
+        let known = self.dialer.addresses(peer).iter();
+        let has_quic = known.map(PathKind::of).any(|kind| kind == Some(PathKind::Udp));
+        // Behind NAT only hole punches get in. DCUtR reports those that this node dialed.
+        let is_replaced = |state: &Peer| state.connections.values().any(|link| link.relayed);
+        let was_relayed = self.peers.get(peer).is_some_and(is_replaced);
+        let is_inward = !endpoint.is_dialer() && !endpoint.is_relayed();
+        let is_from_outside = self.config.preset.is_internet() && self.is_routable(&address);
+        Link {
+            unsolicited: is_inward
+                && is_from_outside
+                && !was_relayed
+                && !self.dialer.may_have_dialed(peer),
+            probed: None,
+            relay: discovery::relay(through),
+            punched: is_inward && was_relayed && !self.is_public(),
+            beat_quic: endpoint.is_dialer() && is_tcp && has_quic,
+            dialed: endpoint.is_dialer(),
+            relayed: endpoint.is_relayed(),
+            since: self.clock.now(),
+            observed_ip: None,
+            observed_port: None,
+            address,
+        }
+    }
+
+    /// Marks a connection as created by hole punching.
+    pub(super) fn on_punched(&mut self, peer: PeerId, connection: ConnectionId) {
+        let state = self.peers.get_mut(&peer);
+        if let Some(link) = state.and_then(|state| state.connections.get_mut(&connection)) {
+            tracing::debug!(%peer, "reached without the relay from now on");
+            link.punched = true;
+        }
+    }
+
+    /// Records a failed dial. If the peer has only relayed connections, the dial was a hole punch.
+    pub(super) fn record_dial_failure(&mut self, peer: Option<PeerId>, error: &DialError) {
+        let DialError::Transport(errors) = error else { return };
+        // Skip IPv6: on a host without it, all such dials fail.
+        let by_ip4 = errors.iter().filter(|(a, _)| !matches!(ip(a), Some(IpAddr::V6(_))));
+        self.external.failed.extend(by_ip4.filter_map(|(address, _)| PathKind::of(address)));
+        let now = self.clock.now();
+        if let Some(state) = peer.and_then(|peer| self.peers.get_mut(&peer))
+            && state.connections.values().all(|link| link.relayed)
+        {
+            let before = state.failed_punches.map_or(0, |(count, _)| count);
+            state.failed_punches = Some((before.saturating_add(1), now));
+        }
+    }
+
+    /// Infers the NAT type from the observed source ports of outbound connections, preferring IPv4,
+    /// and announces any change.
+    pub(super) fn detect_nat(&mut self) {
+        let mut seen: [Vec<(PeerId, u16)>; 2] = Default::default();
+        for (peer, state) in &self.peers {
+            for link in state.connections.values().filter(|link| link.dialed && !link.punched) {
+                if let (Some(ip), Some(port)) = (link.observed_ip, link.observed_port)
+                    && discovery::scope(&ip.into()) == Scope::Global
+                {
+                    seen[usize::from(ip.is_ipv6())].push((*peer, port));
+                }
+            }
+        }
+        let is_ip6 = seen[0].is_empty();
+        let is_meant = |address: &&Multiaddr| {
+            ip(address).is_some_and(|ip| ip.is_ipv6() == is_ip6) && !discovery::is_relayed(address)
+        };
+        let own = self.swarm.listeners().filter(is_meant);
+        let sockets: BTreeSet<u16> = own.filter_map(udp_port).collect();
+        let nat = nat::mapping(&sockets, &seen[usize::from(is_ip6)]);
+        if std::mem::replace(&mut self.external.nat, nat) != nat {
+            tracing::debug!(?nat, "others see where this node's connections come from");
+            self.announce();
+        }
+    }
+
+    /// Returns the advertised addresses that a peer failed to reach.
+    pub(super) fn doubtful(&self) -> Vec<Multiaddr> {
+        let advertised = self.swarm.external_addresses();
+        advertised.filter(|address| self.external.denied.contains_key(address)).cloned().collect()
+    }
+
+    /// Returns the outbound traffic that the network permits.
+    pub(super) fn egress(&self) -> Egress {
+        let links = self.peers.values().flat_map(|peer| peer.connections.values());
+        // An inbound TCP connection is no evidence about egress.
+        let link = |link: &Link| Some((PathKind::of(&link.address)?, link.beat_quic, link.dialed));
+        let links =
+            links.filter_map(link).filter(|(kind, _, dialed)| *dialed || *kind == PathKind::Udp);
+        let links: Vec<(PathKind, bool)> =
+            links.map(|(kind, beat_quic, _)| (kind, beat_quic)).collect();
+        nat::egress(&links, &self.external.failed)
+    }
+
+    /// Whether this node currently acts as a relay.
+    pub(super) fn is_relay(&self) -> bool {
+        let config = &self.config;
+        let by_itself = config.preset.is_internet() && config.relay_when_public;
+        config.roles.relay || by_itself && self.external.is_public
+    }
+
+    /// Whether this node is directly reachable over IPv4. A node reachable only over IPv6 still
+    /// needs relays, since many hosts have no IPv6.
+    fn is_public_ipv4(&self) -> bool {
+        let mut addresses = self.swarm.external_addresses();
+        let is_ip6 = |address: &Multiaddr| matches!(ip(address), Some(IpAddr::V6(_)));
+        addresses.any(|a| self.is_routable(a) && !discovery::is_relayed(a) && !is_ip6(a))
+    }
+
+    /// Opens the relay listeners that are due and closes those no longer needed.
+    pub(super) fn listen_through_relays(&mut self) {
+        let now = self.clock.now();
+        let is_public = self.is_public_ipv4() || !self.config.preset.is_internet();
+        for listener in self.relays.surplus(is_public) {
+            self.swarm.remove_listener(listener);
+        }
+        for relay in self.relays.due(now, is_public) {
+            match self.swarm.listen_on(relay.clone().with(Protocol::P2pCircuit)) {
+                Ok(listener) => self.relays.on_listening(&relay, listener),
+                Err(error) => {
+                    tracing::warn!(%relay, %error, "can't listen through the relay");
+                    self.relays.on_refused(now, &relay);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the UDP port of an address, if any.
+pub(super) fn udp_port(address: &Multiaddr) -> Option<u16> {
+    match address.iter().nth(1)? {
+        Protocol::Udp(port) => Some(port),
+        _ => None,
+    }
+}
+
+/// Returns the IP address that a multiaddress starts with, if any.
+pub(super) fn ip(address: &Multiaddr) -> Option<IpAddr> {
+    match address.iter().next()? {
+        Protocol::Ip4(ip) => Some(ip.into()),
+        Protocol::Ip6(ip) => Some(ip.into()),
+        _ => None,
+    }
+}

@@ -1,0 +1,107 @@
+//! Link frames: sending them, and routing received ones to their features.
+
+use std::io;
+
+use libp2p::{
+    PeerId,
+    request_response::{self, Message},
+};
+
+use super::*;
+use crate::{common::proto::budget::Channel, link::proto::FrameError, metrics::Reason};
+
+impl Network {
+    #[tracing::instrument(level = "trace", skip(self, frame))]
+    pub(super) fn send(&mut self, to: PublicKey, frame: Vec<u8>) {
+        let peer = peer_id(&to);
+        if self.requests.len() >= 4096 {
+            return self.metrics.record_drop("link_queue");
+        }
+        let known = self.peers.get(&peer);
+        if known.is_some_and(|known| !known.linked) || self.budget.is_banned(&to) {
+            return;
+        }
+        let addresses = self.dialer.addresses(&peer).to_vec();
+        let link = &mut self.swarm.behaviour_mut().link;
+        let request = link.send_request_with_addresses(&peer, frame, addresses);
+        self.requests.insert(request);
+    }
+
+    pub(super) fn on_link(&mut self, event: request_response::Event<Vec<u8>, ()>) {
+        if let request_response::Event::Message { peer, connection_id, .. } = &event {
+            self.on_activity(*peer, *connection_id);
+        }
+        match event {
+            request_response::Event::Message { peer, message, .. } => match message {
+                Message::Request { request, channel, .. } => {
+                    // Acknowledge receipt, whatever the outcome of handling the frame.
+                    let _ = self.swarm.behaviour_mut().link.send_response(channel, ());
+                    self.on_frame(peer, &request);
+                }
+                Message::Response { request_id, .. } => {
+                    self.requests.remove(&request_id);
+                }
+            },
+            request_response::Event::OutboundFailure { peer, request_id, error, .. } => {
+                tracing::debug!(%peer, %error, "frame not delivered");
+                self.requests.remove(&request_id);
+            }
+            request_response::Event::InboundFailure { peer, error, .. } => {
+                tracing::debug!(%peer, %error, "frame not received");
+                // The codec returns this kind for an oversized frame.
+                if let request_response::InboundFailure::Io(error) = error
+                    && error.kind() == io::ErrorKind::InvalidData
+                    && let Some(key) = self.key_of(&peer)
+                {
+                    self.penalize(key, Fault::Oversized);
+                }
+            }
+            request_response::Event::ResponseSent { .. } => {}
+        }
+    }
+
+    #[tracing::instrument(level = "trace", skip_all, fields(%peer, len = bytes.len()))]
+    fn on_frame(&mut self, peer: PeerId, bytes: &[u8]) {
+        let Some(from) = self.key_of(&peer) else { return };
+        if !self.budget.admit(self.clock.now(), from, Channel::Link, bytes.len()) {
+            self.metrics.over_budget.get_or_create(&Reason { reason: "link" }).inc();
+            return;
+        }
+        match Frame::decode(bytes) {
+            Ok(Frame::Roster(message)) => {
+                let event = RosterEvent::Message { from, message };
+                if !self.to_roster.try_send(event) {
+                    self.metrics.record_drop("roster_queue");
+                }
+            }
+            Ok(Frame::Services(message)) => {
+                if !self.to_services.try_send(ServicesEvent::Message { from, message }) {
+                    self.metrics.record_drop("services_queue");
+                }
+            }
+            Ok(Frame::Blobs(here)) => {
+                if !self.to_blobs.try_send(BlobsEvent::Here { from, here }) {
+                    self.metrics.record_drop("blobs_queue");
+                }
+            }
+            Ok(Frame::Access(message)) => {
+                let event = AccessEvent::Message { from, message };
+                if self.to_access.as_ref().is_some_and(|access| !access.try_send(event)) {
+                    self.metrics.record_drop("access_queue");
+                }
+            }
+            Ok(frame) => {
+                if !self.to_topics.try_send(TopicsEvent::Frame { from, frame }) {
+                    self.metrics.record_drop("link_queue");
+                }
+            }
+            Err(FrameError::UnknownKind { kind }) => {
+                tracing::debug!(%peer, kind, "ignored a frame of a later release");
+            }
+            Err(error) => {
+                tracing::debug!(%peer, %error, "malformed frame");
+                self.penalize(from, Fault::Malformed);
+            }
+        }
+    }
+}

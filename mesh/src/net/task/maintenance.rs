@@ -1,0 +1,209 @@
+//! Periodic maintenance of the network driver: discovering peers, closing duplicate connections and
+//! trimming peers near the connection limit.
+
+use libp2p::swarm::{DialError, dial_opts::PeerCondition};
+
+use super::*;
+
+impl Network {
+    #[tracing::instrument(level = "trace", skip(self))]
+    pub(super) fn dial(&mut self) {
+        // Kademlia may be dialing constantly, using only dead addresses.
+        self.dial_if(match self.dialer.needs_seeds() {
+            true => PeerCondition::Disconnected,
+            false => PeerCondition::DisconnectedAndNotDialing,
+        });
+    }
+
+    /// Redials after a new relay reservation, as earlier dials may be stuck on a dead path.
+    pub(super) fn on_reserved(&mut self) {
+        self.dialer.abandon_dials();
+        self.dial_if(PeerCondition::Disconnected);
+    }
+
+    fn dial_if(&mut self, condition: PeerCondition) {
+        for dial in self.dialer.due(self.clock.now()) {
+            let result = match &dial {
+                Dial::Peer(peer, addresses) => {
+                    let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
+                    self.swarm.dial(options.condition(condition).build())
+                }
+                Dial::Address(address) => self.swarm.dial(address.clone()),
+            };
+            // Another component is already dialing; the swarm will report the result.
+            if matches!(result, Err(DialError::DialPeerConditionFalse(_))) {
+                continue;
+            }
+            if let (Err(error), Dial::Peer(peer, _)) = (result, &dial) {
+                tracing::debug!(%peer, %error, "not dialed");
+                self.dialer.on_dial_failed(self.clock.now(), *peer);
+            }
+        }
+        let dialer = &self.dialer;
+        self.swarm.behaviour_mut().streams.dial_found(|peer| dialer.addresses(peer));
+    }
+
+    pub(super) fn on_tick(&mut self) {
+        let now = self.clock.now();
+        self.budget.handle(now, budget::Input::Timeout);
+        self.drain_budget();
+        if now < self.next_tick {
+            return;
+        }
+        self.next_tick = now + TICK;
+        self.close_unresponsive(now);
+        self.close_duplicates(now);
+        self.reset_unsubscribed(now);
+        self.trim();
+        self.swarm.behaviour_mut().streams.on_tick();
+        self.listen_through_relays();
+        self.republish();
+        if now >= self.next_discovery {
+            // An isolated node queries more often.
+            let alone = self.peers.is_empty();
+            self.next_discovery =
+                now + if alone { DISCOVERY_INTERVAL / 10 } else { DISCOVERY_INTERVAL };
+            self.discover();
+        }
+        self.dialer.set_cut_off(self.is_cut_off());
+        self.dial();
+        self.metrics.peers.set(i64::try_from(self.peers.len()).unwrap_or(i64::MAX));
+    }
+
+    /// Whether this node has seeds on the Internet but no direct connection there.
+    fn is_cut_off(&self) -> bool {
+        let is_global = |address: &Multiaddr| discovery::scope(address) == Scope::Global;
+        let mut links = self.peers.values().flat_map(|peer| peer.connections.values());
+        self.config.preset.is_internet()
+            && (!self.names.is_empty() || self.config.seeds.iter().any(is_global))
+            && !links.any(|link| !link.relayed && is_global(&link.address))
+    }
+
+    fn discover(&mut self) {
+        self.bootstrap();
+        self.restore_candidates();
+        for (name, peer) in self.names.clone() {
+            let (dns, found) = (self.dns.clone(), self.resolved.0.clone());
+            #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
+            tokio::spawn(async move {
+                let addresses = dns.resolve(&name, peer).await;
+                let _ = found.send(addresses).await;
+            });
+        }
+        self.probe_dns();
+        for address in self.config.rendezvous.clone() {
+            if let (_, Some(point)) = discovery::split_peer(address)
+                && self.swarm.is_connected(&point)
+            {
+                self.rendezvous_at(point);
+            }
+        }
+    }
+
+    /// Resolves the seeds' host names while isolated, since dials don't report why they fail.
+    fn probe_dns(&self) {
+        if !self.peers.is_empty() {
+            return;
+        }
+        for seed in self.config.seeds.iter().take(MAX_NAMES) {
+            let Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) =
+                seed.iter().next()
+            else {
+                continue;
+            };
+            let (dns, name) = (self.dns.clone(), name.into_owned());
+            #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
+            tokio::spawn(async move { dns.probe_host(&name).await });
+        }
+    }
+
+    /// Feeds address book entries back to the dialer, which drops long-absent peers that may
+    /// return: all entries while isolated, and admin nodes while a renewal is needed.
+    fn restore_candidates(&mut self) {
+        let wanted = self.admission.as_ref().map(Admission::wanted_admins).unwrap_or_default();
+        let wanted: BTreeSet<PeerId> = wanted.iter().map(peer_id).collect();
+        for (peer, address) in self.address_book.entries() {
+            if self.peers.is_empty() || wanted.contains(&peer) {
+                self.dialer.add_address(peer, address);
+            }
+        }
+        self.dialer.set_wanted(wanted);
+    }
+
+    /// Registers at a rendezvous node and queries it for peers.
+    pub(super) fn rendezvous_at(&mut self, point: PeerId) {
+        let namespace = crate::net::behaviour::namespace(&self.mesh);
+        let client = &mut self.swarm.behaviour_mut().rendezvous_client;
+        if let Err(error) = client.register(namespace.clone(), point, None) {
+            tracing::debug!(%error, %point, "not registered at rendezvous");
+        }
+        client.discover(Some(namespace), None, None, point);
+    }
+
+    /// Starts a Kademlia bootstrap to find nearby peers, at most once a second.
+    pub(super) fn bootstrap(&mut self) {
+        let now = self.clock.now();
+        if now >= self.next_bootstrap && !self.peers.is_empty() {
+            self.next_bootstrap = now + Duration::from_secs(1);
+            let _ = self.swarm.behaviour_mut().kad.bootstrap();
+        }
+    }
+
+    /// Closes the duplicate connections left by simultaneous dials.
+    fn close_duplicates(&mut self, now: Time) {
+        let streams = &self.swarm.behaviour().streams;
+        let mut surplus = Vec::new();
+        for (peer, state) in &self.peers {
+            let settled = |link: &Link| now >= link.since + SETTLE;
+            if state.connections.len() < 2 || !state.connections.values().all(settled) {
+                continue;
+            }
+            surplus.extend(streams.surplus(peer));
+        }
+        for connection in surplus {
+            tracing::debug!(%connection, "closing a second connection to one peer");
+            self.swarm.close_connection(connection);
+        }
+    }
+
+    /// Resets members that announced no topic, though every member has one. Such a peer kept a
+    /// connection that this end lost, as after a network change, and assumes we have its topics.
+    fn reset_unsubscribed(&mut self, now: Time) {
+        self.resets.retain(|_, at| now < *at + RESET_INTERVAL);
+        let gossip = &self.swarm.behaviour().gossip;
+        let silent: BTreeSet<PeerId> = gossip
+            .all_peers()
+            .filter(|(_, topics)| topics.is_empty())
+            .map(|(peer, _)| *peer)
+            .collect();
+        for peer in silent {
+            let Some(state) = self.peers.get(&peer) else { continue };
+            let is_old = |link: &Link| now >= link.since + SETTLE;
+            let is_settled = state.linked && state.connections.values().all(is_old);
+            if is_settled && !self.resets.contains_key(&peer) {
+                self.resets.insert(peer, now);
+                self.reset_peer(peer, "it has announced no topic");
+            }
+        }
+    }
+
+    /// Frees capacity near the connection limit by dropping peers that are in no gossip mesh and
+    /// have no open stream.
+    fn trim(&mut self) {
+        let high = (self.config.limits.max_connections as usize) * 3 / 4;
+        if self.peers.len() <= high {
+            return;
+        }
+        let gossip = &self.swarm.behaviour().gossip;
+        let needed: BTreeSet<PeerId> = gossip.all_mesh_peers().copied().collect();
+        let low = high.saturating_sub(high / 4).max(self.config.limits.target_peers);
+        let surplus = self.peers.len() - low.min(self.peers.len());
+        let streams = &self.swarm.behaviour().streams;
+        let is_idle = |peer: &&PeerId| !needed.contains(peer) && !streams.has_streams(peer);
+        let idle: Vec<PeerId> = self.peers.keys().filter(is_idle).copied().collect();
+        for peer in idle.into_iter().take(surplus) {
+            tracing::debug!(%peer, "let go: near the limit of connections, and idle");
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Liveness probes for connections whose path may be gone.
+//!
+//! Pings take 40 seconds to detect a dead connection. Two events trigger an immediate probe: this
+//! host loses an address, or a connected peer connects again. Neither is proof, as container
+//! bridges come and go, so a connection is closed only if the probe times out.
+
+use super::*;
+use crate::link::proto::PROBE;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Network {
+    /// Probes the connections to `peer` that match the predicate.
+    pub(super) fn probe(&mut self, peer: PeerId, is_doubtful: impl Fn(&Link) -> bool) {
+        let Some(state) = self.peers.get_mut(&peer) else { return };
+        if !state.linked || self.config.preset == Preset::Local {
+            return;
+        }
+        let mut is_due = false;
+        for link in state.connections.values_mut() {
+            if link.probed.is_none() && is_doubtful(link) {
+                (link.probed, is_due) = (Some(self.clock.now()), true);
+            }
+        }
+        if is_due {
+            // Requests rotate among a peer's connections.
+            for _ in &state.connections {
+                self.swarm.behaviour_mut().link.send_request(&peer, PROBE.to_vec());
+            }
+        }
+    }
+
+    /// Clears a connection's outstanding probe when a message arrives on it.
+    pub(super) fn on_activity(&mut self, peer: PeerId, connection: ConnectionId) {
+        let state = self.peers.get_mut(&peer);
+        if let Some(link) = state.and_then(|state| state.connections.get_mut(&connection)) {
+            link.probed = None;
+        }
+    }
+
+    pub(super) fn close_unresponsive(&mut self, now: Time) {
+        let is_over = |at: &Time| now >= *at + PROBE_TIMEOUT;
+        for (peer, state) in &mut self.peers {
+            let links = &mut state.connections;
+            let Some(probed) = links.values().find_map(|link| link.probed.filter(is_over)) else {
+                continue;
+            };
+            tracing::info!(%peer, "closed: no answer since a network changed");
+            // If no old connection survives, the peer has started over. Close the new ones too, or
+            // gossipsub won't resend our subscriptions.
+            let is_lost =
+                links.values().all(|link| link.probed.is_some() || link.since + SETTLE > probed);
+            for (connection, link) in links {
+                if link.probed.take_if(|at| is_over(at)).is_some() || is_lost {
+                    self.swarm.close_connection(*connection);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The transport stack.
+//!
+//! TCP and WebSocket use multistream-select, Noise and Yamux; QUIC has its own equivalents. A
+//! relayed connection is a stream through a relay, upgraded like TCP. Names are resolved before
+//! dialing, but below WebSocket, because TLS needs the host name for the certificate.
+//!
+//! The stack is assembled without libp2p's builder, so that a step can run between authentication
+//! and the first protocol. After [`authenticate`](libp2p::core::transport::upgrade::Builder) a
+//! connection knows its peer. In a closed mesh the capability [exchange] follows on every
+//! transport, and admits or refuses the peer before any protocol sees it.
+
+mod close_timeout;
+mod interfaces;
+mod peer_check;
+mod reloading_dns;
+
+use std::{io, time::Duration};
+
+use futures::future::Either;
+use libp2p::{
+    PeerId, Transport as _,
+    core::{
+        muxing::StreamMuxerBox,
+        transport::{Boxed, MemoryTransport, OrTransport, upgrade::Version},
+    },
+    identity, noise, quic, relay, tcp, websocket, yamux,
+};
+use prometheus_client::registry::Registry;
+
+pub(crate) use self::peer_check::WrongPeer;
+use self::{close_timeout::CloseTimeout, peer_check::PeerCheck, reloading_dns::ReloadingDns};
+use crate::{
+    access::{Admission, exchange},
+    config::{Config, Limits},
+    discovery::dns::Dns,
+};
+
+/// Timeout for establishing and upgrading a connection.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum streams that a peer may have open on a connection, on either transport.
+const MAX_STREAMS: usize = 256;
+
+pub(crate) fn build(
+    key: &identity::Keypair,
+    relay: relay::client::Transport,
+    admission: Option<Admission>,
+    dns: &Dns,
+    config: &Config,
+    registry: &mut Registry,
+) -> Result<Boxed<(PeerId, StreamMuxerBox)>, io::Error> {
+    let noise = noise::Config::new(key).map_err(io::Error::other)?;
+    let tcp = || tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+    let web = websocket::Config::new(ReloadingDns::new(tcp(), dns.clone()))
+        .upgrade(Version::V1)
+        .authenticate(noise.clone())
+        .multiplex(yamux())
+        .timeout(UPGRADE_TIMEOUT);
+    let streams = tcp()
+        .upgrade(Version::V1)
+        .authenticate(noise.clone())
+        .multiplex(yamux())
+        .timeout(UPGRADE_TIMEOUT);
+    let memory = OrTransport::new(MemoryTransport::new(), relay)
+        .upgrade(Version::V1)
+        .authenticate(noise)
+        .multiplex(yamux())
+        .timeout(UPGRADE_TIMEOUT);
+    let mut quic = quic::Config::new(key);
+    quic.max_concurrent_stream_limit = MAX_STREAMS as u32;
+    if let Some(window) = window(&config.limits) {
+        quic.max_connection_data = window;
+        // Keep one stream from using the whole connection window.
+        quic.max_stream_data = window / 3 * 2;
+    }
+    let quic = quic::tokio::Transport::new(quic)
+        .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
+    let direct = OrTransport::new(quic, streams).map(|either, _| match either {
+        Either::Left(quic) => quic,
+        Either::Right((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
+    });
+    let named = ReloadingDns::new(direct, dns.clone());
+    let wrapped = OrTransport::new(memory, web).map(|either, _| match either {
+        Either::Left((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
+        Either::Right((peer, muxer)) => (peer, StreamMuxerBox::new(muxer)),
+    });
+    // DNS comes last: it accepts any address and fails too late for another transport to be tried.
+    let all = OrTransport::new(wrapped, named).map(|either, _| either.into_inner()).boxed();
+    #[cfg(feature = "bench")]
+    let all = if config.is_plain {
+        OrTransport::new(plain(key), all).map(|either, _| either.into_inner()).boxed()
+    } else {
+        all
+    };
+    let all = match admission {
+        None => all,
+        Some(admission) => all
+            .and_then(move |(peer, muxer), point| exchange(admission, peer, muxer, point))
+            .boxed(),
+    };
+    let counted = libp2p::metrics::BandwidthTransport::new(all, registry);
+    let counted = counted
+        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(CloseTimeout::new(muxer))))
+        .boxed();
+    Ok(PeerCheck::new(counted).boxed())
+}
+
+/// Builds multiplexed plaintext TCP, for benchmarks.
+#[cfg(feature = "bench")]
+fn plain(key: &identity::Keypair) -> Boxed<(PeerId, StreamMuxerBox)> {
+    let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+    let streams = tcp
+        .upgrade(Version::V1)
+        .authenticate(libp2p::plaintext::Config::new(key))
+        .multiplex(yamux())
+        .timeout(UPGRADE_TIMEOUT);
+    streams.map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer))).boxed()
+}
+
+/// Returns the QUIC receive window per connection, such that all connections fit in a quarter of
+/// the memory limit. Without a limit, libp2p's default of 15 MB applies.
+fn window(limits: &Limits) -> Option<u32> {
+    /// A smaller window would slow every transfer; 15 MB is enough for any.
+    const RANGE: (usize, usize) = (256 * 1024, 15_000_000);
+    let connections = usize::try_from(limits.max_connections).unwrap_or(usize::MAX).max(1);
+    let each = limits.max_memory? / 4 / connections;
+    u32::try_from(each.clamp(RANGE.0, RANGE.1)).ok()
+}
+
+fn yamux() -> yamux::Config {
+    let mut config = yamux::Config::default();
+    config.set_max_num_streams(MAX_STREAMS);
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_share_a_quarter_of_the_limit_of_memory() {
+        let window = |max_memory, max_connections| {
+            window(&Limits { max_memory, max_connections, ..Limits::default() })
+        };
+        const MIB: usize = 1024 * 1024;
+        assert_eq!(window(None, 64), None);
+        assert_eq!(window(Some(256 * MIB), 64), Some(1024 * 1024));
+        assert_eq!(window(Some(MIB), 64), Some(256 * 1024));
+        assert_eq!(window(Some(usize::MAX), 0), Some(15_000_000));
+    }
+}

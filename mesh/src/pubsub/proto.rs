@@ -1,0 +1,6 @@
+//! The pubsub protocols and their wire formats.
+
+pub mod envelope;
+pub mod inbox;
+pub mod outbox;
+pub mod reference;

@@ -1,0 +1,330 @@
+//! Topics: typed publish and subscribe.
+
+use std::{
+    fmt,
+    marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize},
+    },
+};
+
+use aether_core::BlobId;
+use bytes::Bytes;
+use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+
+use super::{
+    large::LargeMessages,
+    proto::{envelope::MAX_PAYLOAD, reference::Reference},
+    subscription::Subscription,
+    task::{ClientId, Echo, Publish, Request, Shared, Subscriber, TooManyTopics},
+};
+use crate::{
+    blobs::Blobs,
+    common::handle::{Closed, request},
+};
+
+/// Maximum size of a CBOR-encoded message: 16 MiB.
+pub const MAX_MESSAGE: usize = 16 * 1024 * 1024;
+
+/// Maximum size of a message sent inside an envelope; larger ones are sent as blobs.
+pub const MAX_INLINE: usize = MAX_PAYLOAD;
+
+/// Maximum length of a topic name, in bytes.
+pub const MAX_TOPIC_NAME: usize = 255;
+
+/// Name prefix of the node's internal topics.
+pub(crate) const OWN_TOPICS: &str = "aether/";
+
+/// Maximum unread envelopes per subscriber. A byte limit also applies.
+const MAX_UNREAD_ENVELOPES: usize = 8192;
+
+/// A topic of messages of type `T`, encoded as CBOR (RFC 8949) by serde.
+///
+/// **Guarantees.** While the network is connected and not under attack, a subscriber receives every
+/// message published after it joined exactly once, authenticated, and in the author's order. There
+/// is no order between authors. Gossip losses are repaired from neighbours' caches (about 4 MiB per
+/// topic). Messages that can't be repaired within 5 seconds are reported as [`Event::Missed`],
+/// never silently skipped. A node's own messages reach its subscriptions that [enable
+/// echo](Subscription::with_echo), whether or not other nodes subscribe.
+///
+/// **Cost.** One signature and one gossip message per envelope. Messages are batched into an
+/// envelope for about 1 ms or up to 32 KiB; see [`express`](Self::express).
+///
+/// **Large messages.** A message over 65,536 encoded bytes is sent as a blob. It is synced to disk
+/// and its hash is gossiped. Each subscription whose [limit](Subscription::pull_up_to) allows it
+/// pulls and verifies the blob, from the author or from other readers. The author and the readers
+/// retain the last 256 MiB of such messages on disk for later readers.
+///
+/// **Bounds.** An encoded message is at most 16 MiB. The outbox queues 4 MiB of messages and
+/// references; beyond that, [`publish`](Self::publish) waits for other nodes to read them. It
+/// doesn't wait while only local subscriptions receive them; the last 4 MiB are then retained for
+/// other nodes.
+///
+/// Cloning is cheap. The topic is left when its last handle and subscription are dropped.
+///
+/// [`Event::Missed`]: super::Event::Missed
+pub struct Topic<T> {
+    requests: mpsc::Sender<Request>,
+    shared: Arc<Shared>,
+    /// Maximum unread bytes per subscription.
+    max_unread: usize,
+    /// Stores large messages and keeps the node running. `None` for the node's internal topics.
+    pub(super) owner: Option<(Blobs, Arc<LargeMessages>)>,
+    express: bool,
+    /// The client that uses this handle, if several share the node.
+    client: Option<ClientId>,
+    kind: PhantomData<fn(T) -> T>,
+}
+
+impl<T> Clone for Topic<T> {
+    fn clone(&self) -> Self {
+        Self {
+            requests: self.requests.clone(),
+            shared: self.shared.clone(),
+            max_unread: self.max_unread,
+            owner: self.owner.clone(),
+            express: self.express,
+            client: self.client.clone(),
+            kind: PhantomData,
+        }
+    }
+}
+
+impl<T> fmt::Debug for Topic<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Topic({:?})", self.shared.name)
+    }
+}
+
+/// Encodes a message for an envelope's payload or a blob.
+fn encode<T: Serialize>(message: &T, max: usize) -> Result<Bytes, PublishError> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(message, &mut bytes)
+        .map_err(|error| PublishError::Encode(error.to_string()))?;
+    if bytes.len() > max {
+        return Err(PublishError::TooLarge { len: bytes.len(), max });
+    }
+    if Reference::is_tagged(&bytes) {
+        let why = "the tag that it begins with is that of references to large messages";
+        return Err(PublishError::Encode(why.to_owned()));
+    }
+    Ok(bytes.into())
+}
+
+impl<T: Serialize> Topic<T> {
+    /// Queues a message for sending. Waits only while the outbox is full or a large message is
+    /// being written to disk. The message is sent as soon as the topic has a reader.
+    ///
+    /// The [`Receipt`] reports the outcome; dropping it doesn't cancel the message.
+    pub async fn publish(&self, message: &T) -> Result<Receipt, PublishError> {
+        // Internal topics, which have no owner, don't support large messages.
+        let max = if self.owner.is_some() { MAX_MESSAGE } else { MAX_INLINE };
+        let (mut message, mut large) = (encode(message, max)?, None);
+        if message.len() > MAX_INLINE
+            && let Some((blobs, cache)) = &self.owner
+        {
+            let put = cache.put(blobs, message).await;
+            let reference = put.map_err(PublishError::Store)?;
+            (message, large) = (reference.encode().into(), Some(reference.id));
+        }
+        let size = u32::try_from(message.len()).map_err(|_| Closed)?;
+        let quota = self.shared.quota.clone();
+        let permit = quota.acquire_many_owned(size).await.map_err(|_| Closed)?;
+        let (publish, receipt) = self.publish_request(message, large, permit);
+        self.requests.send(publish).await.map_err(|_| Closed)?;
+        Ok(receipt)
+    }
+
+    /// Queues a message of at most 65,536 bytes, or fails immediately if the outbox is full.
+    pub fn try_publish(&self, message: &T) -> Result<Receipt, PublishError> {
+        let message = encode(message, MAX_INLINE)?;
+        let size = u32::try_from(message.len()).map_err(|_| Closed)?;
+        let permit = self.shared.quota.clone().try_acquire_many_owned(size);
+        let permit = permit.map_err(|_| PublishError::Full)?;
+        let (publish, receipt) = self.publish_request(message, None, permit);
+        match self.requests.try_send(publish) {
+            Ok(()) => Ok(receipt),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(PublishError::Full),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(Closed.into()),
+        }
+    }
+
+    fn publish_request(
+        &self,
+        message: Bytes,
+        large: Option<BlobId>,
+        permit: OwnedSemaphorePermit,
+    ) -> (Request, Receipt) {
+        let (handed, receipt) = oneshot::channel();
+        let (topic, express, client) = (self.shared.id, self.express, self.client.clone());
+        let publish = Publish { topic, message, express, permit, handed, large, client };
+        (Request::Publish(publish), Receipt(receipt))
+    }
+}
+
+impl<T> Topic<T> {
+    /// Joins a topic. Without an owner the handle doesn't keep the node running.
+    pub(crate) async fn open(
+        requests: mpsc::Sender<Request>,
+        name: &str,
+        max_unread: usize,
+        owner: Option<(Blobs, Arc<LargeMessages>)>,
+    ) -> Result<Self, TopicError> {
+        match request(&requests, |reply| Request::Open { name: name.to_owned(), reply }).await? {
+            Ok(shared) => Ok(Self {
+                requests,
+                shared,
+                max_unread,
+                owner,
+                express: false,
+                client: None,
+                kind: PhantomData,
+            }),
+            Err(TooManyTopics { max }) => Err(TopicError::TooMany { max }),
+        }
+    }
+
+    /// Disables the batching delay for messages published through this handle. This lowers latency,
+    /// but costs a signature and a gossip message for almost every message.
+    #[must_use]
+    pub fn express(mut self) -> Self {
+        self.express = true;
+        self
+    }
+
+    /// Sets a client id, for programs that share a node. Messages published under this id aren't
+    /// echoed to subscriptions with the same id. The id is never sent to other nodes. See
+    /// [`Subscription::with_echo`].
+    #[must_use]
+    pub fn client_id(mut self, id: &str) -> Self {
+        self.client = Some(id.into());
+        self
+    }
+
+    /// Returns the topic's name.
+    pub fn name(&self) -> &str {
+        &self.shared.name
+    }
+
+    /// Returns the last known number of connected peers that subscribe to the topic.
+    pub fn neighbours(&self) -> usize {
+        *self.shared.readers.borrow()
+    }
+
+    /// Waits until at least `count` connected peers subscribe to the topic, or the node stops.
+    pub async fn wait_for_neighbours(&self, count: usize) {
+        let mut readers = self.shared.readers.subscribe();
+        tokio::select! {
+            // This handle owns the sender, so the channel can't close.
+            _ = readers.wait_for(|readers| *readers >= count) => {}
+            () = self.requests.closed() => {}
+        }
+    }
+
+    /// Subscribes to messages published from now on. Up to 16 MiB of unread messages are buffered;
+    /// see [`Event::Missed`](super::Event::Missed).
+    pub async fn subscribe(&self) -> Result<Subscription<T>, Closed> {
+        let (queue, deliveries) = mpsc::channel(MAX_UNREAD_ENVELOPES);
+        let bytes = Arc::new(AtomicUsize::new(0));
+        let missed = Arc::new(AtomicU64::new(0));
+        let echo = Arc::new(Echo::new(self.client.clone()));
+        let subscriber = Subscriber {
+            queue,
+            bytes: bytes.clone(),
+            max_bytes: self.max_unread,
+            missed: missed.clone(),
+            echo: echo.clone(),
+        };
+        let topic = self.shared.id;
+        let request = Request::Subscribe { topic, subscriber };
+        self.requests.send(request).await.map_err(|_| Closed)?;
+        Ok(Subscription::new(self.clone(), deliveries, bytes, missed, echo))
+    }
+}
+
+/// A handle to the outcome of publishing a message.
+#[derive(Debug)]
+pub struct Receipt(oneshot::Receiver<usize>);
+
+impl Receipt {
+    /// Waits until the message is signed and handed to the subscribed neighbours, and returns their
+    /// number. Returns zero if all their queues were full (they will request it through repair), or
+    /// if only local subscriptions received it before newer messages displaced it.
+    ///
+    /// This doesn't confirm delivery: a gossip publisher can't know its readers.
+    pub async fn handed(self) -> Result<usize, Closed> {
+        self.0.await.map_err(|_| Closed)
+    }
+}
+
+/// An error queueing a message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PublishError {
+    /// The message exceeds the general size limit, or [that of `try_publish`](Topic::try_publish).
+    #[error("a message has at most {max} bytes encoded here, and this one has {len}")]
+    TooLarge {
+        /// Its length in bytes.
+        len: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// A large message can't be stored on disk.
+    #[error("the message doesn't fit an envelope and can't be kept as a blob: {0}")]
+    Store(String),
+    /// The outbox is full; only from [`Topic::try_publish`].
+    #[error("the outbox of this topic is full; wait with `publish`, or try again")]
+    Full,
+    /// Serializing the message failed.
+    #[error("the message can't be encoded as CBOR: {0}")]
+    Encode(String),
+    /// The node has stopped.
+    #[error(transparent)]
+    Closed(#[from] Closed),
+}
+
+/// An error joining a topic.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TopicError {
+    /// The name is empty or too long.
+    #[error("a topic's name has 1 to {MAX_TOPIC_NAME} bytes, not {len}")]
+    Name {
+        /// Its length in bytes.
+        len: usize,
+    },
+    /// The name has the prefix reserved for the node's internal topics.
+    #[error("topic names that begin with {OWN_TOPICS:?} are the node's own; choose another")]
+    Reserved,
+    /// The node has reached its topic limit.
+    #[error("the node has joined {max} topics, which is its limit; leave one first")]
+    TooMany {
+        /// The limit.
+        max: usize,
+    },
+    /// The node has stopped.
+    #[error(transparent)]
+    Closed(#[from] Closed),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_is_named() {
+        let error = encode(&"x".repeat(MAX_INLINE), MAX_INLINE).unwrap_err();
+        assert_eq!(error, PublishError::TooLarge { len: MAX_INLINE + 5, max: MAX_INLINE });
+        assert!(error.to_string().contains("65536"));
+    }
+
+    #[test]
+    fn no_message_looks_like_a_reference() {
+        let tagged = ciborium::tag::Required::<_, { crate::pubsub::proto::reference::TAG }>("m");
+        assert!(matches!(encode(&tagged, MAX_INLINE), Err(PublishError::Encode(_))));
+        let other = ciborium::tag::Required::<_, 7>("m");
+        assert!(encode(&other, MAX_INLINE).is_ok());
+    }
+}

@@ -1,0 +1,219 @@
+//! Compaction: merges newly flushed tables into larger sorted ones, so that lookups read few tables
+//! and the space of overwritten or removed rows is reclaimed.
+//!
+//! The engine would compact on the thread that also flushes tables and retires journals, blocking
+//! that work for the length of a compaction. So it is [configured](crate::engine::layout) never to
+//! compact, and the store runs the engine's strategy on a thread of its own.
+
+use std::{
+    io,
+    sync::{
+        Arc, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use fjall::{AbstractTree as _, Keyspace, compaction::Leveled};
+use lsm_tree::compaction::PullDown;
+
+use crate::writer::Shared;
+
+/// Number of level-0 tables that triggers a compaction. Each spans all keys, so a lookup may have
+/// to read them all.
+const L0_THRESHOLD: u8 = 8;
+
+/// Minimum target size of a compacted table in bytes, however small the write buffer.
+const MIN_TABLE_SIZE: u64 = 1 << 20;
+
+/// Maximum keyspaces queued for compaction. Any others are queued again on their next flush.
+const MAX_WAITING: usize = 64;
+
+/// Maximum bytes that a compaction may rewrite in the level below level 0. The strategy targets
+/// half of this, and adds a new level above one that grows larger.
+const MAX_BASE_LEVEL: u64 = 256 << 20;
+
+/// Maximum number of polls for a flush to finish, 10 ms apart: 10 s in total.
+const MAX_FLUSH_POLLS: u32 = 1000;
+
+/// The engine's bottom level, which has no older rows below it.
+const LAST_LEVEL: u8 = 6;
+
+/// A handle to the compaction thread.
+pub(crate) struct Compactor {
+    queue: SyncSender<Keyspace>,
+    is_stopping: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+}
+
+impl Compactor {
+    pub(crate) fn start(shared: &Arc<Shared>, write_buffer: u64) -> io::Result<Self> {
+        let (queue, waiting) = sync_channel(MAX_WAITING);
+        let (shared, is_stopping) = (Arc::clone(shared), Arc::<AtomicBool>::default());
+        let ends = Arc::clone(&is_stopping);
+        // The size of a few flushed tables, so that each compaction rewrites few rows.
+        let strategy = Leveled::default()
+            .with_l0_threshold(L0_THRESHOLD)
+            .with_table_target_size(write_buffer.saturating_mul(2).max(MIN_TABLE_SIZE));
+        let merge = move || run(&shared, &waiting, &Arc::new(strategy), &ends);
+        let thread = thread::Builder::new().name("aether-merges".to_owned()).spawn(merge)?;
+        Ok(Self { queue, is_stopping, thread })
+    }
+
+    /// Queues a keyspace that has, or soon will have, new tables. Returns whether the thread is
+    /// alive.
+    pub(crate) fn notify(&self, keyspace: &Keyspace) -> bool {
+        !matches!(self.queue.try_send(keyspace.clone()), Err(TrySendError::Disconnected(_)))
+    }
+
+    /// Stops the thread after the current compaction.
+    pub(crate) fn stop(self) {
+        self.is_stopping.store(true, Relaxed);
+        drop(self.queue);
+        if self.thread.join().is_err() {
+            tracing::error!("the thread that merges tables panicked");
+        }
+    }
+}
+
+fn run(
+    shared: &Shared,
+    queue: &Receiver<Keyspace>,
+    strategy: &Arc<Leveled>,
+    is_stopping: &AtomicBool,
+) {
+    for keyspace in shared.all_keyspaces() {
+        compact_due(shared, &keyspace, strategy, is_stopping);
+    }
+    while let Ok(keyspace) = queue.recv() {
+        compact_due(shared, &keyspace, strategy, is_stopping);
+    }
+}
+
+/// Compacts a keyspace until the strategy finds nothing more to do.
+fn compact_due(
+    shared: &Shared,
+    keyspace: &Keyspace,
+    strategy: &Arc<Leveled>,
+    is_stopping: &AtomicBool,
+) {
+    while !is_stopping.load(Relaxed) {
+        shared.views.prune_versions(keyspace);
+        let before = keyspace.tree.current_version().id();
+        let merged = shared.can_compact(keyspace).then(|| {
+            let _guard = shared.lock_compaction();
+            keyspace.tree.compact(Arc::clone(strategy) as _, shared.gc_watermark())
+        });
+        match merged {
+            Some(Ok(())) if keyspace.tree.current_version().id() != before => {}
+            Some(Err(error)) => {
+                // No data is lost. The next flush triggers a retry.
+                tracing::error!(%error, keyspace = %keyspace.name(), "tables can't be merged");
+                return;
+            }
+            _ => return,
+        }
+    }
+}
+
+/// Whether a keyspace needs compaction. The engine also flushes tables on its own, to retire a
+/// journal.
+pub(crate) fn is_due(keyspace: &Keyspace) -> bool {
+    keyspace.tree.l0_run_count() >= usize::from(L0_THRESHOLD)
+}
+
+/// Returns an upper bound on the bytes that the next compaction writes: level 0, plus its possible
+/// share of the level below.
+pub(crate) fn space_needed(keyspace: &Keyspace) -> u64 {
+    let version = keyspace.tree.current_version();
+    max_output(version.iter_levels().map(|level| level.size()))
+}
+
+/// Returns the most bytes that a level-0 compaction writes, given the level sizes from 0 on.
+fn max_output(mut levels: impl Iterator<Item = u64>) -> u64 {
+    let new = levels.next().unwrap_or(0);
+    new + levels.find(|size| *size > 0).unwrap_or(0).min(MAX_BASE_LEVEL)
+}
+
+/// Flushes the memtables of all keyspaces. Only flushed data is compacted, and the engine retains a
+/// journal until every keyspace has a table at least as new. A keyspace left with only tombstones
+/// would have no table after the compaction.
+fn flush_all(shared: &Shared) -> fjall::Result<()> {
+    let all = shared.all_keyspaces();
+    for keyspace in &all {
+        keyspace.rotate_memtable()?;
+    }
+    let is_written = |keyspace: &Keyspace| keyspace.tree.sealed_memtable_count() == 0;
+    // The wait is bounded, because a failed engine never flushes again.
+    for _ in 0..MAX_FLUSH_POLLS {
+        if all.iter().all(is_written) {
+            break;
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+/// Compacts all tables of a keyspace into one level. Starts with the lowest level, so that an older
+/// table is never above a newer one.
+pub(crate) fn compact_all(shared: &Shared, keyspace: &Keyspace) -> fjall::Result<()> {
+    flush_all(shared)?;
+    let _guard: MutexGuard<'_, ()> = shared.lock_compaction();
+    let tree = &keyspace.tree;
+    let is_filled = |level: &u8| tree.level_table_count(usize::from(*level)) > Some(0);
+    let mut levels: Vec<u8> = (0..LAST_LEVEL).rev().filter(is_filled).collect();
+    if levels.is_empty() && is_filled(&LAST_LEVEL) {
+        levels.push(LAST_LEVEL);
+    }
+    for level in levels {
+        let version = tree.current_version();
+        let size = |level: u8| version.level(usize::from(level)).map_or(0, |level| level.size());
+        // On a full disk, a half-written table would only waste space.
+        if !shared.has_capacity_for(size(level) + size(LAST_LEVEL)) {
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
+        }
+        tree.compact(Arc::new(PullDown(level, LAST_LEVEL)), shared.gc_watermark())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Batch, Durability, Options, Store};
+
+    use super::*;
+
+    #[test]
+    fn a_merge_needs_space_for_new_tables_and_a_bounded_part_of_one_level() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(max_output([].into_iter()), 0);
+        assert_eq!(max_output([7, 0, 0, 5, GIB].into_iter()), 12);
+        assert_eq!(max_output([7, 0, 0, 0, 100 * GIB].into_iter()), 7 + MAX_BASE_LEVEL);
+    }
+
+    #[test]
+    fn tables_that_the_engine_wrote_by_itself_are_merged_after_a_commit() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("k").unwrap();
+        let put = |key: u8| {
+            let mut batch = Batch::new();
+            batch.put(&keyspace, [key], &[key]);
+            store.commit(batch, Durability::Buffered).wait().unwrap();
+        };
+        // Each table spans all keys, so that none can simply be moved down a level.
+        for _ in 0..=L0_THRESHOLD {
+            put(0);
+            put(255);
+            keyspace.engine.rotate_memtable_and_wait().unwrap();
+        }
+        assert!(is_due(&keyspace.engine));
+        let is_merged = (0..500).any(|_| {
+            put(1);
+            thread::sleep(Duration::from_millis(10));
+            !is_due(&keyspace.engine)
+        });
+        assert!(is_merged);
+    }
+}

@@ -1,0 +1,92 @@
+//! Checks that the features of a crate import each other in one direction.
+//!
+//! The order is the table under `# Source layout` in the crate's `lib.rs`: a module may import only
+//! from the rows before its own. Re-exports of the crate root would hide an item's feature, so they
+//! count as imports from above. Tests are exempt.
+
+use std::{fs, path::Path};
+
+use crate::{house::root, source::collect};
+
+const CRATES: [&str; 3] = ["mesh", "crdt", "consensus"];
+
+/// Returns the modules in the layout table, lowest first.
+fn layers(lib: &str) -> Vec<&str> {
+    let section = lib.lines().skip_while(|line| *line != "//! # Source layout");
+    section.filter_map(|line| line.strip_prefix("//! | `")?.split('`').next()).collect()
+}
+
+/// Returns the first segment of a path, or of each path in a `{…}` group.
+fn first_segments(path: &str) -> Vec<&str> {
+    let mut starts = vec![usize::from(path.starts_with('{'))];
+    let mut depth = 0;
+    for (at, character) in path.char_indices() {
+        match character {
+            '{' => depth += 1,
+            '}' => depth -= 1,
+            ',' if depth == 1 => starts.push(at + 1),
+            _ => {}
+        }
+        if depth == 0 {
+            break;
+        }
+    }
+    let is_end = |c: char| !(c.is_alphanumeric() || c == '_' || c == '*');
+    let segments = starts.into_iter().filter_map(|at| path[at..].trim_start().split(is_end).next());
+    segments.filter(|segment| !segment.is_empty()).collect()
+}
+
+/// Returns the violations in one file, whose path is relative to `src`.
+fn violations(layers: &[&str], file: &Path, text: &str) -> Vec<String> {
+    let module = file.with_extension("");
+    let module: Vec<&str> = module.iter().filter_map(|part| part.to_str()).collect();
+    if module == ["lib"] || module.contains(&"tests") {
+        return Vec::new();
+    }
+    let Some(rank) = layers.iter().position(|layer| *layer == module[0]) else {
+        return vec![format!("add `{}` to the source layout in lib.rs", module[0])];
+    };
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    let code: String =
+        lines.filter_map(|line| line.split("// ").next()?.split("//!").next()).collect();
+    let roots = ["crate::".to_owned(), "super::".repeat(module.len())];
+    let paths = roots.iter().flat_map(|root| code.split(root.as_str()).skip(1));
+    let upward = paths.flat_map(first_segments).filter(|name| !layers[..=rank].contains(name));
+    upward.map(|name| format!("`{}` must not import `{name}`", module[0])).collect()
+}
+
+#[test]
+fn features_import_downward_only() {
+    let mut found = Vec::new();
+    for name in CRATES {
+        let source = root().join(name).join("src");
+        let lib = fs::read_to_string(source.join("lib.rs")).unwrap();
+        let mut files = Vec::new();
+        collect(&source, &mut files);
+        for file in files {
+            let text = fs::read_to_string(&file).unwrap();
+            let wrong = violations(&layers(&lib), file.strip_prefix(&source).unwrap(), &text);
+            found.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", file.display())));
+        }
+    }
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
+fn an_upward_import_is_found() {
+    let layers = layers("//! | `x` |\n//! # Source layout\n//! | `net` | a |\n//! | `blobs` | b |");
+    assert_eq!(layers, ["net", "blobs"]);
+    let check = |file: &str, text: &str| violations(&layers, Path::new(file), text);
+    for text in [
+        "use crate::blobs::Blobs;",
+        "use crate::{\n    net::{A, B},\n    blobs,\n};",
+        "use super::super::blobs;",
+        "fn f() { crate::blobs::get() }",
+    ] {
+        assert_eq!(check("net/task.rs", text), ["`net` must not import `blobs`"], "{text}");
+        assert_eq!(check("blobs/task.rs", text), [""; 0], "{text}");
+    }
+    assert_eq!(check("net.rs", "use crate::Blobs;").len(), 1);
+    assert_eq!(check("new.rs", "").len(), 1);
+    assert_eq!(check("net/task.rs", "use super::blobs;\n/// [`crate::blobs`]"), [""; 0]);
+}
