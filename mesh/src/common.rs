@@ -3,6 +3,8 @@
 pub(crate) mod proto;
 
 #[cfg(feature = "net")]
+pub(crate) mod cbor;
+#[cfg(feature = "net")]
 pub(crate) mod clock;
 #[cfg(feature = "net")]
 pub(crate) mod handle;

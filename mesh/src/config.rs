@@ -119,6 +119,19 @@ impl Default for Limits {
     }
 }
 
+/// The type of [`Config::outbox`].
+pub type OutboxConfig = outbox::Config;
+/// The type of [`Config::inbox`].
+pub type InboxConfig = inbox::Config;
+/// The type of [`Config::roster`].
+pub type RosterConfig = roster::Config;
+/// The type of [`Config::services`].
+pub type ServicesConfig = services::Config;
+/// The type of [`Config::blobs`].
+pub type BlobsConfig = blobs::Config;
+/// The type of [`Config::access`].
+pub type AccessConfig = access::Config;
+
 /// The complete configuration of a node. Create it with [`Config::new`] and set its fields, or use
 /// [`Builder`](crate::Builder).
 #[derive(Clone, Debug)]
@@ -157,17 +170,17 @@ pub struct Config {
     /// Resource limits.
     pub limits: Limits,
     /// Settings for coalescing and pacing messages.
-    pub outbox: outbox::Config,
+    pub outbox: OutboxConfig,
     /// Settings for gap repair.
-    pub inbox: inbox::Config,
+    pub inbox: InboxConfig,
     /// Settings for failure detection.
-    pub roster: roster::Config,
+    pub roster: RosterConfig,
     /// Settings for offering, discovering and calling services.
-    pub services: services::Config,
+    pub services: ServicesConfig,
     /// Settings for storing, fetching and serving blobs.
-    pub blobs: blobs::Config,
+    pub blobs: BlobsConfig,
     /// Timing of the access protocol in a closed mesh.
-    pub access: access::Config,
+    pub access: AccessConfig,
     /// Supported link protocol versions, newest first.
     pub(crate) link_versions: Vec<u32>,
     /// Whether TCP is unencrypted.
@@ -211,12 +224,12 @@ impl Config {
             relay_when_public: true,
             agent: concat!("aether/", env!("CARGO_PKG_VERSION")).to_owned(),
             limits,
-            outbox: outbox::Config::default(),
-            inbox: inbox::Config::default(),
-            roster: roster::Config::default(),
-            services: services::Config::default(),
-            blobs: blobs::Config::default(),
-            access: access::Config::default(),
+            outbox: OutboxConfig::default(),
+            inbox: InboxConfig::default(),
+            roster: RosterConfig::default(),
+            services: ServicesConfig::default(),
+            blobs: BlobsConfig::default(),
+            access: AccessConfig::default(),
             link_versions: vec![1],
             #[cfg(feature = "bench")]
             is_plain: false,

@@ -105,7 +105,10 @@ mod streams;
 pub use self::{
     blobs::{BlobStore, Blobs, GetError},
     common::handle::Closed,
-    config::{Config, Limits, Preset, Roles},
+    config::{
+        AccessConfig, BlobsConfig, Config, InboxConfig, Limits, OutboxConfig, Preset, Roles,
+        RosterConfig, ServicesConfig,
+    },
     discovery::{
         dns::NameServer,
         nat::{Egress, Reachability},

@@ -21,7 +21,7 @@ use super::{
     proto::reference::Reference,
     task::{Delivery, Echo},
 };
-use crate::identity::peer_id;
+use crate::{common::cbor, identity::peer_id};
 
 /// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -265,9 +265,9 @@ impl<T: DeserializeOwned> Subscription<T> {
 fn decode<T: DeserializeOwned>(item: Item, bytes: &[u8]) -> Event<T> {
     let Item { author, incarnation, number, time } = item;
     // ciborium refuses nesting deeper than 256.
-    match ciborium::from_reader(bytes) {
+    match cbor::decode(bytes) {
         Ok(value) => Event::Message(Message { value, author, life: incarnation, number, time }),
-        Err(error) => Event::Undecodable { author, number, error: error.to_string() },
+        Err(error) => Event::Undecodable { author, number, error },
     }
 }
 

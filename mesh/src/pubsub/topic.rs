@@ -22,7 +22,10 @@ use super::{
 };
 use crate::{
     blobs::Blobs,
-    common::handle::{Closed, request},
+    common::{
+        cbor,
+        handle::{Closed, request},
+    },
 };
 
 /// Maximum size of a CBOR-encoded message: 16 MiB.
@@ -100,9 +103,7 @@ impl<T> fmt::Debug for Topic<T> {
 
 /// Encodes a message for an envelope's payload or a blob.
 fn encode<T: Serialize>(message: &T, max: usize) -> Result<Bytes, PublishError> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(message, &mut bytes)
-        .map_err(|error| PublishError::Encode(error.to_string()))?;
+    let bytes = cbor::encode(message).map_err(PublishError::Encode)?;
     if bytes.len() > max {
         return Err(PublishError::TooLarge { len: bytes.len(), max });
     }
@@ -110,7 +111,7 @@ fn encode<T: Serialize>(message: &T, max: usize) -> Result<Bytes, PublishError> 
         let why = "the tag that it begins with is that of references to large messages";
         return Err(PublishError::Encode(why.to_owned()));
     }
-    Ok(bytes.into())
+    Ok(bytes)
 }
 
 impl<T: Serialize> Topic<T> {

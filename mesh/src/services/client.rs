@@ -35,6 +35,7 @@ use super::{
 };
 use crate::{
     common::{
+        cbor,
         clock::Clock,
         handle::{Closed, KeepAlive, request},
     },
@@ -121,12 +122,7 @@ impl Client {
     /// # }
     /// ```
     pub fn call<R>(&self, endpoint: &str, arguments: &impl Serialize) -> CallBuilder<R> {
-        let mut body = Vec::new();
-        let encoded = ciborium::into_writer(arguments, &mut body);
-        let body = match encoded {
-            Ok(()) => Ok(body.into()),
-            Err(error) => Err(CallFailed::Encode { reason: error.to_string() }),
-        };
+        let body = cbor::encode(arguments).map_err(|reason| CallFailed::Encode { reason });
         CallBuilder {
             client: self.clone(),
             endpoint: endpoint.into(),
@@ -452,7 +448,7 @@ impl<R> Drop for Replies<R> {
 
 fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, CallFailed> {
     // ciborium refuses nesting deeper than 256.
-    ciborium::from_reader(bytes).map_err(|error| CallFailed::Decode { reason: error.to_string() })
+    cbor::decode(bytes).map_err(|reason| CallFailed::Decode { reason })
 }
 
 /// Creates a call's context, in the parent's trace or a new one (W3C Trace Context, section 3.2).
@@ -569,6 +565,29 @@ pub enum CallFailed {
 }
 
 impl CallFailed {
+    /// Whether the handler certainly didn't start, so that repeating the call can't repeat an
+    /// effect. For an [idempotent](CallBuilder::idempotent) call this describes only the last
+    /// attempt: an earlier one may have run.
+    pub const fn is_unstarted(&self) -> bool {
+        match self {
+            Self::Refused(error) => error.code.is_unstarted(),
+            Self::NoInstance { .. }
+            | Self::Overloaded { .. }
+            | Self::Unavailable { .. }
+            | Self::Unreachable { .. }
+            | Self::Busy
+            | Self::TooLarge { .. }
+            | Self::Name { .. }
+            | Self::Encode { .. } => true,
+            Self::Service(_)
+            | Self::DeadlineExceeded
+            | Self::Lost
+            | Self::Cancelled
+            | Self::Decode { .. }
+            | Self::Closed(_) => false,
+        }
+    }
+
     /// Returns the error's metric label.
     pub(super) const fn kind(&self) -> &'static str {
         match self {

@@ -16,6 +16,7 @@ use super::{
         session::MAX_ITEM,
     },
 };
+use crate::common::cbor;
 
 /// A service definition: its endpoints and its load limits.
 ///
@@ -160,9 +161,9 @@ pub(super) struct RawCall {
 impl RawCall {
     fn decode<A: DeserializeOwned>(self) -> Result<Call<A>, CallError> {
         // ciborium refuses nesting deeper than 256.
-        match ciborium::from_reader(&self.body[..]) {
+        match cbor::decode(&self.body) {
             Ok(value) => Ok(Call { value, caller: self.caller, context: self.context }),
-            Err(error) => Err(CallError::new(Code::Malformed, error.to_string())),
+            Err(error) => Err(CallError::new(Code::Malformed, error)),
         }
     }
 }
@@ -259,11 +260,7 @@ impl RawItems {
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Bytes, CallError> {
-    let mut bytes = Vec::new();
-    match ciborium::into_writer(value, &mut bytes) {
-        Ok(()) => Ok(bytes.into()),
-        Err(error) => {
-            Err(CallError::new(Code::Dropped, format!("the reply can't be encoded: {error}")))
-        }
-    }
+    cbor::encode(value).map_err(|error| {
+        CallError::new(Code::Dropped, format!("the reply can't be encoded: {error}"))
+    })
 }

@@ -100,12 +100,15 @@ async fn errors_say_what_is_wrong() {
     assert_eq!(missing.code, Code::NotFound);
     let unread = refused(client.call::<Sum>("add", &"not a list").await.unwrap_err());
     assert_eq!(unread.code, Code::Malformed);
+    assert!(unread.message.starts_with("invalid type"), "{unread}");
+    assert!(CallFailed::Refused(unread).is_unstarted());
     let a_stream = refused(client.call::<()>("count", &()).await.unwrap_err());
     assert_eq!(a_stream.code, Code::Malformed);
     let other = client.call::<String>("add", &vec![1]).await.unwrap_err();
     assert!(matches!(other, CallFailed::Decode { .. }), "{other}");
     let large = client.call::<Sum>("add", &vec![u64::MAX; 1 << 20]).await.unwrap_err();
     assert!(matches!(large, CallFailed::TooLarge { .. }), "{large}");
+    assert!(large.is_unstarted() && !other.is_unstarted() && !failed.is_unstarted());
     let sum: Sum = client.call("add", &vec![1]).await.unwrap();
     assert_eq!(sum.of, [1], "what failed before is forgotten");
     let second = nodes[0].serve("adder", Service::new()).await.unwrap_err();
@@ -306,6 +309,7 @@ async fn a_deadline_ends_a_call_at_both_ends() {
     let call = nodes[1].client("silent").call::<()>("wait", &());
     let failed = call.deadline(Duration::from_millis(300)).await.unwrap_err();
     assert_eq!(failed, CallFailed::DeadlineExceeded);
+    assert!(!failed.is_unstarted());
     within("the handler to be dropped", dropped.notified()).await;
     shutdown(nodes).await;
 }
