@@ -18,7 +18,7 @@
 //!    wouldn't free enough, nothing is evicted.
 //! 7. **The disk doesn't fill up** while anything can be evicted: see [`Options::reserve`].
 //!
-//! See [`folder`] for the on-disk layout and [`held`] for the sync rule of downloads.
+//! See [`folder`] for the on-disk layout and [`bitmap`] for the sync rule of downloads.
 //!
 //! Methods block on disk I/O, so call them from blocking threads. No lock is held while content is
 //! hashed, written or synced, so calls run concurrently, even for the same blob.
@@ -34,7 +34,6 @@ mod index;
 mod pins;
 mod policy;
 mod read;
-mod runs;
 mod transitions;
 mod tree;
 mod write;
@@ -268,7 +267,7 @@ fn status(state: &State) -> BlobStatus {
         State::Partial(part) => BlobStatus::Partial {
             size: part.size,
             proved: part.is_proved(),
-            held: part.held.iter().collect(),
+            held: part.held.runs().to_vec(),
         },
         State::Complete { size } => BlobStatus::Complete { size: *size },
     }

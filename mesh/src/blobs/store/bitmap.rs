@@ -21,7 +21,8 @@ use std::{fs::File, io, sync::OnceLock};
 use aether_core::wire::{Reader, Writer};
 use aether_store::files::FileExt as _;
 
-use super::{runs::Runs, tree};
+use super::tree;
+use crate::blobs::proto::Ranges;
 
 const MAGIC: &[u8; 12] = b"aether held\n";
 const VERSION: u8 = 1;
@@ -84,7 +85,7 @@ impl Header {
 }
 
 /// Reads a whole bitmap file. Returns `None` if the header is invalid.
-pub(super) fn read(file: &File) -> io::Result<Option<(Header, Runs)>> {
+pub(super) fn read(file: &File) -> io::Result<Option<(Header, Ranges)>> {
     let mut header = [0; HEADER as usize];
     match file.read_exact_at(&mut header, 0) {
         Ok(()) => {}
@@ -94,25 +95,42 @@ pub(super) fn read(file: &File) -> io::Result<Option<(Header, Runs)>> {
     let Some(header) = Header::decode(&header) else { return Ok(None) };
     let len = file.metadata()?.len().saturating_sub(HEADER);
     let groups = tree::groups(header.size);
-    let mut held = Runs::default();
+    let mut held = Ranges::default();
     let mut bytes = vec![0; BATCH as usize];
     for start in (0..len.min(groups.div_ceil(8))).step_by(BATCH as usize) {
         let bytes = &mut bytes[..BATCH.min(len - start) as usize];
         file.read_exact_at(bytes, HEADER + start)?;
-        let first = start * 8;
-        for run in Runs::from_bytes(bytes, groups - first).iter() {
-            held.insert(first + run.start..first + run.end);
-        }
+        insert_bits(&mut held, start * 8, bytes);
     }
+    held.remove(groups..u64::MAX);
     Ok(Some((header, held)))
 }
 
+/// Inserts the groups whose bits are set. The lowest bit of the first byte is group `first`.
+fn insert_bits(held: &mut Ranges, mut first: u64, bytes: &[u8]) {
+    for span in bytes.chunk_by(|a, b| a == b && matches!(a, 0 | 0xff)) {
+        let end = first + 8 * span.len() as u64;
+        match span[0] {
+            0xff => held.insert(first..end),
+            byte => (0..8)
+                .filter(|bit| byte >> bit & 1 == 1)
+                .for_each(|bit| held.insert(first + bit..first + bit + 1)),
+        }
+        first = end;
+    }
+}
+
+/// Returns the bits of the eight groups starting at `8 * at`, lowest bit first.
+fn byte(held: &Ranges, at: u64) -> u8 {
+    (0..8).fold(0, |byte, bit| byte | u8::from(held.contains(at * 8 + bit)) << bit)
+}
+
 /// Writes the bits of a range of groups.
-pub(super) fn write(file: &File, held: &Runs, range: std::ops::Range<u64>) -> io::Result<()> {
+pub(super) fn write(file: &File, held: &Ranges, range: std::ops::Range<u64>) -> io::Result<()> {
     let (first, end) = (range.start / 8, range.end.div_ceil(8));
     for start in (first..end).step_by(BATCH as usize) {
         let batch = start..end.min(start + BATCH);
-        let bytes: Vec<u8> = batch.map(|at| held.byte(at)).collect();
+        let bytes: Vec<u8> = batch.map(|at| byte(held, at)).collect();
         file.write_all_at(&bytes, HEADER + start)?;
     }
     Ok(())
@@ -120,14 +138,27 @@ pub(super) fn write(file: &File, held: &Runs, range: std::ops::Range<u64>) -> io
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn bits_round_trip(runs in prop::collection::vec((0u64..60, 0u64..30), 0..8)) {
+            let held: Ranges = runs.into_iter().map(|(start, len)| start..start + len).collect();
+            let bytes: Vec<u8> = (0..12).map(|at| byte(&held, at)).collect();
+            let mut decoded = Ranges::new();
+            insert_bits(&mut decoded, 0, &bytes);
+            prop_assert_eq!(decoded, held);
+        }
+    }
 
     #[test]
     fn what_is_held_is_read_back() {
         let file = tempfile::tempfile().unwrap();
         let size = 2 * 8 * BATCH * tree::GROUP + 1;
         Header { size, is_checked: true }.write(&file).unwrap();
-        let mut held = Runs::default();
+        let mut held = Ranges::default();
         let last = tree::groups(size) - 1;
         for range in [3..9, 8 * BATCH - 2..8 * BATCH + 5, last..last + 1] {
             held.insert(range.clone());
@@ -141,7 +172,7 @@ mod tests {
         // Bits beyond the blob's size are ignored.
         Header { size: 5 * tree::GROUP, is_checked: true }.write(&file).unwrap();
         let held = read(&file).unwrap().unwrap().1;
-        assert_eq!((held.count(), held.first_gap(3..5)), (2, None));
+        assert_eq!((held.count(), held.gaps(3..5).next()), (2, None));
     }
 
     #[test]

@@ -17,10 +17,10 @@ use super::{
     error::{FileError, ReadError},
     folder::{Kind, touch},
     index::on_disk,
-    runs::Runs,
     tree::{self, PAIR},
     writeback::Writeback,
 };
+use crate::blobs::proto::Ranges;
 
 /// The storage state of a blob.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) enum State {
 pub(super) struct PartialBlob {
     /// The claimed size, which is proved if the last group is held.
     pub(super) size: u64,
-    pub(super) held: Runs,
+    pub(super) held: Ranges,
     /// Whether `held` is trusted, rather than awaiting verification after a reboot.
     pub(super) is_checked: bool,
     /// Whether a thread is converting this into a complete blob.
@@ -46,7 +46,7 @@ pub(super) struct PartialBlob {
 
 impl PartialBlob {
     pub(super) fn new(size: u64) -> Self {
-        Self { size, held: Runs::default(), is_checked: true, is_finishing: false }
+        Self { size, held: Ranges::default(), is_checked: true, is_finishing: false }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -63,7 +63,7 @@ impl State {
     pub(super) fn charge(&self) -> u64 {
         match self {
             Self::Absent => 0,
-            Self::Partial(part) if part.held.count() == 0 => 0,
+            Self::Partial(part) if part.held.is_empty() => 0,
             Self::Partial(part) => {
                 let groups = part.held.count();
                 on_disk(groups * (tree::GROUP + PAIR)) + on_disk(bitmap::HEADER + groups / 8)
@@ -263,7 +263,7 @@ impl BlobGuard {
     }
 
     fn open_partial(&self, part: &PartialBlob) -> Result<Files, FileError> {
-        let is_new = part.held.count() == 0;
+        let is_new = part.held.is_empty();
         let open = |kind| {
             let path = self.path(kind);
             let mut options = File::options();
@@ -288,7 +288,11 @@ impl BlobGuard {
         let new = self.store.folder.temporary()?;
         let header = bitmap::Header { size: part.size, is_checked: part.is_checked };
         let written = header.write(&new.file).and_then(|()| {
-            part.held.iter().try_for_each(|run| bitmap::write(&new.file, &part.held, run))
+            part.held
+                .runs()
+                .iter()
+                .cloned()
+                .try_for_each(|run| bitmap::write(&new.file, &part.held, run))
         });
         written.map_err(FileError::at(new.path().to_owned()))?;
         new.rename(&self.path(Kind::Held))
@@ -302,7 +306,7 @@ impl BlobGuard {
             return Err(ReadError::OutOfRange { size });
         }
         if let State::Partial(part) = &inner.state
-            && let Some(gap) = part.held.first_gap(groups.clone())
+            && let Some(gap) = part.held.gaps(groups.clone()).next()
         {
             return Err(ReadError::Missing { groups: gap });
         }

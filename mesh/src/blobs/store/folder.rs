@@ -7,7 +7,7 @@
 //! | `blobs/ID` | a complete blob: its content, then its outboard; the length determines the size |
 //! | `blobs/ID.part` | content of a partial blob, with holes |
 //! | `blobs/ID.tree` | outboard of a partial blob, with holes |
-//! | `blobs/ID.held` | the claimed size, and which chunk groups are held: see [`held`](super::held) |
+//! | `blobs/ID.held` | the claimed size and the held chunk groups: see [`bitmap`](super::bitmap) |
 //! | `pins/ID.NAME.REACH` | a pin, empty; REACH is `blob` or `collection` |
 //! | `tmp/N` | a file being written or deleted; removed when the store is opened |
 //!

@@ -101,7 +101,7 @@ impl BlobGuard {
     }
 
     /// Writes a verified group and the pairs that prove it, then marks it as held. See the sync
-    /// rule in [`held`].
+    /// rule in [`bitmap`].
     pub(super) fn store_group(
         &self,
         size: u64,
@@ -127,7 +127,7 @@ impl BlobGuard {
         let State::Partial(part) = &inner.state else { return Vec::new() };
         let is_new = |placed: &&OutboardPair| {
             let under = &placed.under;
-            !part.is_checked || part.held.first_gap(under.clone()).as_ref() == Some(under)
+            !part.is_checked || part.held.gaps(under.clone()).next().as_ref() == Some(under)
         };
         pairs.iter().filter(is_new).collect()
     }
@@ -242,9 +242,7 @@ impl BlobGuard {
     /// Verifies all groups marked as held, if the machine rebooted since they were written.
     pub(super) fn check(&self) -> Result<(), FileError> {
         let (runs, size) = match &self.blob.lock().state {
-            State::Partial(part) if !part.is_checked => {
-                (part.held.iter().collect::<Vec<_>>(), part.size)
-            }
+            State::Partial(part) if !part.is_checked => (part.held.runs().to_vec(), part.size),
             _ => return Ok(()),
         };
         for run in runs {
@@ -312,7 +310,7 @@ impl BlobGuard {
         }
         let end = tree::groups(size) - 1;
         new.held.remove(end..u64::MAX);
-        new.is_checked = new.held.count() == 0;
+        new.is_checked = new.held.is_empty();
         new.is_finishing = was_finishing;
         let files = self.open(&mut inner)?;
         let Some((tree, _)) = &files.part else { return Ok(()) };

@@ -212,7 +212,7 @@ impl Download {
         let all = 0..tree::groups(self.size);
         match &self.in_use.blob.lock().state {
             State::Absent => vec![all],
-            State::Partial(part) => part.held.gaps(all),
+            State::Partial(part) => part.held.gaps(all).collect(),
             State::Complete { .. } => Vec::new(),
         }
     }
