@@ -265,7 +265,11 @@ impl DownloadTask {
 
     /// Completes waiters whose range has arrived, and drops waiters that have gone away.
     fn check_waiters(&mut self) {
-        self.waiters.retain(|_, waiter| !waiter.done.is_closed());
+        let gone = self.waiters.iter().filter(|(_, waiter)| waiter.done.is_closed());
+        for reader in gone.map(|(reader, _)| *reader).collect::<Vec<_>>() {
+            self.waiters.remove(&reader);
+            self.handle(Input::Unwant { reader });
+        }
         if self.waiters.is_empty() {
             return self.handle(Input::Cancel);
         }
@@ -440,16 +444,14 @@ mod tests {
     use super::*;
     use crate::blobs::Options;
 
-    fn join(done: oneshot::Sender<Result<(), GetError>>) -> ToDownload {
+    fn join(range: Option<Range<u64>>, done: oneshot::Sender<Result<(), GetError>>) -> ToDownload {
         let (from, look_for) = (Vec::new(), None);
-        ToDownload::Join(Waiter { from, within: None, range: None, progress: None, look_for, done })
+        ToDownload::Join(Waiter { from, within: None, range, progress: None, look_for, done })
     }
 
-    #[tokio::test]
-    async fn who_comes_as_others_give_up_is_not_cancelled_with_them() {
+    fn task(events: mpsc::Sender<FromDownload>) -> DownloadTask {
         let (network, _) = mpsc::channel(1);
-        let (sender, mut events) = mpsc::channel(8);
-        let task = DownloadTask::open(Parts {
+        DownloadTask::open(Parts {
             id: BlobId::of(b"nobody has it"),
             within: None,
             config: Config::default(),
@@ -458,14 +460,34 @@ mod tests {
             store: BlobStore::temporary(Options::default()).unwrap(),
             network,
             protocol: StreamProtocol::new("/blob"),
-            events: sender,
+            events,
             is_idle: Arc::default(),
+        })
+    }
+
+    #[test]
+    fn a_cancelled_read_loses_its_priority() {
+        let mut task = task(mpsc::channel(8).0);
+        let [cancelled, _waiting] = [0..1, GROUP..2 * GROUP].map(|range| {
+            let (done, result) = oneshot::channel();
+            task.on_message(join(Some(range), done));
+            result
         });
+        assert_eq!(task.fetch.readers(), 2);
+        drop(cancelled);
+        task.check_waiters();
+        assert_eq!(task.fetch.readers(), 1);
+    }
+
+    #[tokio::test]
+    async fn who_comes_as_others_give_up_is_not_cancelled_with_them() {
+        let (sender, mut events) = mpsc::channel(8);
+        let task = task(sender);
         let (queue, asked) = mpsc::channel(8);
         // The first waiter is gone before its request is received.
-        queue.send(join(oneshot::channel().0)).await.unwrap();
+        queue.send(join(None, oneshot::channel().0)).await.unwrap();
         let (done, mut waits) = oneshot::channel();
-        queue.send(join(done)).await.unwrap();
+        queue.send(join(None, done)).await.unwrap();
         task.run(asked).await;
         let late = loop {
             if let FromDownload::Ended { late, .. } = events.recv().await.unwrap() {

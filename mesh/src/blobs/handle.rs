@@ -202,8 +202,9 @@ impl Blobs {
         ended.await.map_err(|_| Closed)?
     }
 
-    /// Writes a blob, or the files of a collection, to a path that doesn't exist yet. The content
-    /// must be complete: [`get`](Self::get) it first.
+    /// Writes a blob, or the files of a collection, to a path. A blob replaces an existing file;
+    /// a collection needs a new or empty folder. The content must be complete: [`get`](Self::get)
+    /// it first.
     pub async fn export(
         &self,
         id: BlobId,

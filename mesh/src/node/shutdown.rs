@@ -156,14 +156,15 @@ impl Node {
     /// Shuts the node down gracefully. Services stop accepting calls and finish those in progress
     /// (at most 5 seconds). Outboxes are flushed and readers fetch large messages (at most 2
     /// seconds in total; [`unsent`](Self::unsent) reports the remainder). Then members are notified
-    /// and connections are closed. Afterwards every call on any clone fails with
-    /// [`Closed`](super::Closed). A second call waits for the same shutdown, and cancelling doesn't
-    /// abort it.
+    /// and connections are closed. Afterwards every call that needs the network fails with
+    /// [`Closed`](super::Closed), on any clone. A second call waits for the same shutdown, and
+    /// cancelling doesn't abort it.
     ///
     /// **The data folder.** Spaces and groups have also stopped when this returns. Once the program
     /// drops its handles (to the node, its [store](Self::store), topics, spaces and their
     /// contents), the folder is free for another node, or deleted if temporary. While any handle
-    /// remains, the folder stays locked, though nothing more is written.
+    /// remains, the folder stays locked. The node itself writes nothing more, but the store and
+    /// the local operations on [blobs](Self::blobs) keep working.
     ///
     /// **Shutdown on drop.** Dropping the last handle shuts the node down in the same way. The drop
     /// blocks for up to 3 seconds if the shutdown doesn't need its thread, as at the end of `main`

@@ -126,6 +126,9 @@ impl<T: Serialize> Topic<T> {
         if message.len() > MAX_INLINE
             && let Some((blobs, cache)) = &self.owner
         {
+            if self.requests.is_closed() {
+                return Err(Closed.into());
+            }
             let put = cache.put(blobs, message).await;
             let reference = put.map_err(PublishError::Store)?;
             (message, large) = (reference.encode().into(), Some(reference.id));
@@ -313,6 +316,18 @@ pub enum TopicError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn publishing_after_shutdown_fails_and_stores_nothing() {
+        let node = crate::Node::spawn(crate::Preset::Local).await.unwrap();
+        let topic = node.topic::<String>("t").await.unwrap();
+        let message = "x".repeat(60_000);
+        while topic.try_publish(&message).is_ok() {}
+        node.shutdown().await;
+        assert_eq!(topic.try_publish(&message).unwrap_err(), Closed.into());
+        assert_eq!(topic.publish(&message.repeat(2)).await.unwrap_err(), Closed.into());
+        assert!(node.blobs().list().is_empty());
+    }
 
     #[test]
     fn the_limit_is_named() {

@@ -169,6 +169,12 @@ impl Fetch {
         &self.held
     }
 
+    /// Returns the number of readers whose ranges are prioritized.
+    #[cfg(all(test, feature = "net"))]
+    pub(crate) fn readers(&self) -> usize {
+        self.wants.len()
+    }
+
     /// Whether the fetch has ended.
     pub fn is_over(&self) -> bool {
         self.is_over

@@ -17,7 +17,8 @@
 //!    be read with [`EndReason::Failed`].
 //! 6. **Cancellation.** A cancelled request ends with [`EndReason::Cancelled`], after any piece in
 //!    progress.
-//! 7. **Rate limit.** A peer that has used up its `rate` waits while others continue.
+//! 7. **Rate limit.** A peer that has used up its `rate` waits while others continue. Closing its
+//!    streams doesn't reset that, as long as it is among the last `max_streams` peers to do so.
 //! 8. **Faults.** A protocol violation closes the stream. A stream that accepts no data for
 //!    `stall_timeout`, or requests nothing for `idle_timeout`, is closed without penalty.
 //!
@@ -62,6 +63,8 @@ pub struct Serve {
     config: Config,
     streams: BTreeMap<StreamId, Stream>,
     peers: BTreeMap<PublicKey, Peer>,
+    /// Peers whose last stream closed, oldest first, retained for their token buckets.
+    departed: VecDeque<(PublicKey, Peer)>,
     /// Peers in round-robin order.
     round_robin: VecDeque<PublicKey>,
     blobs: BTreeMap<BlobId, Blob>,
@@ -125,6 +128,7 @@ impl Serve {
             config,
             streams: BTreeMap::new(),
             peers: BTreeMap::new(),
+            departed: VecDeque::new(),
             round_robin: VecDeque::new(),
             blobs: BTreeMap::new(),
             reads: 0,
@@ -163,7 +167,11 @@ impl Serve {
         let (now, burst) = (self.now, self.config.rate.unwrap_or(0) as f64);
         let known = self.peers.entry(peer).or_insert_with(|| {
             self.round_robin.push_back(peer);
-            Peer { streams: VecDeque::new(), asks: 0, tokens: burst, at: now }
+            let at = self.departed.iter().position(|(other, _)| *other == peer);
+            match at.and_then(|at| self.departed.remove(at)) {
+                Some((_, known)) => known,
+                None => Peer { streams: VecDeque::new(), asks: 0, tokens: burst, at: now },
+            }
         });
         known.streams.push_back(stream);
         let fresh = Stream {
@@ -339,7 +347,10 @@ impl Serve {
             peer.asks -= known.asks.len();
             peer.streams.retain(|other| *other != stream);
             if peer.streams.is_empty() {
-                self.peers.remove(&known.peer);
+                self.departed.extend(self.peers.remove_entry(&known.peer));
+                if self.departed.len() > self.config.max_streams {
+                    self.departed.pop_front();
+                }
                 self.round_robin.retain(|other| *other != known.peer);
             }
         }

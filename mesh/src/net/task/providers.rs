@@ -62,7 +62,7 @@ fn record_key(key: &ProviderKey) -> RecordKey {
 
 impl Network {
     pub(super) fn provide(&mut self, key: &ProviderKey) {
-        // Kademlia republishes automatically, and expires remote records after a day.
+        // Kademlia republishes every 12 hours, and expires remote records after 48.
         if let Err(error) = self.swarm.behaviour_mut().kad.start_providing(record_key(key)) {
             tracing::warn!(%error, "no provider record: others find this only by gossip");
         }

@@ -331,6 +331,21 @@ fn a_peer_over_its_rate_waits_and_others_do_not() {
     assert!((4..=6).contains(&pieces), "{pieces} in five seconds");
 }
 
+#[test]
+fn reopening_a_stream_does_not_refill_the_bucket() {
+    let mut f = Fixture::new(Config { rate: Some(PIECE * GROUP / 2), ..Config::default() });
+    f.stream(1, 1);
+    f.asks(1, 1, 0..16);
+    assert_eq!(f.run(100), [1]);
+    f.handle(Input::Closed { stream: 1 });
+    f.stream(2, 1);
+    f.asks(2, 1, 16..32);
+    f.pass(990);
+    assert_eq!(f.run(100), [0; 0]);
+    f.pass(20);
+    assert_eq!(f.run(100), [2]);
+}
+
 // Rule 8.
 
 #[test]
