@@ -235,8 +235,7 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<OpenUpgrade, (OpenRequest, OwnedSemaphorePermit), InboundStream>>
-    {
+    ) -> Poll<ConnectionHandlerEvent<OpenUpgrade, Self::OutboundOpenInfo, InboundStream>> {
         if let Some(opened) = self.opened.pop_front() {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(opened));
         }

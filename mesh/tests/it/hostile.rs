@@ -144,7 +144,9 @@ async fn run(
             }
             event = swarm.select_next_some() => match event {
                 SwarmEvent::Behaviour(BehaviourEvent::Gossip(event)) => match event {
-                    gossipsub::Event::Message { message, .. } => AttackerEvent::Envelope(message.data),
+                    gossipsub::Event::Message { message, .. } => {
+                        AttackerEvent::Envelope(message.data)
+                    }
                     gossipsub::Event::Subscribed { .. } => AttackerEvent::Subscribed,
                     _ => continue,
                 },

@@ -55,7 +55,7 @@
 //!   become [`Input::Wrong`] with [`Blame::Protocol`];
 //! - tracks each stream's unfinished requests in order, with their remaining groups. A piece for
 //!   any but the first request is [`Blame::Protocol`]. Otherwise the next piece
-//!   ([`first_piece`](super::first_piece)) is verified under the size in [`Output::PendingRequest`] and
+//!   ([`first_piece`](super::first_piece)) is verified under the size in [`Output::Ask`] and
 //!   written, and only then is [`Input::Verified`] reported. A failed verification is
 //!   [`Blame::WrongBytes`], after which the stream is no longer read;
 //! - keeps tracking a request after [`Output::Cancel`], silently dropping its pieces until the last

@@ -146,7 +146,8 @@ mod tests {
             enough in 1..=MAX_ENOUGH,
         ) {
             let ids = ids.into_iter().map(BlobId::from_bytes).collect();
-            for shout in [QueryMessage::Look { nonce, ids, enough }, QueryMessage::Enough { nonce }] {
+            let look = QueryMessage::Look { nonce, ids, enough };
+            for shout in [look, QueryMessage::Enough { nonce }] {
                 prop_assert_eq!(QueryMessage::decode(&shout.encode()), Ok(shout));
             }
         }
