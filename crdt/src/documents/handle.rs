@@ -407,7 +407,8 @@ pub struct Patches {
 pub struct Missed;
 
 impl Patches {
-    /// Returns the next event, or `None` once all document handles are dropped. Cancel safe.
+    /// Returns the next event, or `None` once the node has stopped, the space was left, or all
+    /// handles to the document are dropped. Cancel safe.
     ///
     /// # Errors
     /// Events were missed: more than 1,024 were queued, or edits couldn't be written and were

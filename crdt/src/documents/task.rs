@@ -213,6 +213,10 @@ impl DocumentTask {
                 () = tokio::time::sleep(wait), if is_open => self.on_timeout().await,
             }
             self.advance().await;
+            if self.events.is_none() {
+                // The space was left. End the subscriptions, but keep answering the handles.
+                self.patches = broadcast::channel(1).0;
+            }
         }
         self.shutdown().await;
     }

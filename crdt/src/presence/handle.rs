@@ -213,15 +213,11 @@ impl<T> fmt::Debug for PresenceChanges<T> {
 }
 
 impl<T: DeserializeOwned> PresenceChanges<T> {
-    /// Returns the next event, or `None` once the node has stopped or the space was left. Cancel
-    /// safe. A value of another type is treated as cleared.
+    /// Returns the next event, or `None` once the node has stopped, the space was left, or its
+    /// topic can't be joined. Cancel safe. A value of another type is treated as cleared.
     pub async fn next(&mut self) -> Option<PresenceEvent<T>> {
         loop {
-            let events = tokio::select! {
-                events = self.events.recv() => events,
-                () = self.presence.commands.closed() => return None,
-            };
-            match events {
+            match self.events.recv().await {
                 Ok(ValueEvent { author, name, value }) if name == self.presence.name => {
                     let peer = identity::peer_id(&author);
                     let current = value.and_then(|value| present(author, &value).ok());

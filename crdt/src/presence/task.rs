@@ -116,6 +116,8 @@ async fn run_task(
     match opened.await {
         Ok((topic, messages)) => PresenceTask::new(space, topic, events).run(inbox, messages).await,
         Err(error) => {
+            // End the subscriptions: there will be no events.
+            drop(events);
             let mut inbox = inbox;
             while let Some(command) = inbox.recv().await {
                 command.refuse(error.clone());
