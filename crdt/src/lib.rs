@@ -29,8 +29,8 @@
 //! - [`Spaces`], [`Space`] and [`Ticket`]: create or join a space.
 //!   [`Space::export`] and [`Spaces::import`]: back it up or move it.
 //! - [`Map`], [`Set`], [`Counter`], [`Register`]: read and write. [`Watch`]: subscribe to changes.
-//! - [`Document`]: edit collaboratively. [`Edit`](proto::document::edit::Edit) and
-//!   [`View`](proto::document::view::View) write and read a document; [`Patches`] reports changes.
+//! - [`Document`]: edit collaboratively. [`Edit`](document::Edit) and
+//!   [`View`](document::View) write and read a document; [`Patches`] reports changes.
 //!   [`Document::update`] is for your own types. A [`Draft`] is a branch that is private until it
 //!   is merged, and [`Document::copy_to`] copies the content without its history.
 //! - [`Presence`]: the peers that are online, and their [cursors](Cursor).
@@ -48,6 +48,22 @@
 //!
 //! Overwritten and removed values are retained until an owner [compacts](Space::compact) the space.
 //!
+//! # Debug builds
+//!
+//! Without optimization and with its debug assertions, Automerge edits text over 20 times slower,
+//! and slows down as the text grows. Cargo ignores the profiles of dependencies, so add this to the
+//! `Cargo.toml` at the root of your workspace:
+//!
+//! ```toml
+//! [profile.dev.package.automerge]
+//! debug-assertions = false
+//! opt-level = 2
+//!
+//! [profile.dev.package.hexane]
+//! debug-assertions = false
+//! opt-level = 2
+//! ```
+//!
 //! # Source layout
 //!
 //! A module imports only from the rows above its own. A feature's pure logic and formats are in its
@@ -62,8 +78,10 @@
 //! | `presence` | ephemeral state of online peers, and cursors |
 //! | `partitioned` | maps that are sharded across members |
 //! | `spaces` | creating, joining, closing, exporting and compacting spaces |
+//! | `document` | re-exports of the types that read and edit a document |
 //! | `proto` | re-exports of the pure protocols |
 
+pub mod document;
 mod documents;
 mod log;
 #[cfg(feature = "net")]

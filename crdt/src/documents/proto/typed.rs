@@ -62,7 +62,7 @@
 //! compared pairwise.
 //!
 //! The derived code refers to the crates `autosurgeon` and `automerge`, so the application must
-//! depend on both, in the same versions as this crate.
+//! depend on both: `automerge = "0.12"` and `autosurgeon = "0.14"`.
 //!
 //! `autosurgeon::Text` works too, but a hydrated one can't be moved elsewhere in the document
 //! (autosurgeon panics). A moved `autosurgeon::Counter` loses its previous value.
