@@ -10,6 +10,8 @@ use aether_core::{
 use super::id::SpaceId;
 
 const GENESIS: Domain = Domain::new("aether 2026-11 space genesis v1");
+/// Maximum number of keys passed to [`Genesis::new`], including duplicates.
+const MAX_GIVEN_OWNERS: usize = 1024;
 
 /// The access that a space allows without a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,7 +116,8 @@ impl Genesis {
     pub const MAX: usize = 1 + 1 + 16 + 2 + Self::MAX_NAME + 2 + Self::MAX_OWNERS * PublicKey::LEN;
 
     /// Creates a genesis. The salt comes from the driver's entropy and distinguishes spaces with
-    /// the same name. Owners are sorted and deduplicated. Checks each owner's key, about 10 µs.
+    /// the same name. Owners are sorted and deduplicated; more than 1,024 keys, counting
+    /// duplicates, are an error. Checks each owner's key, about 10 µs.
     pub fn new(
         mode: Mode,
         salt: [u8; 16],
@@ -126,7 +129,11 @@ impl Genesis {
             return Err(GenesisError::Name { len: name.len() });
         }
         // A caller's iterator may be endless.
-        let owners: BTreeSet<PublicKey> = owners.into_iter().take(Self::MAX_OWNERS + 1).collect();
+        let mut given = owners.into_iter().fuse();
+        let owners: BTreeSet<PublicKey> = given.by_ref().take(MAX_GIVEN_OWNERS).collect();
+        if given.next().is_some() {
+            return Err(GenesisError::Owners);
+        }
         let fitting = match mode {
             Mode::Group(_) => owners.is_empty(),
             _ => (1..=Self::MAX_OWNERS).contains(&owners.len()),

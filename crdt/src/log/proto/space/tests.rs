@@ -123,3 +123,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn duplicates_displace_no_owner() {
+    let repeated = std::iter::repeat(owner(1));
+    let genesis = Genesis::new(Mode::Open, SALT, "", repeated.clone().take(17).chain([owner(2)]));
+    assert_eq!(genesis.unwrap().owners().len(), 2);
+    let too_many = [owner(1)].into_iter().chain((0..17).map(owner));
+    assert_eq!(Genesis::new(Mode::Open, SALT, "", too_many), Err(GenesisError::Owners));
+    assert_eq!(Genesis::new(Mode::Open, SALT, "", repeated), Err(GenesisError::Owners));
+}
