@@ -74,6 +74,14 @@ pub enum RepairError {
         #[source]
         source: OpenError,
     },
+    /// Data written to the new store can't be read back.
+    #[error("the repaired space {space} can't be read back; check the disk: {reason}")]
+    Unreadable {
+        /// The space.
+        space: SpaceId,
+        /// The store's error message.
+        reason: String,
+    },
 }
 
 /// The progress of a repair.
@@ -321,6 +329,10 @@ impl<'a> SpaceRepair<'a> {
                     self.replica.handle(Time::ZERO, Input::Persisted { generation });
                 }
                 Output::Offered { token: of, offered: came } if of == token => offered = came,
+                // The replica has failed, and refuses this offer and all later ones.
+                Output::Unreadable { error: reason } => {
+                    return Err(RepairError::Unreadable { space: self.done.space, reason });
+                }
                 _ => {}
             }
         }

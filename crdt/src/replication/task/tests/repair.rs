@@ -134,3 +134,28 @@ async fn without_the_engine_all_comes_from_a_peer() {
     exchange(&mut one, &mut other).await;
     assert_eq!((other.status().digest, other.state()), (one.status().digest, one.state()));
 }
+
+#[tokio::test]
+async fn an_unreadable_new_store_fails_the_repair() {
+    let homes = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    drop(written([homes[0].path(), homes[1].path()], 2).await);
+    let wreck = aether_store::DamagedStore::open(homes[1].path(), &Options::default()).unwrap();
+    let faults = Faults::new();
+    let options = Options { faults: Some(faults.clone()), ..Options::default() };
+    let store = Store::open(homes[2].path(), options).unwrap();
+    wreck.copy(&store, &REPAIRED).unwrap();
+    let [old, new] = [wreck.store().unwrap(), &store].map(|store| Keyspaces::open(store).unwrap());
+    // Once the repair has started, every row that it will use is damaged.
+    let on_progress = |_: RepairProgress<'_>| {
+        for (old, new) in old.all().into_iter().zip(new.all()) {
+            for (key, value) in old.range::<&[u8]>(..).map(Result::unwrap) {
+                let mut batch = Batch::new();
+                batch.put(new, &key[..], &value);
+                faults.flip_next_write(0);
+                store.commit(batch, Durability::Buffered).wait().unwrap();
+            }
+        }
+    };
+    let done = repair_spaces(wreck.store(), &store, &SecretKey::from_bytes([2; 32]), on_progress);
+    assert!(matches!(done, Err(RepairError::Unreadable { .. })), "{done:?}");
+}
