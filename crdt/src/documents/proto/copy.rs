@@ -132,6 +132,43 @@ enum Task {
     Link(Source),
 }
 
+impl Task {
+    /// Returns the bytes of keys and values that must be written in one change. Text is split, and
+    /// counted as it is written.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Put(_, key, Subtree::Scalar(value)) => {
+                key.as_ref().map_or(0, String::len) + scalar_bytes(value)
+            }
+            Self::Put(_, key, _) => key.as_ref().map_or(0, String::len),
+            Self::Block(_, attributes) => map_bytes(attributes),
+            Self::Mark(_, mark) => mark.name.len() + scalar_bytes(&mark.value),
+            Self::Append(..) | Self::Link(_) => 0,
+        }
+    }
+}
+
+const fn scalar_bytes(value: &Scalar) -> usize {
+    match value {
+        Scalar::Str(text) => text.len(),
+        Scalar::Bytes(bytes) => bytes.len(),
+        _ => 0,
+    }
+}
+
+fn map_bytes(map: &BTreeMap<String, Content>) -> usize {
+    map.iter().map(|(key, content)| key.len() + content_bytes(content)).sum()
+}
+
+fn content_bytes(content: &Content) -> usize {
+    match content {
+        Content::Scalar(value) => scalar_bytes(value),
+        Content::Map(map) => map_bytes(map),
+        Content::List(items) => items.iter().map(content_bytes).sum(),
+        Content::Text(text) => text.len(),
+    }
+}
+
 /// A copy in progress.
 #[derive(Debug)]
 pub struct Copy {
@@ -167,15 +204,15 @@ impl Copy {
         let (mut steps, mut bytes, mut marks) = (0, 0, 0);
         while steps < MAX_STEPS && bytes < MAX_BYTES && marks < MAX_MARKS {
             let Some(task) = self.tasks.pop_front() else { break };
+            bytes += task.bytes();
+            if steps > 0 && bytes > MAX_BYTES {
+                // A large value may need a whole change.
+                self.tasks.push_front(task);
+                break;
+            }
             steps += 1;
             match task {
-                Task::Put(object, key, subtree) => {
-                    bytes += key.as_ref().map_or(0, String::len);
-                    if let Subtree::Scalar(Scalar::Str(text)) = &subtree {
-                        bytes += text.len();
-                    }
-                    self.put(edit, object, key, subtree)?;
-                }
+                Task::Put(object, key, subtree) => self.put(edit, object, key, subtree)?,
                 Task::Append(text, mut run) => {
                     let chars = run.char_indices().nth(MAX_CHARS);
                     let end = chars.map_or(run.len(), |(byte, _)| byte);

@@ -2,7 +2,7 @@
 
 use aether_crdt::proto::document::{
     Kind,
-    content::{Content, Expand, Scalar, Span, TextUnit},
+    content::{Content, Expand, ObjId, Scalar, Span, TextUnit},
     copy::{Copy, LINK, Source},
     edit::{Edit, EditError},
 };
@@ -140,5 +140,34 @@ fn a_link_that_makes_no_sense_is_none() {
     for link in links {
         one.edit(link).unwrap();
         assert_eq!(Source::of(&one.body.view().unwrap()), Ok(None));
+    }
+}
+
+#[test]
+fn large_bytes_marks_and_blocks_are_copied_in_several_changes() {
+    type Write = fn(&mut Edit<'_>, ObjId, usize) -> Result<(), EditError>;
+    let writes: [Write; 4] = [
+        |edit, _, half| edit.put(ROOT, half.to_string(), Scalar::Bytes(vec![7; 300_000])),
+        |edit, _, half| edit.put(ROOT, half.to_string(), "x".repeat([60_000, 500_000][half])),
+        |edit, text, half| {
+            (half * 80..half * 80 + 80).try_for_each(|at| {
+                edit.mark(text, at..at + 1, "note", format!("{at:4000}"), Expand::None)
+            })
+        },
+        |edit, text, _| {
+            let block = edit.split_block(text, 0)?;
+            edit.put(block, "image", Scalar::Bytes(vec![7; 300_000]))
+        },
+    ];
+    for (case, write) in writes.into_iter().enumerate() {
+        let [mut old, mut new] = [1, 2].map(|author| Author::new(author, TextUnit::CodePoint));
+        let (text, _) = old.edit(|edit| edit.put_object(ROOT, "text", Kind::Text)).unwrap();
+        old.edit(|edit| edit.splice_text(text, 0, 0, &"x".repeat(200))).unwrap();
+        for half in 0..2 {
+            old.edit(|edit| write(edit, text, half)).unwrap();
+            old.commit();
+        }
+        copied(&old, &mut new);
+        assert!(shown(&new) == shown(&old), "case {case}");
     }
 }
