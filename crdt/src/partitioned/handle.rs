@@ -38,9 +38,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// as its [level](Level) requires. While membership is stable, a read and a write of the same key
 /// overlap in at least one owner if both use quorum, or one uses level one and the other all. The
 /// read then returns the write acknowledged before it started, or one that overwrote it. At level
-/// one, reads and writes are sloppy and succeed as long as any node can serve them. Concurrent
-/// writes are all retained and the latest by hybrid time is returned; there is no ordering across
-/// keys. See [`proto::partitions`](crate::proto::partitions) for the exact guarantees.
+/// one, reads and writes are sloppy and succeed as long as any node can serve them: a write that
+/// reaches no owner is stored as a hint, which even a read at level all misses until it is handed
+/// off. Concurrent writes are all retained and the latest by hybrid time is returned; there is no
+/// ordering across keys. See [`proto::partitions`](crate::proto::partitions) for the exact
+/// guarantees.
 ///
 /// **Members** join and leave without downtime: owners hand off their data, and a copy is only
 /// dropped once all owners hold its contents. Non-members read and write through the owners, just
@@ -241,14 +243,13 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
             let placement = shared.owned_placement(until).await?;
             let need = placement.need(partition, level);
             let nodes = self.preference_list(&placement, partition);
-            let (mut is_too_large, mut is_other) = (false, false);
+            let mut is_too_large = false;
             let accept = |response: MapResponse| {
                 if response == message::Declined::TooLarge.into() {
                     is_too_large = true;
                 }
                 let (view, owns, answer) = read(&response)?;
                 let is_same = view == placement.view();
-                is_other |= !is_same;
                 (level == Level::One || (owns && is_same)).then_some(answer)
             };
             let config = gather::Config {

@@ -10,8 +10,8 @@
 //!
 //! 1. **Layout and limits**: [`Header::decode`].
 //! 2. **Signature**: [`Header::verify`], the only way to make a received header [`Checked`].
-//! 3. **Chain**: space, feed, number, link, time and authority follow the previous header:
-//!    [`Header::follows`].
+//! 3. **Chain**: space, feed, number, link and time follow the previous header:
+//!    [`Header::follows`]. The authority is fixed: rule 1 allows it only in the first header.
 //! 4. **Space**: [`Header::fits`], which also restricts owners' own feeds to headers.
 //! 5. **Payload**: [`Entry::new`] combines a checked header with its matching payload;
 //!    [`Entry::bare`] is for a header whose payload was discarded.
