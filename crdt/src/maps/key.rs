@@ -2,7 +2,8 @@
 
 /// A collection key. Its encoding has at most 1,024 bytes and sorts like the key itself.
 ///
-/// Integers are big endian, so ranges work as expected. Strings are UTF-8.
+/// Integers are big endian, signed ones with the sign bit flipped, so ranges work as expected.
+/// Strings are UTF-8.
 pub trait Key: Sized {
     /// Encodes the key.
     fn to_key(&self) -> Vec<u8>;
@@ -41,21 +42,22 @@ impl<const N: usize> Key for [u8; N] {
     }
 }
 
-macro_rules! unsigned {
+// XOR with `MIN` flips the sign bit of a signed integer, and leaves an unsigned one unchanged.
+macro_rules! integers {
     ($($type:ty),*) => {$(
         impl Key for $type {
             fn to_key(&self) -> Vec<u8> {
-                self.to_be_bytes().to_vec()
+                (self ^ Self::MIN).to_be_bytes().to_vec()
             }
 
             fn from_key(bytes: &[u8]) -> Option<Self> {
-                Some(Self::from_be_bytes(bytes.try_into().ok()?))
+                Some(Self::from_be_bytes(bytes.try_into().ok()?) ^ Self::MIN)
             }
         }
     )*};
 }
 
-unsigned!(u8, u16, u32, u64, u128);
+integers!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128);
 
 #[cfg(test)]
 mod tests {
@@ -70,6 +72,14 @@ mod tests {
             prop_assert_eq!(u32::from_key(&one.to_key()), Some(one));
             prop_assert_eq!(String::from_key(&text.to_key()), Some(text));
         }
+    }
+
+    #[test]
+    fn signed_keys_round_trip_and_sort_by_value() {
+        let keys = [i64::MIN, -256, -1, 0, 1, 256, i64::MAX];
+        assert!(keys.is_sorted_by_key(Key::to_key));
+        assert_eq!(keys.map(|key| i64::from_key(&key.to_key())), keys.map(Some));
+        assert_eq!([(-2_i16).to_key(), 258_u16.to_key()], [[0x7f, 0xfe], [1, 2]]);
     }
 
     #[test]
