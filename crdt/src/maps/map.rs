@@ -4,7 +4,7 @@ use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Key, LookupError, Watch, WriteError, decode, encode};
+use super::{Key, KeyRef, LookupError, Watch, WriteError, decode, encode};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -40,7 +40,10 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn put(&self, key: &K, value: &V) -> Result<(), WriteError> {
+    pub async fn put<'k, Q: ?Sized>(&self, key: &'k Q, value: &V) -> Result<(), WriteError>
+    where
+        &'k Q: KeyRef<K>,
+    {
         self.write(self.batch().put(key, value)?).await
     }
 
@@ -49,7 +52,10 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn remove(&self, key: &K) -> Result<(), WriteError> {
+    pub async fn remove<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<(), WriteError>
+    where
+        &'k Q: KeyRef<K>,
+    {
         self.write(self.batch().remove(key)?).await
     }
 
@@ -74,9 +80,12 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn get(&self, key: &K) -> Result<Option<V>, LookupError> {
+    pub fn get<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Option<V>, LookupError>
+    where
+        &'k Q: KeyRef<K>,
+    {
         let (store, names) = (self.space.storage(), self.space.feeds());
-        let alive = map::find(&self.collection, &key.to_key(), store)?;
+        let alive = map::find(&self.collection, &key.key_bytes(), store)?;
         alive.last(store, names)?.map(|latest| decode(&latest)).transpose()
     }
 
@@ -84,8 +93,11 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn all(&self, key: &K) -> Result<Vec<V>, LookupError> {
-        self.elements(key)?.iter().map(|element| decode(&element.value)).collect()
+    pub fn all<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Vec<V>, LookupError>
+    where
+        &'k Q: KeyRef<K>,
+    {
+        self.elements(key.key_bytes())?.iter().map(|element| decode(&element.value)).collect()
     }
 
     /// Iterates lazily over a range of keys in ascending order, each with its latest value.
@@ -155,8 +167,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         })
     }
 
-    fn elements(&self, key: &K) -> Result<Vec<Element>, LookupError> {
-        let key = key.to_key();
+    fn elements(&self, key: Vec<u8>) -> Result<Vec<Element>, LookupError> {
         Ok(map::get(&self.collection, &key, self.space.storage(), self.space.feeds())?)
     }
 }
@@ -180,9 +191,12 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     ///
     /// # Errors
     /// The key or the value is too large, or can't be encoded.
-    pub fn put(mut self, key: &K, value: &V) -> Result<Self, WriteError> {
+    pub fn put<'k, Q: ?Sized>(mut self, key: &'k Q, value: &V) -> Result<Self, WriteError>
+    where
+        &'k Q: KeyRef<K>,
+    {
         let action = Action::Put(encode(value)?);
-        self.edits.push(Edit::new(self.collection, key.to_key(), action)?);
+        self.edits.push(Edit::new(self.collection, key.key_bytes(), action)?);
         Ok(self)
     }
 
@@ -190,8 +204,11 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     ///
     /// # Errors
     /// The key is too long.
-    pub fn remove(mut self, key: &K) -> Result<Self, WriteError> {
-        self.edits.push(Edit::new(self.collection, key.to_key(), Action::Remove)?);
+    pub fn remove<'k, Q: ?Sized>(mut self, key: &'k Q) -> Result<Self, WriteError>
+    where
+        &'k Q: KeyRef<K>,
+    {
+        self.edits.push(Edit::new(self.collection, key.key_bytes(), Action::Remove)?);
         Ok(self)
     }
 

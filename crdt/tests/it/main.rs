@@ -11,6 +11,8 @@ mod document;
 #[cfg(feature = "net")]
 mod documents;
 mod hostile;
+#[cfg(feature = "net")]
+mod keys;
 mod mutants;
 mod oracle;
 #[cfg(feature = "net")]
