@@ -1,3 +1,3 @@
-//! Changes of the validator set.
+//! Changes of the validator set. A member casts its ballots through `group::elections`.
 
 pub(crate) mod proto;

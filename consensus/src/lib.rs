@@ -8,9 +8,7 @@
 //! ```
 //! # #[cfg(feature = "net")]
 //! # mod doctest {
-//! use aether_consensus::{
-//!     Context, Genesis, Group, Options, State, StateMachine, Validator, Validators,
-//! };
+//! use aether_consensus::{Charter, Context, Group, Options, State, StateMachine};
 //! use aether_mesh::{Node, Preset};
 //!
 //! struct Counter;
@@ -28,19 +26,19 @@
 //!
 //! # pub async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::spawn(Preset::Local).await?;
-//! // One validator is a group. With four, one may lie or be away.
-//! let me = Validator { key: node.secret_key().public(), stake: 1 };
-//! let genesis = Genesis {
-//!     mesh: node.mesh(),
-//!     name: "counter".to_owned(),
-//!     time: 0,
-//!     validators: Validators::new([me])?,
-//!     application: Vec::new(),
-//! };
-//! let group = Group::open(&node, &genesis, Counter, Options::default()).await?;
+//! // Two validators. With four, one may be Byzantine or down.
+//! let charter = Charter::new("counter", 2);
+//! let pending = Group::found(&node, charter, Counter, Options::default()).await?;
+//! let ticket = pending.ticket().to_string();
+//!
+//! // Another node needs only the ticket.
+//! let other = Node::spawn(Preset::Local).await?;
+//! let joined = Group::join(&other, &ticket.parse()?, Counter, Options::default()).await?;
+//!
+//! let group = pending.started().await?;
 //! let applied = group.submit(&3).await?;
-//! assert_eq!((applied.height, applied.reply), (1, 3));
-//! let total = group.query(|_, state| state.read::<u64>(b"total")).await?;
+//! assert_eq!(applied.reply, 3);
+//! let total = joined.query(|_, state| state.read::<u64>(b"total")).await?;
 //! assert_eq!(total, Some(3));
 //! # Ok(())
 //! # }
@@ -53,6 +51,8 @@
 //!
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::subscribe`].
+//! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
+//!   [`Memberships`] lists a node's groups, and [`Elective`] lets validators elect others.
 //! - [`conformance`]: a determinism check for your state machine.
 //! - [`Genesis`], [`Validators`] and [`Validator`]: a group's initial configuration.
 //! - [`proto`]: the core of Simplex (Chan and Pass, 2023). It is pure, so simulations run the
@@ -75,12 +75,14 @@
 //! | `snapshots` | checkpoints; building, fetching and installing snapshots |
 //! | `light` | the state tree, for proofs to light clients |
 //! | `execution` | the state machine, pending commands, applying blocks |
+//! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
 //! | `group` | the handle, its task, the vote log and links to other members |
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 
 mod elections;
 mod execution;
+mod founding;
 mod light;
 pub mod proto;
 mod simplex;
@@ -106,8 +108,17 @@ pub use self::{
         machine::{Context, Prepare, State, StateMachine, View},
         replies::Applied,
     },
+    founding::{
+        charter::Charter,
+        error::FoundingError,
+        handle::Memberships,
+        membership::Membership,
+        ticket::{Ticket, TicketError, TicketTarget},
+    },
     group::{
+        elections::Elective,
         handle::{Blocks, Group, Sent},
+        joining::PendingGroup,
         options::Options,
         status::Status,
     },

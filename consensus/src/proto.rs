@@ -5,11 +5,12 @@
 //! [`block`]s in the same order on every member. Blocks contain [`item`]s, which a [`compact`]
 //! proposal refers to by short id, and which [`sessions`] deduplicate. [`checkpoints`] decide when
 //! to take a [`snapshot`], [`elections`] track the validator set, and [`ballots`] let validators
-//! vote on changing it.
+//! vote on changing it. The first validators agree on a genesis by [`founding`].
 
 pub use crate::{
     elections::proto::{ballots, epochs as elections},
     execution::proto as sessions,
+    founding::proto as founding,
     light::proto as tree,
     simplex::proto::{block, compact, item, leaders, message, pace, record, replica as simplex},
     snapshots::proto::{checkpoints, format as snapshot},

@@ -37,7 +37,6 @@ mod doctor;
 mod exact_json;
 mod groups;
 mod output;
-mod proto;
 mod registry;
 mod site;
 mod sse;

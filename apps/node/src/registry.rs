@@ -21,7 +21,7 @@ mod error;
 mod init;
 mod query;
 
-use aether_consensus::{Context, State, StateMachine, View};
+use aether_consensus::{Context, Elective, State, StateMachine, View};
 use aether_core::{Hash, PublicKey};
 use aether_light::{Evidence, GroupId};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub(crate) use self::{
     archive::{Archive, MAX_ARCHIVE},
     error::Refused,
     init::{RegistryInit, RegistryInitError},
-    query::{Offender, election, entries, entry, offenders},
+    query::{Offender, entries, entry, offenders},
 };
 use aether_consensus::proto::ballots::Ballot;
 
@@ -229,14 +229,16 @@ impl Registry {
         ballot: &[u8],
         state: &mut State<'_>,
     ) -> Result<Change, Refused> {
-        let mut election = query::read_election(state.get(ELECTION));
-        let now = (context.epoch, state.validators());
-        let elected = election.cast(&self.group, now, Ballot::decode(ballot)?)?;
-        state.put(ELECTION, election.encode());
-        if let Some(validators) = elected {
-            state.set_validators(validators);
-        }
+        Self::count_ballot(self.group, context, ballot, state)?;
         Ok(Change::default())
+    }
+}
+
+impl Elective for Registry {
+    const ELECTION_ROW: &'static [u8] = ELECTION;
+
+    fn ballot_command(ballot: Vec<u8>) -> Command {
+        Command::Vote { ballot }
     }
 }
 

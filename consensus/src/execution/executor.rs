@@ -431,7 +431,7 @@ impl<S: StateMachine> Execution<S> {
         let context = Context { height, epoch, time, proposer };
         let known = self.machine.knows(&context, &View::new(&self.rows, self.height));
         known.map_err(|reason| ApplyError::Unknown { reason })?;
-        let mut state = State::new(&self.rows, self.height, elections.wanted());
+        let mut state = State::new(self.group, &self.rows, self.height, elections.wanted());
         self.machine.begin(&context, &mut state);
         let (mut waiting, mut changed, mut offences) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (index, item) in (0..).zip(block.items()) {

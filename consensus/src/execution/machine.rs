@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use aether_core::PublicKey;
-use aether_light::{Evidence, Validators};
+use aether_light::{Evidence, GroupId, Validators};
 use aether_store::ReadError;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -195,6 +195,7 @@ impl<'a> View<'a> {
 /// atomically.
 #[derive(Debug)]
 pub struct State<'a> {
+    group: GroupId,
     view: View<'a>,
     changes: Changes,
     validators: &'a Validators,
@@ -202,9 +203,19 @@ pub struct State<'a> {
 }
 
 impl<'a> State<'a> {
-    pub(crate) const fn new(rows: &'a Rows, height: u64, validators: &'a Validators) -> Self {
+    pub(crate) const fn new(
+        group: GroupId,
+        rows: &'a Rows,
+        height: u64,
+        validators: &'a Validators,
+    ) -> Self {
         let view = View::new(rows, height);
-        Self { view, changes: Changes::new(), validators, elected: None }
+        Self { group, view, changes: Changes::new(), validators, elected: None }
+    }
+
+    /// Returns the group's id, which signed commands should cover to prevent replay elsewhere.
+    pub const fn group(&self) -> GroupId {
+        self.group
     }
 
     /// Returns the set last passed to [`set_validators`](Self::set_validators), or else the current

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aether_core::SecretKey;
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
 use aether_mesh::{Node, Running};
 use tokio::sync::{mpsc, oneshot};
@@ -47,12 +48,21 @@ pub struct Group<S: StateMachine> {
     /// Dropped first: if that stops the node, the group stops as part of its shutdown.
     node: Running,
     id: GroupId,
+    genesis: Arc<Genesis>,
+    /// The node's key, which signs ballots.
+    pub(super) key: Arc<SecretKey>,
     requests: mpsc::Sender<Request<S>>,
 }
 
 impl<S: StateMachine> Clone for Group<S> {
     fn clone(&self) -> Self {
-        Self { node: self.node.clone(), id: self.id, requests: self.requests.clone() }
+        Self {
+            node: self.node.clone(),
+            id: self.id,
+            genesis: self.genesis.clone(),
+            key: self.key.clone(),
+            requests: self.requests.clone(),
+        }
     }
 }
 
@@ -74,7 +84,8 @@ impl<R> Sent<R> {
 
 impl<S: StateMachine> Group<S> {
     /// Opens a group, resuming from the node's store or starting from the genesis. The node must be
-    /// able to reach the validators by their ids.
+    /// able to reach the validators by their ids. The genesis must be identical on all members:
+    /// [`found`](Self::found) and [`join`](Self::join) take care of that.
     ///
     /// # Errors
     /// The genesis is for another mesh, the group is already open, or storage fails.
@@ -90,12 +101,18 @@ impl<S: StateMachine> Group<S> {
         }
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
         task::start(node, genesis.clone(), machine, options, receiver).await?;
-        Ok(Self { node: node.running(), id, requests })
+        let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
+        Ok(Self { node: node.running(), id, genesis, key, requests })
     }
 
     /// Returns the group's globally unique id.
     pub const fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// Returns the group's genesis, which light clients start from.
+    pub fn genesis(&self) -> &Genesis {
+        &self.genesis
     }
 
     /// Submits a command, and waits until it is finalized and applied on this member.

@@ -1,7 +1,9 @@
 //! A member's view of its group.
 
-use aether_core::Hash;
+use aether_core::{Hash, PublicKey};
 use aether_light::Validators;
+
+use crate::{elections::proto::ballots::Motion, error::SubmitError};
 
 /// The status of a group, as seen by one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,4 +39,32 @@ pub struct Status {
     /// The epoch and index of each validator that the group agrees has equivocated. The application
     /// receives their keys in [`StateMachine::punish`](crate::StateMachine::punish).
     pub offenders: Vec<(u64, u16)>,
+}
+
+impl Status {
+    /// Checks that a quorum of the validators that a motion would elect appears to be running.
+    ///
+    /// # Errors
+    /// The group would halt if the motion passed.
+    pub fn check_motion(&self, motion: &Motion) -> Result<(), SubmitError> {
+        if let Ok(next) = motion.change(&self.validators) {
+            let up = next.iter().filter(|it| self.is_up(&it.key));
+            let up: u64 = up.map(|it| it.stake).sum();
+            if up < next.quorum() {
+                let reason = format!(
+                    "the group would stop: of those that would vote, this node is linked to a \
+                     stake of {up}, and a quorum has {}; start the others first",
+                    next.quorum()
+                );
+                return Err(SubmitError::Refused { reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a prospective validator appears to be running. A newcomer shows that by consenting.
+    fn is_up(&self, key: &PublicKey) -> bool {
+        let is_linked = |place| self.place == Some(place) || self.linked.contains(&place);
+        self.validators.index(key).is_none_or(is_linked)
+    }
 }

@@ -5,7 +5,7 @@ mod events;
 mod items;
 mod members;
 
-use aether_consensus::{Status, SubmitError};
+use aether_consensus::{FoundingError, Status, SubmitError};
 use aether_core::PublicKey;
 use aether_mesh::{
     PeerId,
@@ -216,30 +216,25 @@ async fn describe(joined: &GroupEntry) -> Group {
 }
 
 pub(super) fn group_problem(error: GroupsError) -> Problem {
-    let status = match error {
+    let status = match &error {
         GroupsError::Missing { .. } => StatusCode::NOT_FOUND,
         GroupsError::Ambiguous { .. }
-        | GroupsError::Full { .. }
         | GroupsError::Ledger { .. }
         | GroupsError::NoLedger { .. }
         | GroupsError::NotStarted { .. }
         | GroupsError::Needed { .. }
         | GroupsError::NeededInLedger { .. }
         | GroupsError::Signed(_) => StatusCode::CONFLICT,
-        GroupsError::Closed(_) | GroupsError::Serve(_) => StatusCode::SERVICE_UNAVAILABLE,
-        GroupsError::Failed { .. } | GroupsError::Entropy | GroupsError::List => {
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
-        GroupsError::Archive { .. } | GroupsError::Log(_) | GroupsError::Write(_) => {
-            StatusCode::INSUFFICIENT_STORAGE
-        }
-        GroupsError::Name { .. }
-        | GroupsError::Validators { .. }
-        | GroupsError::Allowed { .. }
-        | GroupsError::Mesh
-        | GroupsError::Founding(_)
-        | GroupsError::Ticket(_)
-        | GroupsError::Beginning(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        GroupsError::Failed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        GroupsError::Archive { .. } => StatusCode::INSUFFICIENT_STORAGE,
+        GroupsError::Ticket(_) | GroupsError::Beginning(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        GroupsError::Founding(error) => match error {
+            FoundingError::Full { .. } => StatusCode::CONFLICT,
+            FoundingError::Closed(_) | FoundingError::Serve(_) => StatusCode::SERVICE_UNAVAILABLE,
+            FoundingError::List => StatusCode::INTERNAL_SERVER_ERROR,
+            FoundingError::Log(_) | FoundingError::Write(_) => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::UNPROCESSABLE_ENTITY,
+        },
     };
     Problem::new(status, error_chain(&error))
 }

@@ -3,7 +3,7 @@
 use aether_consensus::Group;
 use aether_mesh::{BlobId, blobs::PinScope};
 
-use super::{GroupRecord, GroupTable, Groups, GroupsError, LISTED, Member};
+use super::{Groups, GroupsError, Member};
 use crate::{
     output::error_chain,
     registry::{Archive, Command, MAX_ARCHIVE, Refused, Registry},
@@ -24,9 +24,11 @@ impl Groups {
     }
 
     /// Unpins the archives that no group needs to restore.
-    pub(super) async fn unpin_unused(&self, list: &GroupTable) {
+    pub(super) async fn unpin_unused(&self) {
+        let _pinning = self.0.pinning.lock().await;
+        let records = self.0.memberships.list();
         let blobs = self.0.node.blobs();
-        let is_due = |id| list.groups.values().any(|entry| entry.record.archive == Some(id));
+        let is_due = |id| records.iter().any(|record| record.archive == Some(id));
         for pin in blobs.pins().into_iter().filter(|pin| pin.name == PIN && !is_due(pin.id)) {
             if let Err(error) = blobs.unpin(pin.id, PIN).await {
                 tracing::warn!(error = error_chain(&error), "what was restored is still kept");
@@ -36,12 +38,7 @@ impl Groups {
 
     /// Submits each pending archive to its group, part by part.
     pub(super) async fn restore(&self) {
-        let list: Vec<_> = {
-            let list = self.0.list.lock().await;
-            let due = list.groups.iter().filter(|(_, entry)| entry.record.archive.is_some());
-            due.map(|(key, entry)| (*key, entry.clone())).collect()
-        };
-        for (key, entry) in list {
+        for entry in self.list().await {
             let (Member::Registry(group), Some(blob)) = (&entry.member, entry.record.archive)
             else {
                 continue;
@@ -50,18 +47,14 @@ impl Groups {
                 tracing::warn!(name = entry.name(), why, "a group isn't restored yet");
                 continue;
             }
-            let mut list = self.0.list.lock().await;
-            let Some(entry) = list.groups.get(&key) else { continue };
-            let record = GroupRecord { archive: None, ..entry.record.clone() };
-            if let Err(error) = self.persist(&list, &key, Some(&record)).await {
+            if let Err(error) = self.0.memberships.clear_archive(entry.record.key()).await {
                 tracing::warn!(
                     error = error_chain(&error),
                     "a restored group can't be written down"
                 );
                 continue;
             }
-            list.groups.get_mut(&key).expect(LISTED).record = record;
-            self.unpin_unused(&list).await;
+            self.unpin_unused().await;
         }
     }
 

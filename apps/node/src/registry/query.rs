@@ -3,8 +3,7 @@
 use aether_consensus::View;
 use aether_core::PublicKey;
 
-use super::{ELECTION, Entry, OFFENDERS, row};
-use aether_consensus::proto::ballots::Election;
+use super::{Entry, OFFENDERS, row};
 
 /// A validator proven to have equivocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,13 +36,4 @@ pub(crate) fn offenders(view: &View<'_>) -> Vec<Offender> {
         Some(Offender { key, height, epoch, view })
     });
     liars.collect()
-}
-
-/// Returns the state of the validator election.
-pub(crate) fn election(view: &View<'_>) -> Election {
-    read_election(view.get(ELECTION))
-}
-
-pub(super) fn read_election(row: Option<Vec<u8>>) -> Election {
-    row.and_then(|row| Election::decode(&row).ok()).unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use aether_consensus::{
     SubmitError,
     proto::ballots::{Election, Motion},
+    proto::founding::Founding,
 };
 use aether_core::PublicKey;
 use aether_light::{Validator, Validators};
@@ -17,7 +18,6 @@ use super::{WriteQuery, group_problem, items::with_deadline, key_of, submit_prob
 use crate::{
     api::{Api, GroupMember, GroupMembers, GroupMotion, GroupSupport, Problem},
     groups::GroupEntry,
-    proto::founding::Founding,
     registry,
 };
 

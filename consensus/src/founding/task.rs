@@ -1,16 +1,18 @@
 //! The exchange of founding transcripts between nodes.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_core::{Hash, PublicKey};
-use aether_mesh::{Call, Failure, Node, PeerId, Service, identity};
+use aether_mesh::{
+    Call, Closed, Failure, Node, PeerId, ServeError, Service, ServiceHandle, identity,
+};
 use ciborium::Value;
 use futures::future::join_all;
 
-use super::{GroupEntry, GroupTable, Groups, GroupsError};
-use crate::{
-    output::error_chain,
-    proto::founding::{Founding, Stage, Transcript},
+use super::{
+    error::FoundingError,
+    proto::{Founding, Stage, Transcript},
+    table::{Records, Table},
 };
 
 /// The name of the service that exchanges transcripts.
@@ -21,27 +23,35 @@ const ENDPOINT: &str = "tell";
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The maximum number of nodes probed for membership at a time.
 const MAX_PROBES: usize = 16;
+/// The interval between exchanges while nothing changes here, since peers may have updates.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Groups {
+impl Table {
+    /// Exchanges transcripts until the node stops.
+    pub(super) async fn run(self: Arc<Self>) {
+        tokio::select! {
+            () = self.sync_foundings() => {}
+            () = self.node.stopping() => {}
+        }
+    }
+
     /// Starts the service once this node takes part in a founding.
-    pub(super) async fn serve(&self, list: &mut GroupTable) -> Result<(), GroupsError> {
-        let has_founding = list.groups.values().any(|entry| entry.founding().is_some());
-        if !has_founding || list.is_serving {
+    pub(super) async fn serve(self: &Arc<Self>) -> Result<(), ServeError> {
+        if self.records.borrow().values().all(|record| record.founding.is_none()) {
             return Ok(());
         }
-        let groups = self.clone();
+        let table = Arc::downgrade(self);
         let handler = move |call: Call<Value>| {
-            let groups = groups.clone();
-            async move { groups.on_call(&call.caller, call.value).await }
+            let table = table.upgrade();
+            async move { table.ok_or(Closed)?.on_call(&call.caller, call.value).await }
         };
         let service = Service::new().version(env!("CARGO_PKG_VERSION")).endpoint(ENDPOINT, handler);
-        self.0.node.serve(SERVICE, service).await?.detach();
-        list.is_serving = true;
-        Ok(())
+        let serve = || async { self.node.serve(SERVICE, service).await.map(ServiceHandle::detach) };
+        self.serving.get_or_try_init(serve).await.copied()
     }
 
     async fn on_call(&self, caller: &PeerId, value: Value) -> Result<Value, Failure> {
-        let wrong = || Failure::new(1, "what is told of a founding is a hash and bytes");
+        let wrong = || Failure::new(1, "a founding request is a hash and bytes");
         let from = identity::public_key(caller).ok_or_else(wrong)?;
         let [id, transcript] = <[Value; 2]>::try_from(value.into_array().map_err(|_| wrong())?)
             .map_err(|_| wrong())?
@@ -61,65 +71,67 @@ impl Groups {
         id: &Hash,
         from: &PublicKey,
         transcript: Transcript,
-    ) -> Result<Option<Transcript>, GroupsError> {
-        let mut list = self.0.list.lock().await;
-        let Some(entry) = list.groups.get_mut(id) else { return Ok(None) };
-        let mut record = entry.record.clone();
+    ) -> Result<Option<Transcript>, FoundingError> {
+        let log = self.log.lock().await;
+        let Some(mut record) = self.get(id) else { return Ok(None) };
         let Some(founding) = &mut record.founding else { return Ok(None) };
-        let heard = match founding.merge(from, transcript) {
-            Ok(heard) => heard,
+        let is_new = match founding.merge(from, transcript) {
+            Ok(is_new) => is_new,
             Err(fault) => {
                 let peer = identity::peer_id(from);
                 tracing::warn!(%peer, %fault, "a node tells odd things of a founding");
-                entry.last_error = Some(format!("{peer} isn't believed: {fault}"));
+                self.set_error(id, Some(format!("{peer} isn't believed: {fault}")));
                 return Err(fault.into());
             }
         };
-        entry.last_error = None;
-        let transcript = founding.transcript().clone();
-        if !self.advance_founding(&mut record) && !heard {
-            return Ok(Some(transcript));
+        if record.last_error.take().is_some() {
+            self.set_error(id, None);
         }
-        self.persist(&list, id, Some(&record)).await?;
+        let has_advanced = record.advance(self.node.secret_key());
         let transcript = record.founding.as_ref().map(|founding| founding.transcript().clone());
-        let entry = list.groups.get_mut(id).expect(super::LISTED);
-        (entry.record, entry.needs_sync) = (record, true);
-        self.try_start(&mut list, id).await;
-        self.0.changed.notify_one();
+        if has_advanced || is_new {
+            self.persist(&log, *id, Some(Arc::new(record))).await?;
+        }
         Ok(transcript)
     }
 
-    /// Exchanges transcripts for all foundings that are in progress or have changed.
-    pub(super) async fn sync_foundings(&self) {
-        let mut all = Vec::new();
-        for entry in self.0.list.lock().await.groups.values_mut() {
-            let Some(founding) = entry.founding() else { continue };
-            let goes_on =
-                matches!(founding.stage(), Stage::Gathering { .. } | Stage::Signing { .. });
-            if goes_on || entry.needs_sync {
-                all.push(founding.clone());
-            }
-            entry.needs_sync = false;
+    /// Syncs, in rounds, the foundings that are in progress or have changed since the last round.
+    async fn sync_foundings(&self) {
+        let mut before = Records::new();
+        for round in 0.. {
+            let records = self.records.borrow().clone();
+            let foundings = records.values().filter_map(|record| record.founding.as_ref());
+            let due = foundings.filter(|founding| {
+                matches!(founding.stage(), Stage::Gathering { .. } | Stage::Signing { .. })
+                    || before.get(founding.id()).and_then(|it| it.founding.as_ref())
+                        != Some(founding)
+            });
+            let syncs: Vec<_> = due.map(|founding| self.sync_founding(founding, round)).collect();
+            join_all(syncs).await;
+            before = records;
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
         }
-        join_all(all.iter().map(|founding| self.sync_founding(founding))).await;
     }
 
     /// Syncs one founding. Participants contact the founder, and the founder contacts all of them.
     /// Without the founder they contact each other, and failing that any node that offers the
     /// service.
-    async fn sync_founding(&self, founding: &Founding) {
+    async fn sync_founding(&self, founding: &Founding, round: usize) {
         let me = self.me();
         let others: Vec<_> = founding.joined().filter(|key| *key != me).collect();
         if !founding.is_founder() {
             let founder = founding.draft().founder;
             match self.exchange(founding, &founder).await {
                 Ok(()) => return,
-                Err(why) => self.set_founder_error(founding.id(), why).await,
+                Err(why) => {
+                    let why = format!("the founder can't be asked: {why}");
+                    self.set_error(founding.id(), Some(why));
+                }
             }
         }
         let has_reply = self.exchange_all(founding, &others).await;
         if !has_reply && !founding.is_founder() {
-            let targets = self.probe_targets(founding.id()).await;
+            let targets = self.probe_targets(round).await;
             self.exchange_all(founding, &targets).await;
         }
     }
@@ -139,23 +151,20 @@ impl Groups {
         has_reply
     }
 
-    /// Returns some of the nodes that offer the service, rotating on each call.
-    async fn probe_targets(&self, id: &Hash) -> Vec<PublicKey> {
-        let services = self.0.node.services().await.unwrap_or_default();
+    /// Returns some of the nodes that offer the service, rotating with each round.
+    async fn probe_targets(&self, round: usize) -> Vec<PublicKey> {
+        let services = self.node.services().await.unwrap_or_default();
         let serving = services.iter().filter(|it| it.service == SERVICE);
         let others = serving.filter_map(|it| identity::public_key(&it.peer));
         let others: Vec<_> = others.filter(|key| *key != self.me()).collect();
-        let mut list = self.0.list.lock().await;
-        let Some(GroupEntry { probed, .. }) = list.groups.get_mut(id) else { return Vec::new() };
-        let first =
-            std::mem::replace(probed, probed.wrapping_add(MAX_PROBES)) % others.len().max(1);
+        let first = round.wrapping_mul(MAX_PROBES) % others.len().max(1);
         others.iter().cycle().skip(first).take(others.len().min(MAX_PROBES)).copied().collect()
     }
 
     async fn exchange(&self, founding: &Founding, key: &PublicKey) -> Result<(), String> {
-        let transcript = call_peer(&self.0.node, founding, key).await?;
-        let heard = self.on_transcript(founding.id(), key, transcript).await;
-        heard.map(drop).map_err(|error| error_chain(&error))
+        let transcript = call_peer(&self.node, founding, key).await?;
+        let merged = self.on_transcript(founding.id(), key, transcript).await;
+        merged.map(drop).map_err(|error| error_chain(&error))
     }
 
     /// Notifies the reachable participants that this node has left the founding.
@@ -163,15 +172,9 @@ impl Groups {
         let (me, founder) = (self.me(), founding.draft().founder);
         let others = founding.joined().chain([founder]).filter(|key| *key != me);
         let others: BTreeSet<_> = others.collect();
-        let calls = others.iter().map(|key| call_peer(&self.0.node, founding, key));
+        let calls = others.iter().map(|key| call_peer(&self.node, founding, key));
         let heard = join_all(calls).await.iter().filter(|answer| answer.is_ok()).count();
         tracing::info!(heard, of = others.len(), "gave up a founding");
-    }
-
-    async fn set_founder_error(&self, id: &Hash, why: String) {
-        if let Some(GroupEntry { last_error, .. }) = self.0.list.lock().await.groups.get_mut(id) {
-            *last_error = Some(format!("the founder can't be asked: {why}"));
-        }
     }
 }
 
@@ -188,4 +191,10 @@ async fn call_peer(
     let answer = call.await.map_err(|error| error_chain(&error))?;
     let bytes = answer.into_bytes().map_err(|_| "it answers no bytes".to_owned())?;
     Transcript::decode(&bytes).map_err(|error| error_chain(&error))
+}
+
+/// Formats an error with its sources.
+fn error_chain(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |error| (*error).source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

@@ -1,28 +1,24 @@
 //! This node's state for one group.
 
-use aether_consensus::{Group, Status};
+use std::{collections::BTreeMap, sync::Arc};
+
+use aether_consensus::{
+    Group, Membership, Status,
+    proto::founding::{Founding, Stage},
+};
 use aether_core::{Hash, PublicKey};
 use aether_ledger::{Mempool, tokens::Tokens};
 use aether_light::Genesis;
 use aether_mesh::identity;
 
-use super::{GroupsError, list::GroupRecord};
-use crate::{
-    proto::founding::{Founding, Stage},
-    registry::Registry,
-};
+use super::GroupsError;
+use crate::registry::Registry;
 
 /// A group that this node belongs to: its stored record and its runtime state.
 #[derive(Clone)]
 pub(crate) struct GroupEntry {
-    pub(super) record: GroupRecord,
+    pub(super) record: Arc<Membership>,
     pub(super) member: Member,
-    /// The latest failure to reach a peer or to verify its transcript.
-    pub(super) last_error: Option<String>,
-    /// Whether this node has founding state that its peers are missing.
-    pub(super) needs_sync: bool,
-    /// The number of nodes probed for this founding while no participant was known.
-    pub(super) probed: usize,
 }
 
 #[derive(Clone)]
@@ -35,18 +31,30 @@ pub(super) enum Member {
     Failed(String),
 }
 
+impl Member {
+    pub(super) async fn shutdown(self) {
+        match self {
+            Self::Registry(group) => group.shutdown().await,
+            Self::Ledger(ledger) => ledger.group().clone().shutdown().await,
+            Self::Waiting | Self::Failed(_) => {}
+        }
+    }
+}
+
 impl GroupEntry {
-    pub(super) fn new(record: GroupRecord) -> Self {
-        Self { record, member: Member::Waiting, last_error: None, needs_sync: true, probed: 0 }
+    pub(super) fn new(record: Arc<Membership>, members: &BTreeMap<Hash, Member>) -> Self {
+        // The group may have started since the record was read.
+        let member = members.get(&record.key()).filter(|_| record.genesis.is_some());
+        Self { record, member: member.cloned().unwrap_or(Member::Waiting) }
     }
 
     /// Returns this node's view of the founding.
-    pub(crate) const fn founding(&self) -> Option<&Founding> {
+    pub(crate) fn founding(&self) -> Option<&Founding> {
         self.record.founding.as_ref()
     }
 
     /// Returns the genesis, once the group has started.
-    pub(crate) const fn genesis(&self) -> Option<&Genesis> {
+    pub(crate) fn genesis(&self) -> Option<&Genesis> {
         self.record.genesis.as_ref()
     }
 
@@ -149,7 +157,7 @@ impl GroupEntry {
                 peers(&[left])
             ),
         };
-        if let Some(last_error) = &self.last_error {
+        if let Some(last_error) = &self.record.last_error {
             next += &format!(" ({last_error})");
         }
         Some(next)

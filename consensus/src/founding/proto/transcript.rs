@@ -35,7 +35,7 @@ pub(crate) struct Statement {
 ///
 /// Integers are big endian.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Transcript {
+pub struct Transcript {
     /// The statements, in arrival order.
     pub(super) statements: Vec<Statement>,
     pub(super) proposal: Option<(Genesis, Signature)>,
@@ -69,7 +69,7 @@ impl Transcript {
     }
 
     /// Returns the encoding described in the table above.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let len = |len: usize| u16::try_from(len).expect("it is bounded");
         let mut writer = Writer::default();
         writer.u8(VERSION).u16(len(self.statements.len()));
@@ -92,7 +92,7 @@ impl Transcript {
 
     /// Decodes the output of [`encode`](Self::encode), rejecting anything else. Does not verify
     /// signatures.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
             VERSION => {}
@@ -148,7 +148,7 @@ impl Draft {
     /// | 32 each | their keys | |
     /// | 16 | nonce | |
     /// | 2 + n | application data, length-prefixed | at most 16,384 bytes |
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(VERSION).array(self.mesh.as_hash().as_bytes()).bytes16(self.name.as_bytes());
         writer.u16(self.validators).array(self.founder.as_bytes());
@@ -161,7 +161,7 @@ impl Draft {
     }
 
     /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, TranscriptError> {
         let mut reader = Reader::new(bytes);
         match reader.u8()? {
             VERSION => {}
@@ -188,15 +188,27 @@ impl Draft {
 
 /// An error decoding a transcript or a draft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TranscriptError {
-    #[error("what is told of a founding has format {version}, this release reads 1: upgrade")]
-    Version { version: u8 },
+#[non_exhaustive]
+pub enum TranscriptError {
+    /// The format is unknown.
+    #[error("the founding transcript has format {version}, this release reads 1: upgrade")]
+    Version {
+        /// Its version.
+        version: u8,
+    },
+    /// A statement has an unknown intent.
     #[error("somebody who takes part is marked with 1 or 2, not {mark}")]
-    Mark { mark: u8 },
+    Mark {
+        /// Its tag.
+        mark: u8,
+    },
+    /// The draft is out of bounds.
     #[error("a draft has a name of 1 to 64 bytes, and 1 to 256 validators")]
     Draft,
+    /// The proposed genesis is invalid.
     #[error("the proposed genesis can't be read")]
     Genesis(#[from] GenesisError),
-    #[error("what is told of a founding is torn")]
+    /// The input is truncated or has trailing bytes.
+    #[error("the founding transcript is torn")]
     Malformed(#[from] WireError),
 }

@@ -14,15 +14,15 @@
 //!
 //! A member must persist what it has signed before sending it.
 
-mod known;
+mod transcript;
 
 use std::collections::BTreeSet;
 
 use aether_core::{Domain, Hash, MeshId, PublicKey, Signature, wire::Writer};
 use aether_light::{Genesis, Validator, Validators};
 
-use self::known::Statement;
-pub(crate) use self::known::Transcript;
+use self::transcript::Statement;
+pub use self::transcript::{Transcript, TranscriptError};
 
 const DRAFT: Domain = Domain::new("aether 2026-12 group draft v1");
 const STATEMENT: Domain = Domain::new("aether 2026-12 group founding word v1");
@@ -31,32 +31,43 @@ const CONSENT: Domain = Domain::new("aether 2026-12 group founding consent v1");
 
 /// The parameters of a group to be founded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Draft {
-    pub(crate) mesh: MeshId,
-    pub(crate) name: String,
+pub struct Draft {
+    /// The group's mesh.
+    pub mesh: MeshId,
+    /// The group's name.
+    pub name: String,
     /// The number of validators, including the founder.
-    pub(crate) validators: u16,
-    pub(crate) founder: PublicKey,
+    pub validators: u16,
+    /// The founder's key.
+    pub founder: PublicKey,
     /// The other keys that may become validators. If empty, any holder of the draft may.
-    pub(crate) allowed: BTreeSet<PublicKey>,
+    pub allowed: BTreeSet<PublicKey>,
     /// A random value that distinguishes the founder's drafts. Joining requires knowing it.
-    pub(crate) nonce: [u8; 16],
+    pub nonce: [u8; 16],
     /// The application data of the genesis.
-    pub(crate) application: Vec<u8>,
+    pub application: Vec<u8>,
 }
 
 impl Draft {
     /// Returns the draft's id.
-    pub(crate) fn id(&self) -> Hash {
+    pub fn id(&self) -> Hash {
         DRAFT.hash(&self.encode())
     }
 
     /// Returns the number of nodes that are eligible to become validators.
-    pub(crate) fn eligible(&self) -> usize {
+    pub fn eligible(&self) -> usize {
         match self.allowed.len() {
             0 => Validators::MAX,
             others => others + usize::from(!self.allowed.contains(&self.founder)),
         }
+    }
+
+    /// Whether the fields are within the limits of the [encoding](Self::encode).
+    pub fn is_in_bounds(&self) -> bool {
+        (1..=Genesis::MAX_NAME).contains(&self.name.len())
+            && (1..=Validators::MAX).contains(&usize::from(self.validators))
+            && self.allowed.len() <= Validators::MAX
+            && self.application.len() <= Genesis::MAX_APPLICATION
     }
 
     fn allows(&self, key: &PublicKey) -> bool {
@@ -89,20 +100,29 @@ pub(crate) enum Intent {
 
 /// The progress of a founding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub enum Stage {
     /// Waiting for `missing` more validators to join.
-    Gathering { missing: usize },
+    Gathering {
+        /// Their number.
+        missing: usize,
+    },
     /// The list is complete, and the `missing` validators have yet to sign it.
-    Signing { missing: Vec<PublicKey> },
+    Signing {
+        /// Their keys.
+        missing: Vec<PublicKey>,
+    },
     /// All validators have signed, so the group starts.
     Sealed,
     /// A required node left before the genesis was sealed, so the group will never start.
-    Aborted { left: PublicKey },
+    Aborted {
+        /// That node's key.
+        left: PublicKey,
+    },
 }
 
 /// One member's view of a founding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Founding {
+pub struct Founding {
     draft: Draft,
     id: Hash,
     me: PublicKey,
@@ -113,46 +133,44 @@ pub(crate) struct Founding {
 
 impl Founding {
     /// Starts taking part in the founding of `draft`.
-    pub(crate) fn new(draft: Draft, me: PublicKey, wants_vote: bool) -> Self {
+    pub fn new(draft: Draft, me: PublicKey, wants_vote: bool) -> Self {
         let id = draft.id();
         Self { draft, id, me, wants_vote, transcript: Transcript::default() }
     }
 
     /// Resumes a founding from a stored transcript.
-    pub(crate) fn restore(
-        draft: Draft,
-        me: PublicKey,
-        wants_vote: bool,
-        transcript: Transcript,
-    ) -> Self {
+    pub fn restore(draft: Draft, me: PublicKey, wants_vote: bool, transcript: Transcript) -> Self {
         Self { transcript, ..Self::new(draft, me, wants_vote) }
     }
 
-    pub(crate) const fn draft(&self) -> &Draft {
+    /// Returns the draft.
+    pub const fn draft(&self) -> &Draft {
         &self.draft
     }
 
-    pub(crate) const fn id(&self) -> &Hash {
+    /// Returns the draft's id.
+    pub const fn id(&self) -> &Hash {
         &self.id
     }
 
-    pub(crate) const fn transcript(&self) -> &Transcript {
+    /// Returns the transcript, to be stored and sent to peers.
+    pub const fn transcript(&self) -> &Transcript {
         &self.transcript
     }
 
     /// Whether this node is the founder.
-    pub(crate) fn is_founder(&self) -> bool {
+    pub fn is_founder(&self) -> bool {
         self.me == self.draft.founder
     }
 
     /// Whether the transcript contains a statement from the founder.
-    pub(crate) fn has_seen_founder(&self) -> bool {
+    pub fn has_seen_founder(&self) -> bool {
         self.transcript.statement(&self.draft.founder).is_some()
     }
 
     /// Takes the steps that are due: joining, proposing, signing and sealing. Returns whether the
     /// transcript grew. `now` is in milliseconds since 1970.
-    pub(crate) fn advance(&mut self, now: u64, sign: impl Fn(&Hash) -> Signature) -> bool {
+    pub fn advance(&mut self, now: u64, sign: impl Fn(&Hash) -> Signature) -> bool {
         let before = self.transcript.len();
         let may_join = self.transcript.proposal.is_none() && self.draft.allows(&self.me);
         if self.wants_vote && may_join && self.transcript.statement(&self.me).is_none() {
@@ -203,11 +221,7 @@ impl Founding {
     ///
     /// # Errors
     /// A part fails verification. Earlier parts may already have been merged.
-    pub(crate) fn merge(
-        &mut self,
-        from: &PublicKey,
-        transcript: Transcript,
-    ) -> Result<bool, Fault> {
+    pub fn merge(&mut self, from: &PublicKey, transcript: Transcript) -> Result<bool, Fault> {
         let before = self.transcript.clone();
         let new_proposal = transcript
             .proposal
@@ -279,7 +293,7 @@ impl Founding {
     ///
     /// # Errors
     /// This node has signed, so the group may start without consulting it again.
-    pub(crate) fn leave(&mut self, sign: impl Fn(&Hash) -> Signature) -> Result<(), AlreadySigned> {
+    pub fn leave(&mut self, sign: impl Fn(&Hash) -> Signature) -> Result<(), AlreadySigned> {
         if self.transcript.consents.contains_key(&self.me) {
             return Err(AlreadySigned);
         }
@@ -291,7 +305,7 @@ impl Founding {
     }
 
     /// Returns the nodes that have joined and not left, in the order this node learned of them.
-    pub(crate) fn joined(&self) -> impl Iterator<Item = PublicKey> {
+    pub fn joined(&self) -> impl Iterator<Item = PublicKey> {
         let joined = self
             .transcript
             .statements
@@ -301,18 +315,18 @@ impl Founding {
     }
 
     /// Whether a validator has signed the genesis.
-    pub(crate) fn has_signed(&self, key: &PublicKey) -> bool {
+    pub fn has_signed(&self, key: &PublicKey) -> bool {
         self.transcript.consents.contains_key(key)
     }
 
     /// Returns the genesis, once all validators have signed it.
-    pub(crate) fn sealed(&self) -> Option<&Genesis> {
+    pub fn sealed(&self) -> Option<&Genesis> {
         let (genesis, _) = self.transcript.proposal.as_ref()?;
         (self.transcript.consents.len() == genesis.validators.len()).then_some(genesis)
     }
 
     /// Returns the current stage.
-    pub(crate) fn stage(&self) -> Stage {
+    pub fn stage(&self) -> Stage {
         if self.sealed().is_some() {
             return Stage::Sealed;
         }
@@ -337,7 +351,7 @@ impl Founding {
 
 fn statement_digest(draft: &Hash, intent: Intent) -> Hash {
     let mut writer = Writer::default();
-    writer.array(draft.as_bytes()).u8(known::intent_tag(intent));
+    writer.array(draft.as_bytes()).u8(transcript::intent_tag(intent));
     STATEMENT.hash(&writer.finish())
 }
 
@@ -349,13 +363,18 @@ fn digest(domain: Domain, draft: &Hash, genesis: &Genesis) -> Option<Hash> {
 
 /// The reason a peer's transcript failed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Fault {
+#[non_exhaustive]
+pub enum Fault {
+    /// A signature is invalid.
     #[error("a signature does not verify")]
     Signature,
+    /// The proposed genesis does not match the draft.
     #[error("the founder proposes something else than the ticket says")]
     Proposal,
+    /// A listed validator never joined.
     #[error("the founder lists validators that did not ask to be one")]
     NotJoined,
+    /// The founder proposed two geneses.
     #[error("the founder has proposed two lists of validators: don't trust it")]
     Equivocation,
 }
@@ -363,7 +382,7 @@ pub(crate) enum Fault {
 /// The error returned when a node tries to leave a founding after signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node has signed the list of validators, and the others may have begun")]
-pub(crate) struct AlreadySigned;
+pub struct AlreadySigned;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 use aether_core::SecretKey;
 
-use super::{known::TranscriptError, *};
+use super::*;
 
 /// Members of one founding, the founder first.
 struct Members {

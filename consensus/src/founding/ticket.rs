@@ -1,26 +1,28 @@
 //! Tickets, with which other nodes join a group.
 
-use std::fmt;
+use std::{fmt, str::FromStr};
 
 use aether_core::{
     Domain,
     wire::{Reader, Writer},
 };
 use aether_light::Genesis;
-use aether_mesh::Multiaddr;
+use aether_mesh::{Closed, Multiaddr, Node};
 use data_encoding::BASE32_NOPAD;
 
-use crate::proto::founding::Draft;
+use super::proto::Draft;
 
 const CHECKSUM: Domain = Domain::new("aether 2026-12 group ticket v1");
 const PREFIX: &str = "group-";
 /// The maximum number of seeds in a ticket.
 const MAX_SEEDS: usize = 8;
+/// The maximum number of other nodes whose address goes into a ticket.
+const MAX_OTHER_SEEDS: usize = 3;
 const MAX_FIELD: usize = u16::MAX as usize;
 
 /// The group that a ticket refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum TicketTarget {
+pub enum TicketTarget {
     /// A group being founded. The ticket's holder can become a validator if a slot is free.
     Draft(Draft),
     /// A group that has started. Its genesis is the trust anchor for verifying proofs.
@@ -40,18 +42,32 @@ pub(crate) enum TicketTarget {
 /// | 2 + n each | length of a multiaddr, and the multiaddr as text |
 /// | 4 | truncated BLAKE3 of the preceding bytes, context `aether 2026-12 group ticket v1` |
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ticket {
-    pub(crate) target: TicketTarget,
-    pub(crate) seeds: Vec<Multiaddr>,
+pub struct Ticket {
+    /// The group.
+    pub target: TicketTarget,
+    /// The addresses that a joining node dials.
+    pub seeds: Vec<Multiaddr>,
 }
 
 impl Ticket {
-    pub(crate) fn new(target: TicketTarget, seeds: impl IntoIterator<Item = Multiaddr>) -> Self {
+    /// Creates a ticket with the first eight seeds.
+    pub fn new(target: TicketTarget, seeds: impl IntoIterator<Item = Multiaddr>) -> Self {
         Self { target, seeds: seeds.into_iter().take(MAX_SEEDS).collect() }
     }
 
+    /// Creates a ticket with this node's addresses and those of a few other nodes, so that it still
+    /// leads into the mesh when this node is gone.
+    pub(crate) async fn issue(node: &Node, target: TicketTarget) -> Result<Self, Closed> {
+        let mut seeds = node.addresses().await?;
+        let others = node.members().await?.into_iter();
+        let others =
+            others.filter_map(|it| it.addresses.into_iter().next()?.with_p2p(it.peer).ok());
+        seeds.extend(others.take(MAX_OTHER_SEEDS));
+        Ok(Self::new(target, seeds))
+    }
+
     /// Parses a ticket from its text form, ignoring case.
-    pub(crate) fn decode(text: &str) -> Result<Self, TicketError> {
+    pub fn decode(text: &str) -> Result<Self, TicketError> {
         let text = text.trim().to_ascii_lowercase();
         let text = text.strip_prefix(PREFIX).ok_or(TicketError::BadPrefix)?;
         let upper = text.to_ascii_uppercase();
@@ -66,6 +82,14 @@ impl Ticket {
             Ok(version) => Err(TicketError::Version { version }),
             Err(_) => Err(TicketError::Malformed),
         }
+    }
+}
+
+impl FromStr for Ticket {
+    type Err = TicketError;
+
+    fn from_str(text: &str) -> Result<Self, TicketError> {
+        Self::decode(text)
     }
 }
 
@@ -110,13 +134,20 @@ impl fmt::Display for Ticket {
 
 /// An error parsing a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TicketError {
+#[non_exhaustive]
+pub enum TicketError {
+    /// The text is not a group ticket.
     #[error("a ticket of a group begins with \"{PREFIX}\"; `aether group ticket` prints one")]
     BadPrefix,
+    /// The text is truncated or altered.
     #[error("the ticket is not whole; copy all of it")]
     Malformed,
+    /// The format is unknown.
     #[error("the ticket has version {version}, which this release doesn't know; upgrade")]
-    Version { version: u8 },
+    Version {
+        /// Its version.
+        version: u8,
+    },
 }
 
 #[cfg(test)]

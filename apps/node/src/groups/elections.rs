@@ -12,17 +12,13 @@ use aether_consensus::{
         block::Block,
     },
 };
-use aether_core::PublicKey;
 use aether_ledger::{
     Ledger, Refused as Unmoved, tell_ballots, tokens::Tokens, told_ballots, transactions,
 };
 use futures::future::join_all;
 
 use super::{GroupEntry, Groups, GroupsError, Member};
-use crate::{
-    output::error_chain,
-    registry::{self, Command, Refused, Registry},
-};
+use crate::output::error_chain;
 
 /// The maximum number of blocks scanned for ballots when a ledger is opened.
 const MAX_SCANNED: u64 = 10_000;
@@ -37,42 +33,18 @@ impl Groups {
         entry: &GroupEntry,
         motion: Motion,
     ) -> Result<Result<(), Rejection>, SubmitError> {
-        let Some(status) = entry.status().await else { return Err(SubmitError::Closed) };
-        if let Ok(next) = motion.change(&status.validators) {
-            let up = next.iter().filter(|it| is_up(&status, &it.key));
-            let up: u64 = up.map(|it| it.stake).sum();
-            if up < next.quorum() {
-                let reason = format!(
-                    "the group would stop: of those that would vote, this node is linked to a \
-                     stake of {up}, and a quorum has {}; start the others first",
-                    next.quorum()
-                );
-                return Err(SubmitError::Refused { reason });
-            }
-        }
         match &entry.member {
             Member::Ledger(ledger) => {
+                let status = ledger.group().status().await?;
+                status.check_motion(&motion)?;
                 self.cast_in_ledger(ledger.group(), &status, Some(motion)).await
             }
             Member::Registry(group) => {
-                let cast = self.cast_in_registry(group, status.epoch, motion).await?;
+                let cast = group.vote(motion).await?.map(drop);
                 Ok(cast.map_err(|refused| refused.to_string()))
             }
             Member::Waiting | Member::Failed(_) => Err(SubmitError::Closed),
         }
-    }
-
-    async fn cast_in_registry(
-        &self,
-        group: &Group<Registry>,
-        epoch: u64,
-        motion: Motion,
-    ) -> Result<Result<(), Refused>, SubmitError> {
-        let me = self.me();
-        let number = group.query_local(move |_, view| registry::election(view).number(&me)).await?;
-        let key = self.0.node.secret_key();
-        let ballot = Ballot::new(&group.id(), (epoch, number), motion, key).encode();
-        Ok(group.submit(&Command::Vote { ballot }).await?.reply.map(drop))
     }
 
     /// Submits the tallied ballots to a ledger, with this node's ballot if it is new.
@@ -117,7 +89,8 @@ impl Groups {
         let tasks = all.iter().map(|entry| async move {
             let agreed = match &entry.member {
                 Member::Registry(group) if entry.record.wants_vote => {
-                    self.consent_in_registry(group).await
+                    let reply = group.consent().await;
+                    reply.map(|it| it.transpose().map(drop).map_err(|refused| refused.to_string()))
                 }
                 Member::Ledger(ledger) => {
                     self.consent_in_ledger(ledger.group(), entry.record.wants_vote).await
@@ -133,22 +106,6 @@ impl Groups {
             }
         });
         join_all(tasks).await;
-    }
-
-    async fn consent_in_registry(
-        &self,
-        group: &Group<Registry>,
-    ) -> Result<Result<(), Rejection>, SubmitError> {
-        let (me, status) = (self.me(), group.status().await?);
-        let asks = group
-            .query_local(move |_, view| registry::election(view).asks(&me, &status.validators));
-        match asks.await? {
-            None => Ok(Ok(())),
-            Some(motion) => {
-                let cast = self.cast_in_registry(group, status.epoch, motion).await?;
-                Ok(cast.map_err(|refused| refused.to_string()))
-            }
-        }
     }
 
     async fn consent_in_ledger(
@@ -182,7 +139,7 @@ impl Groups {
             Member::Ledger(ledger) => {
                 ledger.group().query_local(move |ledger, view| ledger.election(view, epoch)).await
             }
-            _ => entry.group()?.query_local(|_, view| registry::election(view)).await,
+            _ => entry.group()?.election().await,
         })
     }
 }
@@ -201,10 +158,4 @@ async fn replay_ballots(group: &Group<Ledger<Tokens>>, status: &Status) -> Resul
     }
     let validators = status.validators.clone();
     group.query_local(move |ledger, view| ledger.note(view, (epoch, &validators), &ballots)).await
-}
-
-/// Whether a prospective validator appears to be running. A newcomer shows that by consenting.
-fn is_up(status: &Status, key: &PublicKey) -> bool {
-    let is_linked = |place| status.place == Some(place) || status.linked.contains(&place);
-    status.validators.index(key).is_none_or(is_linked)
 }

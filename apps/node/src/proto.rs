@@ -1,3 +1,0 @@
-//! Pure protocol logic. Nothing here does I/O, reads a clock or uses randomness.
-
-pub(crate) mod founding;

@@ -1,0 +1,103 @@
+//! A member's part in validator elections, with each ballot as a command.
+
+use std::time::Duration;
+
+use aether_light::GroupId;
+
+use super::handle::Group;
+use crate::{
+    elections::proto::ballots::{Ballot, BallotError, Election, Motion},
+    error::SubmitError,
+    execution::machine::{Context, State, StateMachine},
+};
+
+/// The interval at which a candidate checks for its nomination.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A state machine whose validators [elect](crate::proto::ballots) their successors.
+///
+/// Add a command that carries a ballot, and pass it to [`count_ballot`](Self::count_ballot) in
+/// [`apply`](StateMachine::apply). Validators then call [`Group::vote`], and a candidate
+/// [`Group::become_validator`].
+pub trait Elective: StateMachine {
+    /// The key of the row that stores the election. The application must not write it.
+    const ELECTION_ROW: &'static [u8];
+
+    /// Wraps an encoded ballot in a command.
+    fn ballot_command(ballot: Vec<u8>) -> Self::Command;
+
+    /// Counts a ballot signed for [`group`](State::group), and changes the validator set if a
+    /// motion passes.
+    ///
+    /// # Errors
+    /// The ballot is rejected, and the state unchanged.
+    fn count_ballot(
+        group: GroupId,
+        context: &Context<'_>,
+        ballot: &[u8],
+        state: &mut State<'_>,
+    ) -> Result<(), BallotError> {
+        let mut election = decode_election(state.get(Self::ELECTION_ROW));
+        let current = (context.epoch, state.validators());
+        let elected = election.cast(&group, current, Ballot::decode(ballot)?)?;
+        state.put(Self::ELECTION_ROW, election.encode());
+        if let Some(validators) = elected {
+            state.set_validators(validators);
+        }
+        Ok(())
+    }
+}
+
+fn decode_election(row: Option<Vec<u8>>) -> Election {
+    row.and_then(|row| Election::decode(&row).ok()).unwrap_or_default()
+}
+
+impl<S: Elective> Group<S> {
+    /// Returns the ballots on the next validator set, from this member's current state.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn election(&self) -> Result<Election, SubmitError> {
+        self.query_local(|_, view| decode_election(view.get(S::ELECTION_ROW))).await
+    }
+
+    /// Casts this node's ballot for a motion, and returns the state machine's reply.
+    ///
+    /// # Errors
+    /// The motion [would halt the group](crate::Status::check_motion), or submitting fails.
+    pub async fn vote(&self, motion: Motion) -> Result<S::Reply, SubmitError> {
+        let status = self.status().await?;
+        status.check_motion(&motion)?;
+        self.cast(status.epoch, motion).await
+    }
+
+    /// Consents to this node's nomination. Returns `None` if none awaits its consent.
+    ///
+    /// # Errors
+    /// Submitting fails.
+    pub async fn consent(&self) -> Result<Option<S::Reply>, SubmitError> {
+        let status = self.status().await?;
+        match self.election().await?.asks(&self.key.public(), &status.validators) {
+            Some(motion) => self.cast(status.epoch, motion).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Waits until this node is a validator, consenting whenever it is nominated.
+    ///
+    /// # Errors
+    /// Submitting fails.
+    pub async fn become_validator(&self) -> Result<(), SubmitError> {
+        while self.status().await?.place.is_none() {
+            self.consent().await?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn cast(&self, epoch: u64, motion: Motion) -> Result<S::Reply, SubmitError> {
+        let number = self.election().await?.number(&self.key.public());
+        let ballot = Ballot::new(&self.id(), (epoch, number), motion, &self.key);
+        Ok(self.submit(&S::ballot_command(ballot.encode())).await?.reply)
+    }
+}

@@ -1,0 +1,144 @@
+//! Opening a group by founding or joining it.
+
+use aether_core::Hash;
+use aether_mesh::{Closed, Node};
+
+use super::{handle::Group, options::Options};
+use crate::{
+    execution::machine::StateMachine,
+    founding::{
+        charter::Charter,
+        error::FoundingError,
+        handle::Memberships,
+        ticket::{Ticket, TicketTarget},
+    },
+};
+
+/// A group that this node has [founded](Group::found), which may still be waiting for validators.
+/// Dropping it does not cancel the founding: [`Memberships::leave`] does.
+#[derive(Debug)]
+#[must_use = "the group is opened by `started`"]
+pub struct PendingGroup<S> {
+    node: Node,
+    key: Hash,
+    ticket: Ticket,
+    machine: S,
+    options: Options,
+}
+
+impl<S: StateMachine> PendingGroup<S> {
+    /// Returns the ticket with which other nodes [join](Group::join). Unless the charter
+    /// [restricts](Charter::allowed) it, any holder can take a free validator slot.
+    pub const fn ticket(&self) -> &Ticket {
+        &self.ticket
+    }
+
+    /// Waits, without a timeout, until all validators have joined and signed, and opens the group.
+    ///
+    /// # Errors
+    /// The founding was aborted, or the group can't be opened.
+    pub async fn started(self) -> Result<Group<S>, FoundingError> {
+        Group::open_listed(&self.node, self.key, self.machine, self.options).await
+    }
+}
+
+impl<S: StateMachine> Group<S> {
+    /// Founds a group with this node as a validator. The others [join](Self::join) with its
+    /// [ticket](PendingGroup::ticket), and all sign the same genesis.
+    ///
+    /// The founding is stored, so the same call after a restart resumes it or reopens the group.
+    /// An aborted founding of that name is replaced.
+    ///
+    /// # Errors
+    /// The charter is out of bounds or differs from the stored one, or storage fails.
+    pub async fn found(
+        node: &Node,
+        charter: Charter,
+        machine: S,
+        options: Options,
+    ) -> Result<PendingGroup<S>, FoundingError> {
+        let memberships = Memberships::open(node).await?;
+        let mut stored = None;
+        for record in memberships.list().into_iter().filter(|it| it.name() == charter.name) {
+            let Some(own) = record.founding.as_ref().filter(|it| it.is_founder()) else { continue };
+            if record.is_aborted() {
+                memberships.leave(&record, true).await?;
+            } else if *own.draft() == charter.draft(node, own.draft().nonce)? {
+                stored = Some(record);
+            } else {
+                return Err(FoundingError::Exists);
+            }
+        }
+        let record = match stored {
+            Some(record) => record,
+            None => memberships.found(&charter).await?,
+        };
+        let ticket = record.ticket(node).await?;
+        Ok(PendingGroup { node: node.clone(), key: record.key(), ticket, machine, options })
+    }
+
+    /// Joins the group of a ticket, as a validator if its founding has a free slot and otherwise
+    /// as a follower. Waits, without a timeout, until the group has started.
+    ///
+    /// The membership is stored, so the same call after a restart reopens the group. Cancelling
+    /// does not withdraw from the founding: [`Memberships::leave`] does.
+    ///
+    /// # Errors
+    /// The ticket is for another mesh, the founding was aborted, or the group can't be opened.
+    pub async fn join(
+        node: &Node,
+        ticket: &Ticket,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
+        let record = Memberships::open(node).await?.join(ticket, true).await?;
+        Self::open_listed(node, record.key(), machine, options).await
+    }
+
+    /// Like [`join`](Self::join), but does not apply for a validator slot.
+    ///
+    /// # Errors
+    /// As for [`join`](Self::join).
+    pub async fn follow(
+        node: &Node,
+        ticket: &Ticket,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
+        let record = Memberships::open(node).await?.join(ticket, false).await?;
+        Self::open_listed(node, record.key(), machine, options).await
+    }
+
+    /// Opens a group that this node founded or joined earlier, by name or id. Waits until the
+    /// group has started.
+    ///
+    /// # Errors
+    /// The name is unknown or ambiguous, the founding was aborted, or the group can't be opened.
+    pub async fn reopen(
+        node: &Node,
+        name: &str,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
+        let record = Memberships::open(node).await?.find(name)?;
+        Self::open_listed(node, record.key(), machine, options).await
+    }
+
+    async fn open_listed(
+        node: &Node,
+        key: Hash,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, FoundingError> {
+        let genesis = Memberships::open(node).await?.started(key).await?;
+        Ok(Self::open(node, &genesis, machine, options).await?)
+    }
+
+    /// Returns a ticket with the genesis, with which other nodes join through `node`.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
+        Ticket::issue(node, TicketTarget::Genesis(self.genesis().clone())).await
+    }
+}
