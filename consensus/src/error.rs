@@ -1,6 +1,7 @@
 //! Errors of opening and using a group.
 
 use aether_light::GenesisError;
+use aether_mesh::PeerId;
 use aether_store::{CommitError, KeyspaceError, LogError, ReadError};
 
 use crate::simplex::proto::record::RecordError;
@@ -77,6 +78,24 @@ pub enum SubmitError {
     /// The command expired before it was seen to be final. Its outcome is unknown.
     #[error("the group did not agree in time: a quorum of validators has to be up and linked")]
     Expired,
+    /// Like [`Expired`](Self::Expired), with a known cause: this member has no block and no link,
+    /// and validators that it is connected to don't have the group open. The outcome is unknown.
+    #[error(
+        "{} of the validators are connected, but they know no such group: they have not opened \
+         it, or their genesis differs from this one",
+        peers.len()
+    )]
+    UnknownGroup {
+        /// Those validators.
+        peers: Vec<PeerId>,
+    },
+    /// A panic has stopped the member. The command's outcome is unknown. A finalized command that
+    /// panics does so on every member, and again on reopening, until the state machine is fixed.
+    #[error("the group stopped because its state machine or a query panicked: {message}")]
+    Panicked {
+        /// The panic message.
+        message: String,
+    },
     /// The state machine does not make this row provable.
     #[error("rows with such a key aren't proved by this state machine")]
     Unproved,

@@ -9,3 +9,5 @@ pub(crate) mod pool;
 pub mod proto;
 #[cfg(feature = "net")]
 pub(crate) mod replies;
+#[cfg(feature = "net")]
+pub(crate) mod subscriber;

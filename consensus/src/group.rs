@@ -1,10 +1,12 @@
 //! A running member: its handle, and the task that drives the features below.
 
 pub(crate) mod elections;
+mod exit;
 pub(crate) mod handle;
 pub(crate) mod joining;
 mod links;
 pub(crate) mod metrics;
 pub(crate) mod options;
 pub(crate) mod status;
+pub(crate) mod subscriptions;
 mod task;

@@ -50,7 +50,7 @@
 //! In reading order:
 //!
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
-//! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::subscribe`].
+//! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
 //!   [`Memberships`] lists a node's groups, and [`Elective`] lets validators elect others.
 //! - [`conformance`]: a determinism check for your state machine.
@@ -105,8 +105,8 @@ pub use aether_light::{Genesis, GroupId, Validator, Validators};
 pub use self::{
     error::{OpenError, SubmitError},
     execution::{
-        machine::{Context, Prepare, State, StateMachine, View},
-        replies::Applied,
+        machine::{Applied, Context, Prepare, State, StateMachine, View},
+        subscriber::Lagged,
     },
     founding::{
         charter::Charter,
@@ -117,9 +117,10 @@ pub use self::{
     },
     group::{
         elections::Elective,
-        handle::{Blocks, Group, Sent},
+        handle::{Group, Sent},
         joining::PendingGroup,
         options::Options,
         status::Status,
+        subscriptions::{AppliedCommands, Blocks},
     },
 };

@@ -15,10 +15,11 @@ use aether_store::{Batch, ReadError};
 use tokio::time::Instant;
 
 use super::{
-    machine::{Context, State, StateMachine, View},
+    machine::{Applied as Done, Context, State, StateMachine, View},
     pool::Pool,
     proto::{Sessions, Skipped},
-    replies::{Applied as Done, Completion, QueryFn},
+    replies::{Completion, QueryFn},
+    subscriber::Subscriber,
 };
 use crate::{
     elections::proto::epochs::Elections,
@@ -96,10 +97,11 @@ pub(crate) struct VerifyRequest {
     pub(crate) ancestors: Vec<Arc<Block>>,
 }
 
-pub(crate) struct Execution<S> {
+pub(crate) struct Execution<S: StateMachine> {
     group: GroupId,
     elections: Elections,
     machine: S,
+    pub(crate) subscribers: Vec<Subscriber<S::Reply>>,
     rows: Rows,
     tree: StateTree,
     /// The height and root of the latest state.
@@ -134,6 +136,7 @@ impl<S: StateMachine> Execution<S> {
             group,
             elections: Elections::new(0, genesis.validators.clone()),
             machine,
+            subscribers: Vec::new(),
             rows: Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP])),
             tree: StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES]))),
             height: 0,
@@ -450,6 +453,7 @@ impl<S: StateMachine> Execution<S> {
                     let (at, mut replies) =
                         ((&context, block.hash(), index), pool.finish_batch(&id));
                     let applied = apply_batch(&self.machine, at, commands, &mut state);
+                    notify(&mut self.subscribers, commands, &applied, &mut waiting);
                     for done in applied {
                         self.applied += 1;
                         let reply = replies.next();
@@ -640,6 +644,7 @@ impl<S: StateMachine> Execution<S> {
             match one {
                 // The submitter may have dropped the receiver.
                 Completion::Command(reply, result) => drop(reply.send(result)),
+                Completion::Event(delivery) => drop(delivery.0.send(delivery.1)),
                 Completion::Queries(queries) => {
                     queries.into_iter().for_each(|query| self.query(query))
                 }
@@ -666,6 +671,22 @@ fn apply_batch<S: StateMachine>(
         }
     };
     (0..).zip(commands.iter()).map(apply).collect()
+}
+
+/// Adds the events for a batch's applied commands to `waiting`.
+fn notify<S: StateMachine>(
+    subscribers: &mut Vec<Subscriber<S::Reply>>,
+    commands: Commands<'_>,
+    results: &[Result<Done<S::Reply>, SubmitError>],
+    waiting: &mut Vec<Completion<S>>,
+) {
+    subscribers.retain(|subscriber| !subscriber.is_closed());
+    for subscriber in subscribers {
+        for (command, result) in commands.iter().zip(results) {
+            let Ok(applied) = result else { continue };
+            waiting.extend(subscriber.on_applied(command, applied).map(Completion::Event));
+        }
+    }
 }
 
 fn ids(block: &Block) -> Vec<CommandBatchId> {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use aether_core::PublicKey;
+use aether_core::{Hash, PublicKey};
 use aether_light::{Evidence, GroupId, Validators};
 use aether_store::ReadError;
 use serde::{Serialize, de::DeserializeOwned};
@@ -285,4 +285,20 @@ impl<'a> State<'a> {
             Some(error) => Err(error),
         }
     }
+}
+
+/// The result of a command that was finalized and applied on this member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied<R> {
+    /// The block height.
+    pub height: u64,
+    /// The block hash.
+    pub block: Hash,
+    /// The item's index in the block.
+    pub index: u32,
+    /// The index among the item's [commands](crate::proto::item::Commands). Commands that a member
+    /// submits together form one item.
+    pub place: u32,
+    /// The state machine's reply.
+    pub reply: R,
 }

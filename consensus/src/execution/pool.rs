@@ -292,13 +292,13 @@ impl<S: StateMachine> Pool<S> {
 
     /// Removes expired items after a grace period, since block time may lag. Returns whether any
     /// belonged to the current session.
-    pub(crate) fn expire(&mut self, time: u64) -> bool {
+    pub(crate) fn expire(&mut self, time: u64, error: &SubmitError) -> bool {
         const GRACE: u64 = 2_000;
         let old = self.entries.iter().filter(|(_, it)| it.expires.saturating_add(GRACE) < time);
         let old: Vec<CommandBatchId> = old.map(|(id, _)| *id).collect();
         for id in &old {
             self.remove(id);
-            self.reply_error(id, &SubmitError::Expired);
+            self.reply_error(id, error);
         }
         old.iter().any(|id| id.session == self.session)
     }
@@ -394,8 +394,8 @@ mod tests {
             answer
         };
         let mut answer = submit(&mut pool);
-        assert!(!pool.expire(2_010), "blocks may lag");
-        assert!(pool.expire(2_011));
+        assert!(!pool.expire(2_010, &SubmitError::Expired), "blocks may lag");
+        assert!(pool.expire(2_011, &SubmitError::Expired));
         assert!(matches!(answer.try_recv(), Ok(Err(SubmitError::Expired))));
         pool.start_session([2; 16]);
         let _answer = submit(&mut pool);

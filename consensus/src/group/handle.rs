@@ -8,17 +8,15 @@ use aether_mesh::{Node, Running};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
+    exit::Exit,
     options::Options,
     status::Status,
     task::{self, requests::Request},
 };
 use crate::{
     error::{OpenError, SubmitError},
-    execution::{
-        machine::{StateMachine, View},
-        replies::Applied,
-    },
-    simplex::proto::{block::Block, item::MAX_COMMAND},
+    execution::machine::{Applied, StateMachine, View},
+    simplex::proto::item::MAX_COMMAND,
 };
 
 /// The capacity of the driver's request channel.
@@ -51,7 +49,8 @@ pub struct Group<S: StateMachine> {
     genesis: Arc<Genesis>,
     /// The node's key, which signs ballots.
     pub(super) key: Arc<SecretKey>,
-    requests: mpsc::Sender<Request<S>>,
+    pub(super) requests: mpsc::Sender<Request<S>>,
+    exit: Arc<Exit>,
 }
 
 impl<S: StateMachine> Clone for Group<S> {
@@ -62,6 +61,7 @@ impl<S: StateMachine> Clone for Group<S> {
             genesis: self.genesis.clone(),
             key: self.key.clone(),
             requests: self.requests.clone(),
+            exit: self.exit.clone(),
         }
     }
 }
@@ -69,6 +69,7 @@ impl<S: StateMachine> Clone for Group<S> {
 /// A handle to a command that was [sent](Group::send). Dropping it does not cancel the command.
 #[derive(Debug)]
 pub struct Sent<R> {
+    exit: Arc<Exit>,
     answer: oneshot::Receiver<Result<Applied<R>, SubmitError>>,
 }
 
@@ -78,7 +79,7 @@ impl<R> Sent<R> {
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
     pub async fn wait(self) -> Result<Applied<R>, SubmitError> {
-        self.answer.await.map_err(|_| SubmitError::Closed)?
+        self.exit.explain(self.answer.await).await?
     }
 }
 
@@ -100,9 +101,9 @@ impl<S: StateMachine> Group<S> {
             return Err(OpenError::Mesh);
         }
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
-        task::start(node, genesis.clone(), machine, options, receiver).await?;
+        let exit = task::start(node, genesis.clone(), machine, options, receiver).await?;
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
-        Ok(Self { node: node.running(), id, genesis, key, requests })
+        Ok(Self { node: node.running(), id, genesis, key, requests, exit })
     }
 
     /// Returns the group's globally unique id.
@@ -141,8 +142,8 @@ impl<S: StateMachine> Group<S> {
         }
         let (reply, answer) = oneshot::channel();
         let request = Request::Submit { bytes, reply };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        Ok(Sent { answer })
+        self.exit.explain(self.requests.send(request).await).await?;
+        Ok(Sent { exit: self.exit.clone(), answer })
     }
 
     /// Queries a state that includes everything finalized before the call.
@@ -188,17 +189,8 @@ impl<S: StateMachine> Group<S> {
             let _ = reply.send(answer);
         });
         let request = Request::Query { is_local, run };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        answer.await.map_err(|_| SubmitError::Closed)?
-    }
-
-    /// Subscribes to the finalized blocks above a height, in order: first the stored blocks, then
-    /// each new one. A subscriber that falls 256 blocks behind continues from disk.
-    ///
-    /// A late joiner may have started from a snapshot, and has no blocks below it
-    /// ([`Status::begins_after`]). The first block is then higher than requested.
-    pub fn subscribe(&self, after: u64) -> Blocks<S> {
-        Blocks { group: self.clone(), after, ready: Vec::new(), pending: None }
+        self.exit.explain(self.requests.send(request).await).await?;
+        self.exit.explain(answer.await).await?
     }
 
     /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
@@ -208,10 +200,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The block can't be read, or the member stopped.
     pub async fn prove(&self, height: u64, index: u32) -> Result<Option<Proof>, SubmitError> {
-        let (reply, answer) = oneshot::channel();
-        let request = Request::Prove { height, index, reply };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        answer.await.map_err(|_| SubmitError::Closed)?
+        self.request(|reply| Request::Prove { height, index, reply }).await?
     }
 
     /// Returns a proof of the value, or absence, of a row that the application declares
@@ -225,10 +214,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The row is not provable or can't be read, or the member stopped.
     pub async fn prove_row(&self, key: &[u8]) -> Result<RowProof, SubmitError> {
-        let (reply, answer) = oneshot::channel();
-        let request = Request::ProveRow { key: key.to_vec(), reply };
-        self.requests.send(request).await.map_err(|_| SubmitError::Closed)?;
-        answer.await.map_err(|_| SubmitError::Closed)?
+        self.request(|reply| Request::ProveRow { key: key.to_vec(), reply }).await?
     }
 
     /// Returns the handovers that take a [light client](aether_light::LightClient::follow) from the
@@ -237,9 +223,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The handovers can't be read, or the member stopped.
     pub async fn handovers(&self) -> Result<Vec<Handover>, SubmitError> {
-        let (reply, answer) = oneshot::channel();
-        self.requests.send(Request::Handovers(reply)).await.map_err(|_| SubmitError::Closed)?;
-        answer.await.map_err(|_| SubmitError::Closed)?
+        self.request(Request::Handovers).await?
     }
 
     /// Returns the group's status.
@@ -247,9 +231,17 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     /// The member stopped.
     pub async fn status(&self) -> Result<Status, SubmitError> {
+        self.request(Request::Status).await
+    }
+
+    /// Sends a request to the task, and waits for its reply.
+    pub(super) async fn request<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request<S>,
+    ) -> Result<T, SubmitError> {
         let (reply, answer) = oneshot::channel();
-        self.requests.send(Request::Status(reply)).await.map_err(|_| SubmitError::Closed)?;
-        answer.await.map_err(|_| SubmitError::Closed)
+        self.exit.explain(self.requests.send(request(reply)).await).await?;
+        self.exit.explain(answer.await).await
     }
 
     /// Shuts down gracefully. On return, pending writes are on disk and the group can be reopened.
@@ -258,37 +250,5 @@ impl<S: StateMachine> Group<S> {
         if self.requests.send(Request::Shutdown(reply)).await.is_ok() {
             let _ = answer.await;
         }
-    }
-}
-
-/// A subscription to finalized blocks, in order.
-#[derive(Debug)]
-pub struct Blocks<S: StateMachine> {
-    group: Group<S>,
-    after: u64,
-    ready: Vec<Arc<Block>>,
-    /// The reply to the outstanding request.
-    pending: Option<oneshot::Receiver<Vec<Arc<Block>>>>,
-}
-
-impl<S: StateMachine> Blocks<S> {
-    /// Waits for the next block. Returns `None` once the member has stopped. Cancel safe: the next
-    /// call resumes a dropped one, and no block is lost.
-    pub async fn next(&mut self) -> Option<Arc<Block>> {
-        if self.ready.is_empty() {
-            if self.pending.is_none() {
-                let permit = self.group.requests.reserve().await.ok()?;
-                let (reply, answer) = oneshot::channel();
-                permit.send(Request::Blocks { after: self.after, reply });
-                self.pending = Some(answer);
-            }
-            let answer = self.pending.as_mut()?.await;
-            self.pending = None;
-            self.ready = answer.ok()?;
-            self.ready.reverse();
-        }
-        let block = self.ready.pop()?;
-        self.after = block.header().height;
-        Some(block)
     }
 }

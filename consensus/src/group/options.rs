@@ -7,21 +7,22 @@ use crate::simplex::proto::pace::Pacing;
 /// A member's options for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The bounds of the view timeout.
+    /// The bounds of the view timeout. Default: 400 milliseconds to 20 seconds.
     pub pacing: Pacing,
     /// The interval at which a validator has its peers record a new incarnation number. A restored
     /// copy of its data folder that is older than this is detected, and the validator then abstains
-    /// for some views.
+    /// for some views. Default: 10 seconds.
     pub renewal: Duration,
     /// The time after which a command submitted here expires, at most an hour. No block with a
-    /// later time applies it.
+    /// later time applies it. Default: 60 seconds.
     pub expiry: Duration,
     /// The maximum bytes of pending commands. Each validator gets an equal share, and all followers
     /// together get one. Submissions beyond a member's share are [refused](crate::SubmitError).
+    /// Default: 64 MiB.
     pub max_waiting: usize,
     /// Whether to retain all blocks. Otherwise, blocks before the second-latest checkpoint, which
     /// no peer needs to catch up, are pruned. This member then cannot prove their items, and
-    /// subscribers [start](crate::Status::begins_after) at the remaining blocks.
+    /// subscribers [start](crate::Status::begins_after) at the remaining blocks. Default: `true`.
     pub archives: bool,
 }
 

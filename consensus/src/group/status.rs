@@ -63,7 +63,7 @@ impl Status {
     }
 
     /// Whether a prospective validator appears to be running. A newcomer shows that by consenting.
-    fn is_up(&self, key: &PublicKey) -> bool {
+    pub(super) fn is_up(&self, key: &PublicKey) -> bool {
         let is_linked = |place| self.place == Some(place) || self.linked.contains(&place);
         self.validators.index(key).is_none_or(is_linked)
     }

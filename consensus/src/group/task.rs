@@ -7,13 +7,14 @@ mod catch_up;
 mod frames;
 mod outputs;
 mod persistence;
+mod probe;
 mod proposal_pacing;
 mod proposals;
 mod readers;
 pub(super) mod requests;
 mod vote_log;
 
-use std::{thread, time::Duration};
+use std::{sync::Arc, thread, time::Duration};
 
 use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature, Time};
 use aether_light::{Genesis, Strict, Verify};
@@ -29,6 +30,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::{
     frames::preparer,
     persistence::{ChainWriter, Unsynced, next_commit},
+    probe::Probe,
     proposal_pacing::ProposalPacing,
     proposals::Proposals,
     readers::Readers,
@@ -36,6 +38,7 @@ use self::{
     vote_log::VoteLog,
 };
 use super::{
+    exit::Exit,
     links::{self, Event, LinkTargets, Peers},
     metrics::Metrics,
     options::Options,
@@ -82,6 +85,7 @@ struct Driver<S: StateMachine> {
     chain: Chain,
     pool: Pool<S>,
     peers: Peers,
+    probe: Probe,
     /// Publishes the peers that the link tasks should connect to.
     targets: watch::Sender<LinkTargets>,
     snapshots: Snapshots,
@@ -111,7 +115,7 @@ pub(crate) async fn start<S: StateMachine>(
     machine: S,
     options: Options,
     requests: mpsc::Receiver<Request<S>>,
-) -> Result<(), OpenError> {
+) -> Result<Arc<Exit>, OpenError> {
     let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
     let incoming = node.accept_streams(&name).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
@@ -125,6 +129,7 @@ pub(crate) async fn start<S: StateMachine>(
     let (own, group, main) = (node.clone(), genesis.clone(), runtime::Handle::current());
     let ended = CancellationToken::new();
     let guard = ended.clone().drop_guard();
+    let (exit, supervisor) = Exit::new();
     let run = move || {
         let driver = match Driver::open(&own, group, machine, options, (main, wants)) {
             Ok(driver) => driver,
@@ -134,7 +139,8 @@ pub(crate) async fn start<S: StateMachine>(
         match runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
                 let _ = started.send(Ok(()));
-                runtime.block_on(driver.run(requests, events_rx, guard, &own));
+                let task = Box::pin(driver.run(requests, events_rx, guard, &own));
+                runtime.block_on(supervisor.run(task));
             }
             Err(error) => drop(started.send(Err(OpenError::Thread(error)))),
         }
@@ -145,7 +151,7 @@ pub(crate) async fn start<S: StateMachine>(
     let links = links::Links::new(node, name, wanted, links::EventSink { events, prepare });
     #[expect(clippy::disallowed_methods, reason = "it ends with the driver, by the token")]
     tokio::spawn(links.run(incoming, ended));
-    Ok(())
+    Ok(exit)
 }
 
 impl<S: StateMachine> Driver<S> {
@@ -187,6 +193,7 @@ impl<S: StateMachine> Driver<S> {
             pool: Pool::new(session, options.max_waiting, metrics.finality.clone()),
             metrics,
             peers: Peers::new(&config.validators),
+            probe: Probe::new(node.clone(), group),
             targets,
             snapshots: Snapshots::new(group, node.clone(), main),
             store,
@@ -319,12 +326,13 @@ impl<S: StateMachine> Driver<S> {
         if now() >= self.next_tick {
             self.next_tick = now() + TICK;
             self.poll_snapshot();
-            self.metrics.update(&self.status());
+            let status = self.status();
+            self.metrics.update(&status);
             let is_alone = self.peers.is_alone(self.config.me);
             self.targets.send_if_modified(|wanted| {
                 std::mem::replace(&mut wanted.is_alone, is_alone) != is_alone
             });
-            if self.pool.expire(self.time()) {
+            if self.pool.expire(self.time(), &self.probe.poll(&status)) {
                 // The expired number leaves a gap that would soon block the session.
                 self.pool.start_session(random_nonce());
             }

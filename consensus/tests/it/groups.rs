@@ -267,6 +267,65 @@ async fn without_a_quorum_nothing_is_agreed_and_that_is_said() {
     assert!(matches!(lost, Err(SubmitError::Expired)), "{lost:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_different_genesis_is_reported_on_both_sides() {
+    let mesh = Mesh::new("geneses", 2).await;
+    let options = Options { expiry: Duration::from_millis(100), ..Options::default() };
+    for (index, time) in [(0, 0), (1, 1)] {
+        let genesis = Genesis { time, ..mesh.genesis(2) };
+        let group = Group::open(mesh.node(index), &genesis, Counter, options).await.unwrap();
+        let refusing = soon("the diagnosis", async {
+            loop {
+                match group.submit(&1).await {
+                    Err(SubmitError::UnknownGroup { peers }) => break peers,
+                    other => assert!(matches!(other, Err(SubmitError::Expired)), "{other:?}"),
+                }
+            }
+        });
+        assert_eq!(refusing.await, [mesh.node(1 - index).id()]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_receives_typed_commands_with_their_replies() {
+    let mesh = Mesh::new("typed", 2).await;
+    let genesis = mesh.genesis(1);
+    let (validator, follower) = (mesh.open(0, &genesis).await, mesh.open(1, &genesis).await);
+    let before = soon("a command", follower.submit(&1)).await.unwrap();
+    let mut commands = follower.commands().await.unwrap();
+    assert!(commands.after() >= before.height);
+    for (group, add) in [(&validator, 2), (&follower, 3)] {
+        soon("a query, which is no command", group.query(total)).await.unwrap();
+        let applied = soon("a command", group.submit(&add)).await.unwrap();
+        assert_eq!(soon("its event", commands.next()).await, Some(Ok((add, applied))));
+    }
+    follower.shutdown().await;
+    assert_eq!(soon("the end", commands.next()).await, None);
+}
+
+struct Panicking;
+
+impl StateMachine for Panicking {
+    type Command = u64;
+    type Reply = ();
+
+    fn apply(&self, _: &Context<'_>, command: u64, _: &mut State<'_>) {
+        panic!("unlucky {command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_of_the_state_machine_is_reported() {
+    let mesh = Mesh::new("panic", 1).await;
+    let group = Group::open(mesh.node(0), &mesh.genesis(1), Panicking, Options::default()).await;
+    let group = group.unwrap();
+    let first = soon("an answer", group.submit(&13)).await.unwrap_err();
+    for error in [first, soon("an answer", group.status()).await.unwrap_err()] {
+        let SubmitError::Panicked { message } = error else { panic!("{error:?}") };
+        assert_eq!(message, "unlucky 13");
+    }
+}
+
 /// A counter that, on some nodes, refuses commands from peers.
 struct Picky(bool);
 

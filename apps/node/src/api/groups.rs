@@ -241,10 +241,12 @@ pub(super) fn group_problem(error: GroupsError) -> Problem {
 
 pub(super) fn submit_problem(error: SubmitError) -> Problem {
     let status = match error {
-        SubmitError::Expired => StatusCode::GATEWAY_TIMEOUT,
+        SubmitError::Expired | SubmitError::UnknownGroup { .. } => StatusCode::GATEWAY_TIMEOUT,
         SubmitError::Busy => StatusCode::SERVICE_UNAVAILABLE,
         SubmitError::Closed => StatusCode::CONFLICT,
-        SubmitError::Read { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        SubmitError::Read { .. } | SubmitError::Panicked { .. } => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
         SubmitError::Store(_) => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };

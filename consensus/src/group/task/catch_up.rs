@@ -11,7 +11,7 @@ use super::{Driver, persistence::OnCommit};
 use crate::{
     env::now,
     error::OpenError,
-    execution::machine::StateMachine,
+    execution::{machine::StateMachine, replies::Completion, subscriber::Subscriber},
     group::links,
     simplex::proto::{
         message::Message,
@@ -162,6 +162,9 @@ impl<S: StateMachine> Driver<S> {
         let (tip, _) = self.chain.newest();
         self.writer.written_through = tip.height;
         tracing::info!(group = %self.config.group, height = tip.height, "went on from a snapshot");
+        let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);
+        let gaps = gaps.map(Completion::Event).collect();
+        self.complete(gaps);
         self.resume();
         // Peers have blocks above the snapshot.
         if let Some(from) = self.peers.first() {

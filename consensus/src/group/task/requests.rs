@@ -12,6 +12,7 @@ use crate::{
         machine::StateMachine,
         proto::LASTING,
         replies::{QueryFn, Reply},
+        subscriber::Subscriber,
     },
     group::status::Status,
     simplex::proto::{block::Block, replica::To},
@@ -22,6 +23,7 @@ pub(crate) enum Request<S: StateMachine> {
     Submit { bytes: Vec<u8>, reply: Reply<S> },
     Query { is_local: bool, run: QueryFn<S> },
     Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
+    Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
     Prove { height: u64, index: u32, reply: oneshot::Sender<Result<Option<Proof>, SubmitError>> },
     ProveRow { key: Vec<u8>, reply: RowReply },
     Handovers(oneshot::Sender<Result<Vec<Handover>, SubmitError>>),
@@ -35,6 +37,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
             Self::Submit { .. } => "Submit",
             Self::Query { .. } => "Query",
             Self::Blocks { .. } => "Blocks",
+            Self::Commands { .. } => "Commands",
             Self::Prove { .. } => "Prove",
             Self::ProveRow { .. } => "ProveRow",
             Self::Handovers(_) => "Handovers",
@@ -57,6 +60,14 @@ impl<S: StateMachine> Driver<S> {
                 self.readers.blocks.push((after, reply));
                 self.readers.serve_blocks(&self.chain);
             }
+            Request::Commands { subscriber, reply } => match &self.failed {
+                Some(error) => drop(reply.send(Err(error.clone().into()))),
+                None => {
+                    self.execution.subscribers.retain(|it| !it.is_closed());
+                    self.execution.subscribers.push(subscriber);
+                    let _ = reply.send(Ok(self.execution.state().0));
+                }
+            },
             Request::Prove { height, index, reply } => {
                 let proof = self.chain.prove(height, index);
                 let proof = proof.map_err(|it| SubmitError::Read { reason: it.to_string() });

@@ -1,0 +1,96 @@
+//! The bounded queue of applied commands for one subscriber.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use super::machine::Applied;
+
+/// The bytes charged per queued command for its reply and position.
+const OVERHEAD: usize = 256;
+
+/// A gap in a [subscription](crate::Group::commands): the subscriber was too slow, or the member
+/// caught up from a snapshot. The subscription continues with later commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the subscription missed commands: query the state to catch up")]
+#[non_exhaustive]
+pub struct Lagged;
+
+/// An encoded command, its result and its share of the queue; or a gap.
+pub(crate) type CommandEvent<R> = Result<(Vec<u8>, Applied<R>, OwnedSemaphorePermit), Lagged>;
+
+/// An event with its place in the queue reserved, to be sent once the vote log is synced.
+pub(crate) type Delivery<R> = Box<(mpsc::OwnedPermit<CommandEvent<R>>, CommandEvent<R>)>;
+
+pub(crate) struct Subscriber<R> {
+    events: mpsc::Sender<CommandEvent<R>>,
+    capacity: Arc<Semaphore>,
+    /// Captured on subscribing, since replies need not be `Clone` otherwise.
+    clone: fn(&Applied<R>) -> Applied<R>,
+    /// Whether the latest event was a gap.
+    is_lagging: bool,
+}
+
+impl<R> Subscriber<R> {
+    pub(crate) fn new(max_bytes: usize) -> (Self, mpsc::Receiver<CommandEvent<R>>)
+    where
+        R: Clone,
+    {
+        // Gaps are never adjacent, so this always has a slot for the next event.
+        let (events, receiver) = mpsc::channel(2 * (max_bytes / OVERHEAD) + 1);
+        let capacity = Arc::new(Semaphore::new(max_bytes));
+        (Self { events, capacity, clone: Applied::clone, is_lagging: false }, receiver)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.events.is_closed()
+    }
+
+    /// Returns the delivery of a command, or of a gap if the queue is full.
+    pub(crate) fn on_applied(
+        &mut self,
+        command: &[u8],
+        applied: &Applied<R>,
+    ) -> Option<Delivery<R>> {
+        let len = u32::try_from(command.len() + OVERHEAD).expect("a command is short");
+        match self.capacity.clone().try_acquire_many_owned(len) {
+            Ok(permit) => self.reserve(Ok((command.to_vec(), (self.clone)(applied), permit))),
+            Err(_) => self.on_gap(),
+        }
+    }
+
+    /// Returns the delivery of a gap, unless the subscriber has yet to read one at this position.
+    pub(crate) fn on_gap(&mut self) -> Option<Delivery<R>> {
+        let is_unread = self.events.capacity() < self.events.max_capacity();
+        if self.is_lagging && is_unread { None } else { self.reserve(Err(Lagged)) }
+    }
+
+    fn reserve(&mut self, event: CommandEvent<R>) -> Option<Delivery<R>> {
+        self.is_lagging = event.is_err();
+        Some(Box::new((self.events.clone().try_reserve_owned().ok()?, event)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aether_core::Hash;
+
+    use super::*;
+
+    #[test]
+    fn a_slow_subscriber_gets_one_gap_and_continues() {
+        let (mut subscriber, mut events) = Subscriber::new(2 * OVERHEAD);
+        let mut apply = |reply: u8| {
+            let block = Hash::from_bytes([0; 32]);
+            let applied = Applied { height: 1, block, index: 0, place: 0, reply };
+            if let Some(delivery) = subscriber.on_applied(&[], &applied) {
+                delivery.0.send(delivery.1);
+            }
+        };
+        let mut next = || events.try_recv().ok().map(|event| event.map(|it| it.1.reply));
+        (1..=9).for_each(&mut apply);
+        assert_eq!([next(), next(), next()], [Ok(1), Ok(2), Err(Lagged)].map(Some));
+        apply(10);
+        assert_eq!([next(), next()], [Some(Ok(10)), None]);
+    }
+}

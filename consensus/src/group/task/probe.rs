@@ -1,0 +1,69 @@
+//! Diagnosis of a group that never starts.
+//!
+//! A stream's name contains the group id, so members whose geneses differ in any field refuse each
+//! other's streams. Only one side of each pair dials, so the links can't report this on both.
+
+use aether_light::{GroupId, Validator};
+use aether_mesh::{Node, PeerId, identity::peer_id};
+use futures::future::join_all;
+use tokio::task::JoinSet;
+
+use crate::{
+    error::SubmitError,
+    group::{links, status::Status},
+};
+
+/// A search for validators that are connected but refuse the group's streams.
+pub(super) struct Probe {
+    node: Node,
+    group: GroupId,
+    /// The round in progress, if any.
+    round: JoinSet<Vec<PeerId>>,
+    refusing: Vec<PeerId>,
+}
+
+impl Probe {
+    pub(super) fn new(node: Node, group: GroupId) -> Self {
+        Self { node, group, round: JoinSet::new(), refusing: Vec::new() }
+    }
+
+    /// Collects the last round and, while commands wait for a first block without a linked quorum,
+    /// starts the next. Returns the error for commands that expire now.
+    pub(super) fn poll(&mut self, status: &Status) -> SubmitError {
+        let finished = self.round.try_join_next();
+        let (linked, unlinked): (Vec<&Validator>, _) =
+            status.validators.iter().partition(|it| status.is_up(&it.key));
+        let stake: u64 = linked.iter().map(|it| it.stake).sum();
+        if status.height > 0 || status.waiting == 0 || stake >= status.validators.quorum() {
+            self.refusing.clear();
+            return SubmitError::Expired;
+        }
+        if let Some(Ok(peers)) = finished {
+            if !peers.is_empty() && peers != self.refusing {
+                tracing::warn!(group = %self.group, ?peers,
+                    "validators are connected, but they know no such group: compare the geneses");
+            }
+            self.refusing = peers;
+        }
+        if self.round.is_empty() {
+            let peers = unlinked.iter().map(|it| peer_id(&it.key)).collect();
+            self.round.spawn(refusing(self.node.clone(), links::stream_name(&self.group), peers));
+        }
+        if self.refusing.is_empty() || !status.linked.is_empty() {
+            return SubmitError::Expired;
+        }
+        SubmitError::UnknownGroup { peers: self.refusing.clone() }
+    }
+}
+
+/// Returns those of `peers` that are connected and refuse streams of this name.
+async fn refusing(node: Node, name: String, mut peers: Vec<PeerId>) -> Vec<PeerId> {
+    let Ok(network) = node.status().await else { return Vec::new() };
+    peers.retain(|peer| network.connections.iter().any(|it| it.peer == *peer));
+    let (node, name) = (&node, &name);
+    let probes = peers.into_iter().map(|peer| async move {
+        let opened = node.open_stream(peer, name).await;
+        matches!(opened, Err(aether_mesh::OpenError::NotTaken { .. })).then_some(peer)
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
