@@ -123,9 +123,14 @@ fn decode(bytes: &[u8]) -> Result<Page, WireError> {
 /// # Errors
 /// A page can't be read, or is corrupt.
 pub fn change<E>(
-    read: impl FnMut(&[u8]) -> Result<Option<Vec<u8>>, E>,
+    mut read: impl FnMut(&[u8]) -> Result<Option<Vec<u8>>, E>,
     changes: &BTreeMap<Hash, Option<Hash>>,
 ) -> Result<TreeUpdate, TreeError<E>> {
+    if changes.is_empty() {
+        let page = load(read(&key(0, &Hash::from_bytes([0; 32])))?, 0)?;
+        let root = combine(&page).hash();
+        return Ok(TreeUpdate { root, pages: Pages::new(), known: Vec::new() });
+    }
     let changes: Vec<_> = changes.iter().map(|(place, value)| (*place, *value)).collect();
     let mut updater = Updater { read, pages: Pages::new(), known: Vec::new() };
     let root = updater.update_page(0, true, &changes)?.hash();

@@ -170,3 +170,12 @@ fn rows_of_a_kind_that_has_few_take_few_pages_whatever_else_there_is() {
     assert!(most <= 3, "{most}");
     assert!(put(&mut fixture, b'r', 0, b"changed") >= 4);
 }
+
+#[test]
+fn an_update_without_changes_keeps_the_root() {
+    let (mut tree, hash) = (Fixture::default(), |byte| Hash::from_bytes([byte; 32]));
+    for byte in 0..3 {
+        assert_eq!(tree.change(&BTreeMap::new()), tree.defined());
+        tree.change(&[(hash(byte), Some(hash(9)))].into());
+    }
+}
