@@ -189,7 +189,8 @@ async fn who_missed_an_election_by_an_earlier_program_begins_anew() {
     assert_eq!(note(&groups[1], 1, 1).await, 1);
     earlier.shutdown().await;
     let newer = open(&mesh, 3, &genesis).await;
-    let expected = groups[0].status().await.unwrap();
+    // This member has a block of the new epoch. The others may still be at the last of the old.
+    let expected = groups[1].status().await.unwrap();
     until(&newer, "what it missed", |status| status.height >= expected.height).await;
     assert_eq!(newer.status().await.unwrap().validators, expected.validators);
     assert_eq!(note(&newer, 2, 1).await, 1);

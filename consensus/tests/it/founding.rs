@@ -123,6 +123,7 @@ async fn a_late_joiner_is_elected_once_it_consents() {
     let first = pending.unwrap().started().await.unwrap();
     let ticket = first.ticket(mesh.node(0)).await.unwrap();
     let second = Group::join(mesh.node(1), &ticket, Council, options).await.unwrap();
+    soon("a link", second.query(|_, _| ())).await.unwrap();
     let comes = Some(Validator { key: mesh.node(1).secret_key().public(), stake: 1 });
     let motion = Motion { leaves: None, comes };
     assert_eq!(soon("a ballot", second.vote(motion)).await.unwrap(), Err(BallotError::Voter));
