@@ -51,10 +51,11 @@ pub(super) async fn roll(State(api): State<Api>) -> Json<Roll> {
 /// peers. An API token revocation, signed by `aether api revoke`, applies to this node only.
 #[utoipa::path(post, path = "/v1/access/revocations",
     operation_id = "revokeAccess", request_body = Token, responses(
-    (status = 202, description = "It is in force here, and spreads if it is of the mesh."),
+    (status = 202,
+        description = "In effect on this node; a mesh revocation also spreads to the others."),
     (status = 409, description = "The mesh is open.", body = Problem),
-    (status = 422, description = "It is no revocation of this mesh or interface.", body = Problem),
-    (status = 500, description = "It can't be kept.", body = Problem),
+    (status = 422, description = "Not a revocation for this mesh or API.", body = Problem),
+    (status = 500, description = "It can't be stored.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn revoke(
@@ -82,9 +83,9 @@ pub(super) async fn revoke(
 /// Renews this node's access with a membership that an admin signed for it.
 #[utoipa::path(post, path = "/v1/access/membership",
     operation_id = "renewAccess", request_body = Token, responses(
-    (status = 202, description = "It is shown from now on, and kept."),
+    (status = 202, description = "The membership is stored and presented from now on."),
     (status = 409, description = "The mesh is open.", body = Problem),
-    (status = 422, description = "It is no membership of this node.", body = Problem),
+    (status = 422, description = "Not a membership for this node.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn accept(

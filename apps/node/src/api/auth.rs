@@ -178,9 +178,9 @@ impl Routes {
         let (router, mut openapi) = self.0.split_for_parts();
         let mut scheme = Http::new(HttpAuthScheme::Bearer);
         scheme.description = Some(
-            "A token that `aether api token` printed where the node runs, or an invite to the \
-             node's closed mesh. The roles are reader, writer, validator and admin, each of which \
-             may do what those before it may."
+            "A token from `aether api token` on the node's machine, or an invite to the node's \
+             closed mesh. The roles are reader, writer, validator and admin; each includes the \
+             ones before it."
                 .to_owned(),
         );
         let components = openapi.components.get_or_insert_default();
@@ -225,8 +225,8 @@ fn describe(openapi: &mut OpenApi, role: Role, needs_token: bool) {
         operation.security =
             needs_token.then(|| vec![SecurityRequirement::new(SCHEME, [] as [&str; 0])]);
         for (status, description) in [
-            ("401", "There is no token, or it is no good."),
-            ("403", "The token is of a narrower role, or a web page asks."),
+            ("401", "The token is missing or invalid."),
+            ("403", "The token's role is insufficient, or the request is from a web page."),
         ] {
             let body = Content::new(Some(RefOr::Ref(Ref::from_schema_name("Problem"))));
             let response = ResponseBuilder::new()

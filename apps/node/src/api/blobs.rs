@@ -126,8 +126,8 @@ impl At {
     request_body = At,
     responses(
         (status = 200, content_type = "text/event-stream", body = BlobEvent),
-        (status = 422, description = "That is no absolute path.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "The path isn't absolute.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn add_path(
     State(api): State<Api>,
@@ -203,16 +203,16 @@ pub(super) struct TimeoutQuery {
 #[utoipa::path(post, path = "/v1/blobs/{id}/get", operation_id = "fetchBlob",
     params(
         ("id" = String, Path, description = "The blob's id."),
-        ("from" = Option<String>, Query, description = "Ask this node first."),
-        ("content" = Option<bool>, Query, description = "If it is a collection, its files too."),
+        ("from" = Option<String>, Query, description = "The peer to try first."),
+        ("content" = Option<bool>, Query, description = "Also fetch a collection's files."),
         ("timeout_seconds" = Option<f64>, Query,
-            description = "Seconds to look for somebody who has it: 10 by default, 3 if the node \
-                is connected to no other, 3600 at most. Whoever has it is waited for longer."),
+            description = "Seconds to search for a provider: 10 by default, 3 if the node has no \
+                connections, 3600 at most. The download itself may take longer."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = BlobEvent),
-        (status = 422, description = "That is no id.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "Invalid blob id.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn get(
     State(api): State<Api>,
@@ -261,7 +261,8 @@ pub(super) async fn get(
     request_body = At,
     responses(
         (status = 204),
-        (status = 422, description = "Not here in whole, or can't be written.", body = Problem),
+        (status = 422, description = "The blob is missing or incomplete, or writing failed.",
+            body = Problem),
     ))]
 pub(super) async fn export(
     State(api): State<Api>,
@@ -278,7 +279,7 @@ pub(super) async fn export(
     params(("id" = String, Path, description = "The blob's id.")),
     responses(
         (status = 204),
-        (status = 422, description = "It isn't here, is pinned or in use.", body = Problem),
+        (status = 422, description = "The blob is missing, pinned or in use.", body = Problem),
     ))]
 pub(super) async fn remove(
     State(api): State<Api>,
@@ -297,7 +298,7 @@ pub(super) async fn remove(
     request_body = BlobPin,
     responses(
         (status = 204),
-        (status = 422, description = "Not a name, or no collection.", body = Problem),
+        (status = 422, description = "Invalid name, or not a collection.", body = Problem),
     ))]
 pub(super) async fn pin(
     State(api): State<Api>,
@@ -315,7 +316,7 @@ pub(super) async fn pin(
         ("id" = String, Path, description = "The blob's id."),
         ("name" = String, Path, description = "The pin's name."),
     ),
-    responses((status = 204), (status = 422, description = "Not a name.", body = Problem)))]
+    responses((status = 204), (status = 422, description = "Invalid name.", body = Problem)))]
 pub(super) async fn unpin(
     State(api): State<Api>,
     Path((id, name)): Path<(String, String)>,

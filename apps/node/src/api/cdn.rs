@@ -51,7 +51,7 @@ pub(super) async fn show(
     responses(
         (status = 200, body = SiteReceipt),
         (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "No site can be from there.", body = Problem),
+        (status = 422, description = "Invalid source.", body = Problem),
     )
 )]
 pub(super) async fn source(
@@ -72,7 +72,7 @@ pub(super) async fn source(
     responses(
         (status = 200, body = SiteReceipt),
         (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "It says nothing that a cache knows.", body = Problem),
+        (status = 422, description = "The rule has no known cache directive.", body = Problem),
     )
 )]
 pub(super) async fn rule(
@@ -93,7 +93,7 @@ pub(super) async fn rule(
     responses(
         (status = 200, body = SiteReceipt),
         (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "It isn't said what, or it is said twice.", body = Problem),
+        (status = 422, description = "Exactly one scope must be given.", body = Problem),
     )
 )]
 pub(super) async fn purge(
@@ -119,7 +119,7 @@ pub(super) async fn purge(
     responses(
         (status = 200, body = SiteWarmed),
         (status = 404, description = "The node doesn't serve the site.", body = Problem),
-        (status = 422, description = "There are too many.", body = Problem),
+        (status = 422, description = "Too many paths.", body = Problem),
     )
 )]
 pub(super) async fn warm(

@@ -69,13 +69,13 @@ pub(super) struct BaseQuery {
         ("space" = String, Path, description = "The space's id, or its name."),
         ("document" = String, Path, description = "The document's name, percent-encoded."),
         ("at" = Option<String>, Query,
-            description = "As it was at this version: hashes of changes, with commas."),
+            description = "The version to read, as comma-separated change hashes."),
     ),
     responses(
         (status = 200, body = Document),
         (status = 404, description = "No such space, or no such version.", body = Problem),
-        (status = 422, description = "That is no version.", body = Problem),
-        (status = 500, description = "What is stored can't be read.", body = Problem),
+        (status = 422, description = "Invalid version.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
     ))]
 pub(super) async fn show(
     State(api): State<Api>,
@@ -100,14 +100,14 @@ pub(super) async fn show(
         ("space" = String, Path, description = "The space's id, or its name."),
         ("document" = String, Path, description = "The document's name, percent-encoded."),
         ("at" = Option<String>, Query,
-            description = "As it was at this version: hashes of changes, with commas."),
+            description = "The version to read, as comma-separated change hashes."),
     ),
     responses(
         (status = 200, content_type = "text/plain", body = String),
         (status = 404, description = "No such space, or no such version.", body = Problem),
-        (status = 409, description = "Somebody put something else in its place.", body = Problem),
-        (status = 422, description = "That is no version.", body = Problem),
-        (status = 500, description = "What is stored can't be read.", body = Problem),
+        (status = 409, description = "The text was replaced by another type.", body = Problem),
+        (status = 422, description = "Invalid version.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
     ))]
 pub(super) async fn text(
     State(api): State<Api>,
@@ -141,18 +141,19 @@ pub(super) async fn text(
         ("space" = String, Path, description = "The space's id, or its name."),
         ("document" = String, Path, description = "The document's name, percent-encoded."),
         ("base" = Option<String>, Query,
-            description = "The version that the text was made of: hashes of changes, with commas."),
+            description = "The version that the text is based on, as comma-separated change \
+                hashes."),
     ),
     request_body(content = String, content_type = "text/plain"),
     responses(
         (status = 200, body = DocumentVersion),
-        (status = 400, description = "The text is no UTF-8.", body = Problem),
+        (status = 400, description = "The text isn't valid UTF-8.", body = Problem),
         (status = 404, description = "No such space, or no such version.", body = Problem),
-        (status = 409, description = "Somebody put something else in its place.", body = Problem),
+        (status = 409, description = "The text was replaced by another type.", body = Problem),
         (status = 413, description = "The text or the document is too large.", body = Problem),
-        (status = 422, description = "That is no version.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 422, description = "Invalid version.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn replace(
     State(api): State<Api>,
@@ -228,12 +229,12 @@ async fn write(document: &Handle, base: Option<Text>, new: String) -> Result<(),
     responses(
         (status = 200, body = DocumentVersion),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 409, description = "Somebody put something else in its place.", body = Problem),
-        (status = 413, description = "They are too many, or too large for one edit.",
+        (status = 409, description = "The text was replaced by another type.", body = Problem),
+        (status = 413, description = "Too many splices, or too large for one edit.",
             body = Problem),
-        (status = 422, description = "One reaches beyond the text.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 422, description = "A splice is out of bounds.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn splice(
     State(api): State<Api>,
@@ -289,8 +290,8 @@ fn splice_error(number: usize, error: EditError) -> EditError {
     responses(
         (status = 200, body = DocumentTurn),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn undo(
     State(api): State<Api>,
@@ -308,8 +309,8 @@ pub(super) async fn undo(
     responses(
         (status = 200, body = DocumentTurn),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn redo(
     State(api): State<Api>,
@@ -344,8 +345,8 @@ async fn undo_or_redo(
     responses(
         (status = 200, body = Vec<DocumentChange>),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 500, description = "What is stored can't be read.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
     ))]
 pub(super) async fn history(
     State(api): State<Api>,

@@ -41,9 +41,9 @@ pub(super) async fn list(State(api): State<Api>) -> Json<Groups> {
 /// immediately.
 #[utoipa::path(post, path = "/v1/groups", request_body = NewGroup, responses(
     (status = 201, body = Group),
-    (status = 409, description = "The node takes part in too many groups.", body = Problem),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
     (status = 422, description = "The name or the number is out of bounds.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -73,9 +73,9 @@ fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
 /// Joining is idempotent.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = GroupTicket, responses(
     (status = 200, body = Group),
-    (status = 409, description = "The node takes part in too many groups.", body = Problem),
-    (status = 422, description = "That is no ticket of a group in this mesh.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
+    (status = 422, description = "Not a ticket for a group in this mesh.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn join(
     State(api): State<Api>,
@@ -88,11 +88,11 @@ pub(super) async fn join(
 /// Returns a ticket for joining the group, with this node's addresses. Once the group has started,
 /// the ticket lists the validators and can be used to verify proofs.
 #[utoipa::path(get, path = "/v1/groups/{group}/ticket",
-    params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = GroupTicket),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
     ))]
 pub(super) async fn ticket(
     State(api): State<Api>,
@@ -104,11 +104,11 @@ pub(super) async fn ticket(
 
 /// Returns a group's status on this node.
 #[utoipa::path(get, path = "/v1/groups/{group}",
-    params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = GroupStatus),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it was left.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the node has left.", body = Problem),
     ))]
 pub(super) async fn status(
     State(api): State<Api>,
@@ -177,16 +177,16 @@ pub(super) struct LeaveQuery {
 /// it.
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "leaveGroup",
     params(
-        ("group" = String, Path, description = "Its id, or its name if no other has it."),
+        ("group" = String, Path, description = "The id, or the name if it is unique."),
         ("force" = Option<bool>, Query,
-            description = "Though the others count on this node's vote."),
+            description = "Leave even if this node's vote is needed."),
     ),
     responses(
         (status = 204),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or the others count on this node's \
-            vote.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous, or the group needs this node's vote.",
+            body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn leave(
     State(api): State<Api>,

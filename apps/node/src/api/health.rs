@@ -43,7 +43,8 @@ async fn check_liveness(api: &Api) -> (Option<NetworkStatus>, Vec<String>) {
 /// node needs a restart.
 #[utoipa::path(get, path = "/health/live", responses(
     (status = 200, body = Health),
-    (status = 503, description = "Restart it: it has stopped, is stuck, or can't write any more.",
+    (status = 503,
+        description = "The node needs a restart: it has stopped, is stuck, or can't write.",
         body = Health),
 ))]
 pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
@@ -54,7 +55,7 @@ pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
 /// (if configured to) and is connected to a peer (if it has seeds).
 #[utoipa::path(get, path = "/health/ready", responses(
     (status = 200, body = Health),
-    (status = 503, description = "Not yet, or no longer.", body = Health),
+    (status = 503, description = "The node isn't ready.", body = Health),
 ))]
 pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
     let (network, mut reasons) = check_liveness(&api).await;
@@ -85,7 +86,7 @@ pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
 /// Alias of `/health/ready`.
 #[utoipa::path(get, path = "/health", responses(
     (status = 200, body = Health),
-    (status = 503, description = "Not yet, or no longer.", body = Health),
+    (status = 503, description = "The node isn't ready.", body = Health),
 ))]
 pub(super) async fn health(state: State<Api>) -> HealthResponse {
     ready(state).await

@@ -43,9 +43,9 @@ const MAX_TERM: u64 = 10 * 366 * 86_400;
 /// Founds a ledger with this node as a validator. Other nodes join with the group's ticket.
 #[utoipa::path(post, path = "/v1/ledgers", request_body = NewLedger, responses(
     (status = 201, body = Group),
-    (status = 409, description = "The node takes part in too many groups.", body = Problem),
+    (status = 409, description = "The node is in too many groups.", body = Problem),
     (status = 422, description = "A name or a number is out of bounds.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -90,11 +90,11 @@ pub(super) async fn list(State(api): State<Api>) -> Json<Ledgers> {
 
 /// Returns this node's view of a ledger: the parameters for signing, and the validators.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}",
-    params(("ledger" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("ledger" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = Ledger),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "It hasn't begun, or is no ledger.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Not started yet, or not a ledger.", body = Problem),
     ))]
 pub(super) async fn show(
     State(api): State<Api>,
@@ -131,7 +131,7 @@ async fn describe(joined: &GroupEntry) -> Result<Ledger, Problem> {
     responses(
         (status = 200, body = LedgerAccount),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
         (status = 504, description = "No quorum answered in time.", body = Problem),
     ))]
 pub(super) async fn account(
@@ -161,13 +161,13 @@ pub(super) struct PaymentsQuery {
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("address" = String, Path, description = "The account's address."),
-        ("before" = Option<String>, Query, description = "`next` of the page before."),
+        ("before" = Option<String>, Query, description = "The previous page's `next`."),
         ("limit" = Option<usize>, Query, description = "50 by default, 1,000 at most."),
     ),
     responses(
         (status = 200, body = LedgerPayments),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address, or no page.", body = Problem),
+        (status = 422, description = "Invalid address or page cursor.", body = Problem),
     ))]
 pub(super) async fn payments(
     State(api): State<Api>,
@@ -210,8 +210,8 @@ fn payment(event: &Event) -> Option<LedgerPayment> {
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address.", body = Problem),
-        (status = 504, description = "No block was final in time.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
     ))]
 pub(super) async fn prove(
     State(api): State<Api>,
@@ -265,20 +265,23 @@ pub(super) struct SubmitQuery {
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
         ("once" = Option<bool>, Query,
-            description = "Find what is the same but for its nonce, however long ago it was made."),
+            description = "Deduplicate against transactions of any age that differ only in their \
+                nonce."),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses(
-        (status = 200, description = "It is final, or the same was before.",
+        (status = 200, description = "The transaction, or an earlier duplicate, is final.",
             body = LedgerTransaction),
-        (status = 202, description = "It waits.", body = LedgerTransaction),
+        (status = 202, description = "The transaction is pending.", body = LedgerTransaction),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 412, description = "A request's nonce was taken by another transaction.",
+        (status = 412, description = "Another transaction used the request's nonce.",
             body = Problem),
-        (status = 422, description = "It is refused, and has had no effect.", body = Problem),
-        (status = 503, description = "It isn't taken now: too many wait that pay more, or another \
-            with a request's nonce does.", body = Problem),
-        (status = 504, description = "It isn't known what will become of it.", body = Problem),
+        (status = 422, description = "The transaction was refused, with no effect.",
+            body = Problem),
+        (status = 503,
+            description = "Not accepted now: the mempool is full of transactions that pay more, \
+                or holds another with the request's nonce.", body = Problem),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
     ))]
 pub(super) async fn submit(
     State(api): State<Api>,
@@ -328,11 +331,11 @@ pub(super) async fn submit(
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("id" = String, Path, description = "The transaction's name."),
+        ("id" = String, Path, description = "The transaction's id."),
     ),
     responses(
         (status = 200, body = LedgerTransaction),
-        (status = 404, description = "No such ledger, or nothing is known of it.", body = Problem),
+        (status = 404, description = "No such ledger, or unknown transaction.", body = Problem),
     ))]
 pub(super) async fn transaction(
     State(api): State<Api>,
@@ -359,13 +362,13 @@ fn unknown(name: &str) -> Problem {
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/transactions/{id}/proof",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("id" = String, Path, description = "The transaction's name."),
+        ("id" = String, Path, description = "The transaction's id."),
         LedgerQuery,
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such ledger, or that is no name.", body = Problem),
-        (status = 504, description = "No block was final in time.", body = Problem),
+        (status = 404, description = "No such ledger, or invalid id.", body = Problem),
+        (status = 504, description = "No block was finalized in time.", body = Problem),
     ))]
 pub(super) async fn prove_transaction(
     State(api): State<Api>,

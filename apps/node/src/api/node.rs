@@ -143,7 +143,7 @@ fn from_connection(connection: &Connection) -> Peer {
 /// Responds before the connection is established; check `/v1/peers` for the result.
 #[utoipa::path(post, path = "/v1/peers/dial", request_body = Dial, responses(
     (status = 202, description = "The address will be tried."),
-    (status = 422, description = "It is no address.", body = Problem),
+    (status = 422, description = "Invalid address.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn dial(

@@ -15,26 +15,26 @@ type Object = Map<String, Value>;
 
 /// The operation tags and their descriptions.
 const TAGS: [(&str, &str); 13] = [
-    ("access", "Who is in a closed mesh."),
-    ("blobs", "Content by its hash."),
+    ("access", "Membership of a closed mesh."),
+    ("blobs", "Content-addressed storage."),
     ("cdn", "The sites that the node serves."),
-    ("documents", "Texts that several write at the same time."),
+    ("documents", "Collaboratively edited texts."),
     ("groups", "Registries whose members agree on one order of changes."),
-    ("health", "For supervisors and for Prometheus."),
-    ("ledgers", "Groups whose members keep accounts."),
+    ("health", "Health checks and Prometheus metrics."),
+    ("ledgers", "Groups that maintain accounts and balances."),
     ("node", "The node itself, and its peers."),
-    ("pmaps", "Maps that are split among their members."),
-    ("presence", "What nodes say of themselves while they are there."),
+    ("pmaps", "Maps partitioned among their members."),
+    ("presence", "Ephemeral state that nodes share while they are online."),
     ("services", "Calls to other nodes."),
     ("spaces", "Spaces, and the maps in them."),
-    ("topics", "Messages to all who listen."),
+    ("topics", "Publish/subscribe messaging."),
 ];
 
 /// The description of the API as a whole.
-const ABOUT: &str = "The local interface of a running node.\n\nErrors are problem documents (RFC \
-    9457). Answers have entity tags: sent back as `If-None-Match`, they have an answer of 304 if \
-    nothing changed. Bodies may be packed as gzip. An event stream goes on behind the event whose \
-    id is sent as `Last-Event-ID`, where events have ids. 503 comes with `Retry-After`.";
+const ABOUT: &str = "The HTTP API of a running node.\n\nErrors are problem documents (RFC 9457). \
+    Responses have entity tags: send one as `If-None-Match` to get 304 if nothing changed. Bodies \
+    may be compressed with gzip. Streams whose events have ids resume after the id sent as \
+    `Last-Event-ID`. A 503 response includes `Retry-After`.";
 
 /// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, body = serde_json::Value)))]
@@ -91,8 +91,8 @@ fn complete(path: &str, method: &str, operation: &mut Object) {
             json!({ "name": name, "in": "header", "schema": text, "description": about })
         };
         let both = [
-            of("if-match", "The entity tag that must be there, or `*`: else it is 412."),
-            of("if-none-match", "An entity tag that must not be there, or `*`: else it is 412."),
+            of("if-match", "Fail with 412 unless this entity tag, or `*`, matches."),
+            of("if-none-match", "Fail with 412 if this entity tag, or `*`, matches."),
         ];
         let all = operation.entry("parameters").or_insert(json!([]));
         all.as_array_mut().expect("parameters are a list").extend(both);
@@ -122,11 +122,11 @@ fn is_conditional(path: &str, method: &str) -> bool {
 
 const fn success(status: &str) -> &'static str {
     match status.as_bytes() {
-        b"201" => "It was made.",
-        b"202" => "It will be done.",
-        b"204" => "It is done.",
-        b"206" => "The part that was asked for.",
-        _ => "What was asked for.",
+        b"201" => "Created.",
+        b"202" => "Accepted.",
+        b"204" => "Done.",
+        b"206" => "The requested range.",
+        _ => "Success.",
     }
 }
 
@@ -141,15 +141,15 @@ fn failures(
     let is_named = names(&["{space}", "{map}", "{group}", "{ledger}"]);
     let is_api = path.starts_with("/v1/");
     [
-        (has_body || has_parameters, "400", "Its path, its query or its body can't be read."),
-        (is_named, "404", "There is none of that name."),
-        (is_named, "409", "Several have the name, or it is closed."),
-        (is_conditional(path, method), "412", "It isn't what `If-Match` or `If-None-Match` wants."),
-        (has_body, "408", "The body came too slowly."),
+        (has_body || has_parameters, "400", "The path, query or body is malformed."),
+        (is_named, "404", "Not found."),
+        (is_named, "409", "The name is ambiguous, or the resource is closed."),
+        (is_conditional(path, method), "412", "`If-Match` or `If-None-Match` failed."),
+        (has_body, "408", "The body arrived too slowly."),
         (has_body, "413", "The body is too large."),
-        (has_body, "415", "The body is of another type, or packed otherwise than as gzip."),
-        (has_body, "422", "The body doesn't say what is asked for here."),
-        (is_api, "503", "Too busy, or stopping."),
+        (has_body, "415", "Unsupported content type, or an encoding other than gzip."),
+        (has_body, "422", "The body is invalid for this operation."),
+        (is_api, "503", "Overloaded or shutting down."),
     ]
     .into_iter()
     .filter_map(|(may_be, status, what)| may_be.then_some((status, what)))

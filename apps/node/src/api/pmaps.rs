@@ -50,10 +50,10 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Pmaps>, Problem>
 /// through `POST /v1/pmaps/{map}/serve`.
 #[utoipa::path(post, path = "/v1/pmaps", request_body = NewPmap, responses(
     (status = 201, body = Pmap),
-    (status = 422, description = "The name is too long, or it can't be split so.",
+    (status = 422, description = "Name too long, or invalid partitioning.",
         body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -71,9 +71,9 @@ pub(super) async fn create(
 /// the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/pmaps/join", request_body = SpaceTicket, responses(
     (status = 200, body = Pmap),
-    (status = 422, description = "That is no ticket of a partitioned map.", body = Problem),
+    (status = 422, description = "Not a ticket for a partitioned map.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn join(
     State(api): State<Api>,
@@ -86,16 +86,18 @@ pub(super) async fn join(
 /// Returns a map's status: the partitions that this node holds, is fetching and is handing over.
 #[utoipa::path(get, path = "/v1/pmaps/{map}",
     params(
-        ("map" = String, Path, description = "Its id, or its name if no other has it."),
+        ("map" = String, Path, description = "The id, or the name if it is unique."),
         ("deadline_seconds" = Option<f64>, Query,
-            description = "How long its settings are waited for; 10 by default, a day at most."),
+            description = "Seconds to wait for the map's settings: 10 by default, a day at most."),
     ),
     responses(
         (status = 200, body = PmapStatus),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 503, description = "Its settings aren't here yet, or stopping.",
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 503,
+            description = "The map's settings haven't arrived, or the node is shutting down.",
             body = Problem),
     ))]
 pub(super) async fn status(
@@ -140,12 +142,13 @@ pub(super) async fn status(
 
 /// Returns a ticket, with this node's addresses, for reading, writing and serving a map.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/ticket",
-    params(("map" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("map" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = SpaceTicket),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
     ))]
 pub(super) async fn ticket(
     State(api): State<Api>,

@@ -67,7 +67,7 @@ impl PresenceCache {
     responses(
         (status = 200, body = Vec<Present>),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
     ))]
 pub(super) async fn others(
     State(api): State<Api>,
@@ -89,7 +89,7 @@ pub(super) async fn others(
         (status = 404, description = "No such space.", body = Problem),
         (status = 413, description = "The value is too large, or there are too many.",
             body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
     ))]
 pub(super) async fn say(
     State(api): State<Api>,
@@ -110,7 +110,7 @@ pub(super) async fn say(
     responses(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
     ))]
 pub(super) async fn clear(
     State(api): State<Api>,
@@ -130,7 +130,7 @@ pub(super) async fn clear(
     responses(
         (status = 200, content_type = "text/event-stream", body = PresenceEvent),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn events(
     State(api): State<Api>,

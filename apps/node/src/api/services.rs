@@ -81,14 +81,14 @@ pub(super) fn deadline(seconds: f64) -> Duration {
 #[utoipa::path(post, path = "/v1/services/{service}/{endpoint}", operation_id = "callService",
     params(
         ("service" = String, Path, description = "The service's name."),
-        ("endpoint" = String, Path, description = "What is asked of it."),
+        ("endpoint" = String, Path, description = "The endpoint's name."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
         ("idempotent" = Option<bool>, Query,
-            description = "The call may be made twice with the effect of once."),
+            description = "The call is safe to repeat."),
         ("hedge" = Option<bool>, Query,
-            description = "Ask a second instance if the first takes longer than most calls do; \
-                only with `idempotent`."),
-        ("owner" = Option<String>, Query, description = "Ask the instance that owns this key."),
+            description = "Call a second instance if the first is slower than most calls. \
+                Requires `idempotent`."),
+        ("owner" = Option<String>, Query, description = "Call the instance that owns this key."),
     ),
     request_body = serde_json::Value,
     responses(
@@ -98,7 +98,7 @@ pub(super) fn deadline(seconds: f64) -> Duration {
         (status = 422, description = "The service refused, or can't read the arguments.",
             body = Problem),
         (status = 502, description = "The instance was lost, or failed.", body = Problem),
-        (status = 503, description = "All instances are busy or failed of late.", body = Problem),
+        (status = 503, description = "All instances are busy or failed recently.", body = Problem),
         (status = 504, description = "The deadline passed.", body = Problem),
     ))]
 pub(super) async fn call(
@@ -117,7 +117,7 @@ pub(super) async fn call(
     operation_id = "callEveryInstance",
     params(
         ("service" = String, Path, description = "The service's name."),
-        ("endpoint" = String, Path, description = "What is asked of it."),
+        ("endpoint" = String, Path, description = "The endpoint's name."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     request_body = serde_json::Value,
@@ -149,14 +149,14 @@ pub(super) async fn every(
     operation_id = "streamFromService",
     params(
         ("service" = String, Path, description = "The service's name."),
-        ("endpoint" = String, Path, description = "What is asked of it."),
+        ("endpoint" = String, Path, description = "The endpoint's name."),
         ("deadline_seconds" = Option<f64>, Query, description = "A day by default, and at most."),
-        ("owner" = Option<String>, Query, description = "Ask the instance that owns this key."),
+        ("owner" = Option<String>, Query, description = "Call the instance that owns this key."),
     ),
     request_body = serde_json::Value,
     responses(
         (status = 200, content_type = "text/event-stream", body = Item),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn items(
     State(api): State<Api>,

@@ -59,7 +59,7 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Spaces>, Problem
     (status = 201, body = Space),
     (status = 422, description = "The name is too long.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -78,9 +78,9 @@ pub(super) async fn create(
 /// named in the ticket are dialled. Joining is idempotent.
 #[utoipa::path(post, path = "/v1/spaces/join", request_body = SpaceTicket, responses(
     (status = 200, body = Space),
-    (status = 422, description = "That is no ticket, or not of this release.", body = Problem),
+    (status = 422, description = "Invalid or unsupported ticket.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
-    (status = 507, description = "It can't be written down.", body = Problem),
+    (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn join(
     State(api): State<Api>,
@@ -100,15 +100,15 @@ pub(super) struct ShowQuery {
 /// Returns one of the node's spaces.
 #[utoipa::path(get, path = "/v1/spaces/{space}",
     params(
-        ("space" = String, Path, description = "Its id, or its name if no other has it."),
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
         ("state" = Option<bool>, Query,
-            description = "Hash what its collections show too, which reads all of it."),
+            description = "Also hash the contents of the collections, which reads all of them."),
     ),
     responses(
         (status = 200, body = Space),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the space is closed.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
     ))]
 pub(super) async fn show(
     State(api): State<Api>,
@@ -130,11 +130,11 @@ pub(super) async fn show(
 
 /// Returns a ticket for joining a space, with this node's addresses.
 #[utoipa::path(get, path = "/v1/spaces/{space}/ticket",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = SpaceTicket),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
     ))]
 pub(super) async fn ticket(
     State(api): State<Api>,
@@ -164,8 +164,8 @@ pub(super) struct ValueQuery {
     ),
     responses(
         (status = 200, body = Value),
-        (status = 404, description = "No such space, or nothing at the key.", body = Problem),
-        (status = 500, description = "What is there can't be read.", body = Problem),
+        (status = 404, description = "No such space or key.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
     ))]
 pub(super) async fn value(
     State(api): State<Api>,
@@ -190,7 +190,7 @@ pub(super) async fn value(
 #[utoipa::path(put, path = "/v1/spaces/{space}/maps/{map}/{key}",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
-        ("map" = String, Path, description = "The map's name; it is there once it is written to."),
+        ("map" = String, Path, description = "The map's name. The first write creates the map."),
         ("key" = String, Path, description = "The key, percent-encoded, at most 1,024 bytes."),
     ),
     request_body = Value,
@@ -198,9 +198,9 @@ pub(super) async fn value(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
         (status = 413, description = "The key or the value is too large.", body = Problem),
-        (status = 422, description = "A number can't be kept as it is.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 422, description = "A number can't be stored exactly.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn put(
     State(api): State<Api>,
@@ -225,8 +225,8 @@ pub(super) async fn put(
     responses(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn remove(
     State(api): State<Api>,
@@ -244,18 +244,19 @@ pub(super) async fn remove(
 #[utoipa::path(post, path = "/v1/spaces/{space}/maps/{map}", operation_id = "writeSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
-        ("map" = String, Path, description = "The map's name; it is there once it is written to."),
+        ("map" = String, Path, description = "The map's name. The first write creates the map."),
     ),
     request_body = MapBatch,
     responses(
         (status = 204),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 413, description = "A key or a value is too large, or all of it.",
+        (status = 413, description = "A key, a value or the batch is too large.",
             body = Problem),
-        (status = 422, description = "A key is put and removed, or a number can't be kept as it \
-            is.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 422,
+            description = "A key is both put and removed, or a number can't be stored exactly.",
+            body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(super) async fn write(
     State(api): State<Api>,

@@ -101,13 +101,14 @@ async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<Strin
     params(
         ("name" = String, Path, description = "The topic's name, 1 to 255 bytes."),
         ("wait_neighbours" = Option<usize>, Query,
-            description = "Wait until so many connected nodes read the topic; 0 by default."),
+            description = "Wait until this many connected nodes subscribe to the topic; 0 by \
+                default."),
         ("timeout_seconds" = Option<f64>, Query,
-            description = "Seconds to wait for them, and for each message to find room in the \
-                outbox while no other node reads the topic: 30 by default, 3600 at most."),
+            description = "Seconds to wait for neighbours, and for outbox capacity for each \
+                message while no other node subscribes: 30 by default, 3600 at most."),
         ("client_id" = Option<String>, Query,
-            description = "Who publishes, 1 to 255 bytes: readers at this node that give the same \
-                id don't get the messages."),
+            description = "The publisher's id, 1 to 255 bytes. Subscribers on this node with the \
+                same id don't receive the messages."),
     ),
     request_body(
         description = "One message as a JSON string or as text, or a JSON string on each line.",
@@ -119,12 +120,14 @@ async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<Strin
     ),
     responses(
         (status = 200, body = Published),
-        (status = 413, description = "A message is longer than 16 MiB, or a line than 393,218 \
-            bytes.", body = Problem),
-        (status = 415, description = "The body is neither of the two.", body = Problem),
-        (status = 422, description = "No name, or a line that is no JSON string.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 504, description = "Too few neighbours in time, or no room.", body = Problem),
+        (status = 413, description = "A message exceeds 16 MiB, or a line exceeds 393,218 bytes.",
+            body = Problem),
+        (status = 415, description = "Unsupported content type.", body = Problem),
+        (status = 422, description = "Invalid name, or a line isn't a JSON string.",
+            body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 504, description = "Timed out waiting for neighbours or outbox capacity.",
+            body = Problem),
     ))]
 pub(super) async fn publish(
     State(api): State<Api>,
@@ -284,15 +287,15 @@ fn bad_line(error: &LineError) -> Problem {
     params(
         ("name" = String, Path, description = "The topic's name, 1 to 255 bytes."),
         ("client_id" = Option<String>, Query,
-            description = "Who reads, 1 to 255 bytes: what is published at this node under the \
-                same id is left out."),
+            description = "The subscriber's id, 1 to 255 bytes. Messages published on this node \
+                with the same id are omitted."),
         ("echo" = Option<bool>, Query,
-            description = "`false` leaves out all that is published at this node."),
+            description = "`false` omits all messages published on this node."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = TopicEvent),
-        (status = 422, description = "That is no name of a topic, or no id.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "Invalid topic name or client id.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(super) async fn subscribe(
     State(api): State<Api>,

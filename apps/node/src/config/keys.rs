@@ -21,18 +21,18 @@ const fn key(name: &'static str, help: &'static str, example: &'static str) -> K
 pub const KEYS: &[Key] = &[
     key(
         "data",
-        "Folder of key and memory. Default: $XDG_DATA_HOME/aether or ~/.local/share/aether.",
+        "Folder for the key and state. Default: $XDG_DATA_HOME/aether or ~/.local/share/aether.",
         "\"/var/lib/aether\"",
     ),
     key(
         "preset",
-        "Where the node lives: local (one machine), lan, internet, or closed (internet, and no \
-         open mesh).",
+        "The network environment: local (one machine), lan, internet, or closed (internet, for \
+         closed meshes only).",
         "\"lan\"",
     ),
     key(
         "mesh",
-        "The mesh's name. Nodes with the same name meet. A closed mesh's need not be given.",
+        "The mesh's name. Nodes with the same name connect. Optional for a closed mesh.",
         "\"aether\"",
     ),
     key(
@@ -42,169 +42,168 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "network.external",
-        "Addresses that others reach this node at, when it can't see them itself.",
+        "This node's public addresses, if it can't discover them itself.",
         "[\"/ip4/203.0.113.5/udp/4001/quic-v1\"]",
     ),
     key(
         "network.seeds",
-        "Nodes to begin with, best with peer ids. /dnsaddr/NAME is all that the name leads to.",
+        "Bootstrap nodes, preferably with peer ids. /dnsaddr/NAME adds all nodes under NAME.",
         "[\"/ip4/192.0.2.1/udp/4001/quic-v1\"]",
     ),
     key(
         "network.dns",
-        "Names to ask for nodes in DNS: _dnsaddr TXT and _aether._udp/_tcp SRV records.",
+        "DNS names to query for nodes: _dnsaddr TXT and _aether._udp/_tcp SRV records.",
         "[\"mesh.example.org\"]",
     ),
-    key("network.dns_server", "The DNS server to ask. Default: the system's.", "\"192.0.2.53:53\""),
-    key("network.mdns", "Look for nodes on the local network. Default: the preset's.", "true"),
+    key("network.dns_server", "The DNS server to use. Default: the system's.", "\"192.0.2.53:53\""),
+    key("network.mdns", "Discover nodes on the local network. Default: the preset's.", "true"),
     key(
         "network.rendezvous",
-        "Rendezvous nodes, with peer ids: register there and ask there.",
+        "Rendezvous nodes to register with and query, with peer ids.",
         "[\"/ip4/192.0.2.2/tcp/4001/p2p/12D3KooW...\"]",
     ),
     key(
         "network.relays",
-        "Relays, with peer ids, to be reachable through.",
+        "Relays through which others can reach this node, with peer ids.",
         "[\"/ip4/192.0.2.3/tcp/4001/p2p/12D3KooW...\"]",
     ),
-    key("network.target_peers", "Peers to look for. Default: the preset's.", "16"),
-    key("network.max_connections", "Connections, all peers together.", "256"),
+    key("network.target_peers", "Target number of peers. Default: the preset's.", "16"),
+    key("network.max_connections", "Maximum number of connections in total.", "256"),
     key(
         "network.max_memory",
         "Bytes of memory above which no connection is accepted. Default: no limit.",
         "536870912",
     ),
     key("roles.relay", "Relay connections for nodes that can't be reached.", "false"),
-    key("roles.rendezvous", "Keep a list of nodes for others.", "false"),
+    key("roles.rendezvous", "Act as a rendezvous point for other nodes.", "false"),
     key(
         "roles.relay_when_public",
-        "Relay by itself, if the preset is internet or closed and others reach this node without a \
-         relay: 64 connections at a time, of an hour and 1 GiB each at most.",
+        "Relay automatically if the preset is internet or closed and this node is directly \
+         reachable: up to 64 connections, each limited to an hour and 1 GiB.",
         "true",
     ),
     key(
         "access.invite",
-        "What lets the node into a closed mesh, as `aether mesh invite` or `aether mesh admit` \
-         printed it. Needed until it is a member. A secret.",
+        "The secret from `aether mesh invite` or `aether mesh admit` that admits this node to a \
+         closed mesh. Required until it is a member.",
         "\"aether_invite1_...\"",
     ),
     key(
         "access.admin",
-        "The folder that `aether mesh new` made: the node holds the admin's key, and renews \
-         members.",
+        "The folder created by `aether mesh new`. The node then holds the admin key and renews \
+         memberships.",
         "\"/var/lib/aether/admin\"",
     ),
     key(
         "access.clock_skew",
-        "How far the clocks of a closed mesh's nodes may be apart: the same at all nodes, and less \
-         only where all clocks are kept right.",
+        "Maximum clock skew in a closed mesh. Use the same value on all nodes, and lower it only \
+         if all clocks are synchronized.",
         "\"5m\"",
     ),
     key(
         "blobs.quota",
-        "Bytes on disk that blobs may take; what isn't pinned is evicted, and also while the disk \
+        "Disk quota for blobs, in bytes. Unpinned blobs are evicted above it, or while the disk \
          has less than 128 MiB free. Default: no limit.",
         "10737418240",
     ),
-    key("blobs.eviction", "What is evicted first: s3fifo or lru.", "\"s3fifo\""),
+    key("blobs.eviction", "Eviction policy: s3fifo or lru.", "\"s3fifo\""),
     key(
         "groups.archive",
-        "Keep all blocks of groups and ledgers. If not, old ones go that nobody needs to come by \
-         the state; then they can't be shown here, nor what stands in them proved.",
+        "Retain all blocks of groups and ledgers. Otherwise old blocks not needed for state sync \
+         are pruned, and this node can't show them or prove their contents.",
         "true",
     ),
     key(
         "cdn.listen",
-        "Serve a site here, through a cache, to whoever asks: HTTP/1.1 and HTTP/2. Default: none.",
+        "Address on which to serve a cached site publicly, by HTTP/1.1 and HTTP/2. Default: none.",
         "\"0.0.0.0:8080\"",
     ),
     key(
         "cdn.site",
-        "Which site: a ticket that `aether cdn status` printed at another of its edges, or the \
-         name that it has here. Default: site, which is made if there is none.",
+        "The site to serve: a ticket from `aether cdn status` on another edge, or its local name. \
+         Default: site, which is created if missing.",
         "\"space-...\"",
     ),
     key(
         "cdn.origin",
-        "The server that the site is from, or several that give the same. All its edges go by what \
-         was said last.",
+        "The site's origin server, or several with the same content. The latest setting applies \
+         to all edges.",
         "[\"https://example.org\"]",
     ),
     key(
         "cdn.health",
-        "Ask its servers for this path every few seconds, and leave those alone that don't answer \
-         well. Default: those that fail are left alone for a while.",
+        "Path to probe on the origin servers every few seconds; unhealthy ones are skipped. \
+         Default: servers that fail a request are skipped for a while.",
         "\"/health\"",
     ),
     key(
         "cdn.hosts",
-        "Other sites that are served, each to clients that name a host: the host, =, and a \
-         ticket or the name of a space that this node has (`aether space create`).",
+        "Additional sites by host name, as HOST=SITE, where SITE is a ticket or the name of a \
+         local space (`aether space create`).",
         "[\"blog.example.org=space-...\"]",
     ),
     key(
         "cdn.rate",
-        "Requests a second that a client may send; more are refused. Default: no limit.",
+        "Maximum requests per second per client; more are rejected. Default: no limit.",
         "100",
     ),
     key(
         "cdn.certificate",
-        "Serve the site by TLS, with the certificate in this PEM file, and those that lead up to \
-         it. A file that is replaced counts within a minute.",
+        "PEM file with the certificate chain for serving the site over TLS. Reloaded within a \
+         minute of a change.",
         "\"/etc/letsencrypt/live/example.org/fullchain.pem\"",
     ),
     key(
         "cdn.key",
-        "The key of that certificate, in PEM.",
+        "PEM file with that certificate's key.",
         "\"/etc/letsencrypt/live/example.org/privkey.pem\"",
     ),
-    key("cdn.memory", "Bytes of memory for what is stored of all sites.", "268435456"),
-    key("cdn.eviction", "What leaves the memory first: s3fifo or lru.", "\"s3fifo\""),
+    key("cdn.memory", "Memory cache size for all sites together, in bytes.", "268435456"),
+    key("cdn.eviction", "Memory eviction policy: s3fifo or lru.", "\"s3fifo\""),
     key(
         "cdn.disk",
-        "Bytes on disk for it, beside responses above 64 KiB, which are blobs (blobs.quota).",
+        "Disk cache size in bytes, without responses above 64 KiB, which are blobs (blobs.quota).",
         "1073741824",
     ),
     key(
         "api.listen",
-        "Where the HTTP interface listens; port 0 is any free one. Beyond loopback it needs \
+        "The HTTP API's address; port 0 picks a free port. Non-loopback addresses require \
          api.auth = \"token\".",
         "\"127.0.0.1:7070\"",
     ),
     key(
         "api.hosts",
-        "Host names, besides localhost and addresses, that requests to the interface may carry.",
+        "Host names accepted in API requests, besides localhost and IP addresses.",
         "[\"node1.example.org\"]",
     ),
     key(
         "api.auth",
-        "Who may use the interface: none (whoever reaches it) or token (whoever sends one that \
-         `aether api token` printed, or an invite to this node's closed mesh).",
+        "API authentication: none, or token (requires a token from `aether api token` or an \
+         invite to this node's closed mesh).",
         "\"none\"",
     ),
     key(
         "api.tls",
-        "Speak TLS at the interface, with a certificate that the node makes once for localhost, \
+        "Serve the API over TLS, with a certificate that the node generates once for localhost, \
          its address and api.hosts.",
         "false",
     ),
     key(
         "api.certificate",
-        "PEM file with a certificate to use instead, and those that lead up to it. Read at the \
-         start. Implies api.tls.",
+        "PEM file with a certificate chain to use instead. Read at startup. Implies api.tls.",
         "\"/etc/aether/api.pem\"",
     ),
     key("api.key", "PEM file with that certificate's key.", "\"/etc/aether/api.key\""),
     key(
         "api.client_ca",
-        "PEM file with certificates: clients must show one that these vouch for, besides a token \
-         if api.auth asks for one. Needs TLS.",
+        "PEM file with CA certificates. Clients must present a certificate issued by one, and \
+         also a token if api.auth requires it. Requires TLS.",
         "\"/etc/aether/clients.pem\"",
     ),
     key("log.format", "human or json.", "\"human\""),
     key(
         "log.filter",
-        "What is logged: a level, and levels by module.",
+        "The log level, with optional levels per module.",
         "\"warn,aether=info,libp2p_autonat=error\"",
     ),
 ];
@@ -212,8 +211,8 @@ pub const KEYS: &[Key] = &[
 /// Returns a configuration file with every key documented and commented out.
 pub fn default_file() -> String {
     let mut text = String::from(
-        "# Settings of an Aether node. What is commented out has its default, or is not set.\n\
-         # Also: variables such as AETHER_NETWORK__SEEDS, and flags of `aether run`; they win.\n",
+        "# Settings of an Aether node. Commented-out keys have their default or are unset.\n\
+         # Variables such as AETHER_NETWORK__SEEDS and flags of `aether run` override this file.\n",
     );
     let mut section = "";
     for key in KEYS {

@@ -26,19 +26,20 @@ const REMOTE_CHUNK_SIZE: u64 = 1024 * 1024;
         ("id" = String, Path, description = "The blob's id."),
         ("range" = Option<String>, Header, description = "Such as `bytes=0-99`."),
         ("if-range" = Option<String>, Header,
-            description = "The entity tag of which a part is wanted; of another, all is sent."),
-        ("if-none-match" = Option<String>, Header, description = "Entity tags that are there."),
+            description = "Send the range only if this entity tag matches, otherwise the whole \
+                blob."),
+        ("if-none-match" = Option<String>, Header, description = "Cached entity tags."),
         ("timeout_seconds" = Option<f64>, Query,
-            description = "Seconds to look for somebody who has it: 10 by default, 3 if the node \
-                is connected to no other, 3600 at most. Whoever has it is waited for longer."),
+            description = "Seconds to search for a provider: 10 by default, 3 if the node has no \
+                connections, 3600 at most. The download itself may take longer."),
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
         (status = 206, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 304, description = "`If-None-Match` names it."),
-        (status = 404, description = "Nobody who can be reached holds it.", body = Problem),
-        (status = 416, description = "The blob ends before.", body = Problem),
-        (status = 507, description = "It can't be fetched, or not be kept.", body = Problem),
+        (status = 304, description = "`If-None-Match` matches."),
+        (status = 404, description = "No reachable node has the blob.", body = Problem),
+        (status = 416, description = "The range is past the blob's end.", body = Problem),
+        (status = 507, description = "The blob can't be fetched or stored.", body = Problem),
     ))]
 pub(in crate::api) async fn read(
     State(api): State<Api>,

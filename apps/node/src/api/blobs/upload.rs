@@ -30,15 +30,16 @@ pub(in crate::api) struct UploadQuery {
 /// A form with one file yields that file's blob. A form with several yields a collection keyed by
 /// file name, as a folder does, and the response lists each file's blob.
 #[utoipa::path(post, path = "/v1/blobs", operation_id = "uploadBlob",
-    params(("pin" = Option<String>, Query, description = "Keep it under this name.")),
+    params(("pin" = Option<String>, Query, description = "Pin the blob under this name.")),
     request_body(content(
         (Vec<u8> = "application/octet-stream"),
         (BlobForm = "multipart/form-data"),
     )),
     responses(
         (status = 200, body = BlobUploaded),
-        (status = 422, description = "It can't be kept: no room, a full disk; or the form has no \
-            file, or two of one name.", body = Problem),
+        (status = 422,
+            description = "The quota or the disk is full, or the form has no file or two with the \
+                same name.", body = Problem),
     ))]
 pub(in crate::api) async fn add(
     State(api): State<Api>,

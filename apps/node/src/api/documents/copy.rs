@@ -25,9 +25,9 @@ use crate::{
     responses(
         (status = 200, description = "The version of the copy.", body = DocumentVersion),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 409, description = "A document of that name was written to.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 409, description = "The target document already has changes.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn copy(
     State(api): State<Api>,

@@ -20,7 +20,7 @@ use crate::api::{Api, DocumentEvent, DocumentOrigin, Problem};
     responses(
         (status = 200, content_type = "text/event-stream", body = DocumentEvent),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn events(
     State(api): State<Api>,

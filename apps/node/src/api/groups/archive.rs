@@ -48,13 +48,13 @@ pub(in crate::api) struct RestoreQuery {
 #[utoipa::path(get, path = "/v1/groups/{group}/proof",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
-        ("height" = u64, Query, description = "The block."),
-        ("index" = u32, Query, description = "The command's place in it."),
+        ("height" = u64, Query, description = "The block's height."),
+        ("index" = u32, Query, description = "The command's index in the block."),
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such group, or nothing there.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 404, description = "No such group or command.", body = Problem),
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
     ))]
 pub(in crate::api) async fn prove(
@@ -99,13 +99,13 @@ async fn wait_for_proof(
 #[utoipa::path(get, path = "/v1/groups/{group}/snapshot",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
-        ("local" = Option<bool>, Query, description = "Ask nobody else."),
+        ("local" = Option<bool>, Query, description = "Read this node's state only."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
         (status = 504, description = "No quorum answered in time.", body = Problem),
     ))]
@@ -128,17 +128,17 @@ pub(in crate::api) async fn snapshot(
 #[utoipa::path(post, path = "/v1/groups/restore",
     params(
         ("name" = String, Query, description = "The new group's name, 1 to 64 bytes."),
-        ("validators" = u16, Query, description = "How many are to vote, 1 to 256."),
+        ("validators" = u16, Query, description = "The number of validators, 1 to 256."),
         ("allow" = Option<String>, Query,
-            description = "The peer ids of those that may join to vote, with commas between."),
+            description = "Comma-separated peer ids that may join as validators."),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses(
         (status = 201, body = api::Group),
-        (status = 409, description = "The node takes part in too many groups.", body = Problem),
-        (status = 413, description = "No such file is so long.", body = Problem),
-        (status = 422, description = "That is no such file, or it is damaged.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 409, description = "The node is in too many groups.", body = Problem),
+        (status = 413, description = "The file is too large.", body = Problem),
+        (status = 422, description = "The file is corrupt or not a snapshot.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn restore(
     State(api): State<Api>,

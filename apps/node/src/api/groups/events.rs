@@ -27,14 +27,14 @@ pub(in crate::api) struct WatchQuery {
 #[utoipa::path(get, path = "/v1/groups/{group}/events",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
-        ("prefix" = Option<String>, Query, description = "Only names that begin so."),
+        ("prefix" = Option<String>, Query, description = "Only names with this prefix."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = GroupEvent),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn watch(
     State(api): State<Api>,

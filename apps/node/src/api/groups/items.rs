@@ -58,13 +58,13 @@ pub(in crate::api) struct WriteQuery {
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
         ("name" = String, Path, description = "The name, percent-encoded, at most 256 bytes."),
-        ("local" = Option<bool>, Query, description = "Ask nobody else."),
+        ("local" = Option<bool>, Query, description = "Read this node's state only."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     responses(
         (status = 200, body = GroupEntry),
-        (status = 404, description = "No such group, or nothing at the name.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 404, description = "No such group or name.", body = Problem),
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
         (status = 504, description = "No quorum answered in time.", body = Problem),
     ))]
@@ -86,16 +86,16 @@ pub(in crate::api) async fn value(
 #[utoipa::path(get, path = "/v1/groups/{group}/items",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
-        ("prefix" = Option<String>, Query, description = "How names begin."),
-        ("after" = Option<String>, Query, description = "`next` of the page before."),
+        ("prefix" = Option<String>, Query, description = "Only names with this prefix."),
+        ("after" = Option<String>, Query, description = "The previous page's `next`."),
         ("limit" = Option<usize>, Query, description = "100 by default, 1,000 at most."),
-        ("local" = Option<bool>, Query, description = "Ask nobody else."),
+        ("local" = Option<bool>, Query, description = "Read this node's state only."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     responses(
         (status = 200, body = GroupPage),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
         (status = 504, description = "No quorum answered in time.", body = Problem),
     ))]
@@ -129,10 +129,11 @@ pub(in crate::api) async fn page(
     responses(
         (status = 200, body = GroupChange),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
-        (status = 422, description = "The name or the value is too long, or a number can't be \
-            kept as it is.", body = Problem),
+        (status = 422,
+            description = "The name or the value is too long, or a number can't be stored \
+                exactly.", body = Problem),
         (status = 504, description = "No quorum agreed in time.", body = Problem),
         (status = 507, description = "The registry is full.", body = Problem),
     ))]
@@ -156,7 +157,7 @@ pub(in crate::api) async fn put(
     responses(
         (status = 200, body = GroupChange),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
         (status = 504, description = "No quorum agreed in time.", body = Problem),
     ))]
@@ -180,10 +181,11 @@ pub(in crate::api) async fn remove(
     responses(
         (status = 200, body = GroupChange),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name.",
+        (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
-        (status = 422, description = "The name or the value is too long, or a number can't be \
-            kept as it is.", body = Problem),
+        (status = 422,
+            description = "The name or the value is too long, or a number can't be stored \
+                exactly.", body = Problem),
         (status = 504, description = "No quorum agreed in time.", body = Problem),
         (status = 507, description = "The registry is full.", body = Problem),
     ))]
@@ -214,8 +216,9 @@ pub(in crate::api) async fn swap(
     responses(
         (status = 200, body = GroupChange),
         (status = 404, description = "No such group.", body = Problem),
-        (status = 409, description = "The group hasn't begun, or several have the name; or no \
-            integer is there, or the sum has more than 64 bits.", body = Problem),
+        (status = 409,
+            description = "The group hasn't started or its name is ambiguous; or the value isn't \
+                an integer, or the sum overflows 64 bits.", body = Problem),
         (status = 504, description = "No quorum agreed in time.", body = Problem),
     ))]
 pub(in crate::api) async fn add(

@@ -23,11 +23,11 @@ use crate::{
 
 /// Lists a group's validators (or applicants, before it starts) and their pending motions.
 #[utoipa::path(get, path = "/v1/groups/{group}/members",
-    params(("group" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("group" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = GroupMembers),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it was left.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the node has left.", body = Problem),
     ))]
 pub(in crate::api) async fn members(
     State(api): State<Api>,
@@ -43,16 +43,17 @@ pub(in crate::api) async fn members(
 /// the vote is final.
 #[utoipa::path(post, path = "/v1/groups/{group}/vote", operation_id = "voteInGroup",
     params(
-        ("group" = String, Path, description = "Its id, or its name if no other has it."),
+        ("group" = String, Path, description = "The id, or the name if it is unique."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     request_body = GroupMotion,
     responses(
         (status = 200, body = GroupMembers),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it hasn't begun; or the vote \
-            doesn't count, as of one that isn't a validator.", body = Problem),
-        (status = 422, description = "It is no peer id; or no quorum would be up.",
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "The group hasn't started or its name is ambiguous; or the vote doesn't \
+                count, for example because this node isn't a validator.", body = Problem),
+        (status = 422, description = "Invalid peer id, or no quorum would be online.",
             body = Problem),
         (status = 504, description = "No quorum agreed in time.", body = Problem),
     ))]

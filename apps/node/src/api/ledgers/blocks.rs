@@ -38,8 +38,8 @@ pub(in crate::api) struct BlocksQuery {
 /// the early blocks.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks",
     params(
-        ("ledger" = String, Path, description = "Its id, or its name."),
-        ("before" = Option<u64>, Query, description = "`next` of the page before."),
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("before" = Option<u64>, Query, description = "The previous page's `next`."),
         ("limit" = Option<u64>, Query, description = "20 by default, 200 at most."),
     ),
     responses(
@@ -70,11 +70,11 @@ pub(in crate::api) async fn blocks(
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/blocks/{height}",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("height" = u64, Path, description = "The block's number."),
+        ("height" = u64, Path, description = "The block's height."),
     ),
     responses(
         (status = 200, body = LedgerContent),
-        (status = 404, description = "No such ledger, or this node hasn't such a block.",
+        (status = 404, description = "No such ledger, or this node doesn't have the block.",
             body = Problem),
     ))]
 pub(in crate::api) async fn block(
@@ -110,11 +110,13 @@ pub(in crate::api) async fn block(
     operation_id = "getSignedLedgerTransaction",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("id" = String, Path, description = "The transaction's name."),
+        ("id" = String, Path, description = "The transaction's id."),
     ),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "No such ledger, or it had no effect that is known here.",
+        (status = 404,
+            description = "No such ledger, or this node has no record that the transaction took \
+                effect.",
             body = Problem),
     ))]
 pub(in crate::api) async fn signed(
@@ -135,7 +137,7 @@ pub(in crate::api) async fn signed(
 
 /// Returns the ledger's binary genesis, whose hash is the ledger's id. It is used to verify proofs.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/genesis",
-    params(("ledger" = String, Path, description = "Its id, or its name.")),
+    params(("ledger" = String, Path, description = "The ledger's id, or its name.")),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
         (status = 404, description = "No such ledger.", body = Problem),

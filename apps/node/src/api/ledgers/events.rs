@@ -28,14 +28,14 @@ const PAGE: usize = 256;
 /// by `Last-Event-ID`. Each event's id is the block's height.
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/events",
     params(
-        ("ledger" = String, Path, description = "Its id, or its name."),
-        ("last-event-id" = Option<u64>, Header, description = "The id of the last event had."),
+        ("ledger" = String, Path, description = "The ledger's id, or its name."),
+        ("last-event-id" = Option<u64>, Header, description = "The last event id received."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = LedgerBlock),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no event's id.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "Invalid event id.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn watch(
     State(api): State<Api>,
@@ -80,13 +80,13 @@ impl BlockStream {
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("address" = String, Path, description = "The account's address."),
-        ("last-event-id" = Option<u64>, Header, description = "The id of the last event had."),
+        ("last-event-id" = Option<u64>, Header, description = "The last event id received."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = LedgerPayment),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address, or no event's id.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "Invalid address or event id.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn watch_account(
     State(api): State<Api>,

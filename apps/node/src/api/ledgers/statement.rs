@@ -56,13 +56,13 @@ pub(in crate::api) struct StatementQuery {
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
         ("address" = String, Path, description = "The account's address."),
-        ("before" = Option<u64>, Query, description = "`next` of the page before: a block."),
+        ("before" = Option<u64>, Query, description = "The previous page's `next`, a height."),
         ("limit" = Option<usize>, Query, description = "50 by default, 1,000 at most."),
     ),
     responses(
         (status = 200, body = LedgerStatement),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
     ))]
 pub(in crate::api) async fn statement(
     State(api): State<Api>,
@@ -114,12 +114,12 @@ pub(in crate::api) struct AccountsQuery {
 #[utoipa::path(get, path = "/v1/ledgers/{ledger}/accounts",
     params(
         ("ledger" = String, Path, description = "The ledger's id, or its name."),
-        ("after" = Option<String>, Query, description = "`next` of the page before."),
+        ("after" = Option<String>, Query, description = "The previous page's `next`."),
     ),
     responses(
         (status = 200, body = LedgerAccounts),
         (status = 404, description = "No such ledger.", body = Problem),
-        (status = 422, description = "That is no address.", body = Problem),
+        (status = 422, description = "Invalid address.", body = Problem),
     ))]
 pub(in crate::api) async fn accounts(
     State(api): State<Api>,

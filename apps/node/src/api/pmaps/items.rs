@@ -56,10 +56,11 @@ pub(in crate::api) struct ScanQuery {
     ),
     responses(
         (status = 200, body = Value),
-        (status = 404, description = "No such map, or nothing at the key.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 503, description = "It has no members yet, as far as is known here.",
+        (status = 404, description = "No such map or key.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 503, description = "This node knows of no members yet.",
             body = Problem),
         (status = 504, description = "Too few owners answered in time.", body = Problem),
     ))]
@@ -86,18 +87,19 @@ pub(in crate::api) async fn value(
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
         ("key" = String, Path, description = "The key, percent-encoded, at most 1,024 bytes."),
-        ("level" = Option<Level>, Query, description = "How many owners must hold it."),
+        ("level" = Option<Level>, Query, description = "How many owners must confirm."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     request_body = Value,
     responses(
         (status = 204),
         (status = 404, description = "No such map.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
         (status = 413, description = "The key or the value is too large.", body = Problem),
-        (status = 422, description = "A number can't be kept as it is.", body = Problem),
-        (status = 503, description = "It has no members yet, as far as is known here.",
+        (status = 422, description = "A number can't be stored exactly.", body = Problem),
+        (status = 503, description = "This node knows of no members yet.",
             body = Problem),
         (status = 504, description = "Too few owners confirmed it in time.", body = Problem),
     ))]
@@ -117,15 +119,16 @@ pub(in crate::api) async fn put(
     params(
         ("map" = String, Path, description = "The map's id, or its name."),
         ("key" = String, Path, description = "The key, percent-encoded, at most 1,024 bytes."),
-        ("level" = Option<Level>, Query, description = "How many owners must know."),
+        ("level" = Option<Level>, Query, description = "How many owners must confirm."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     responses(
         (status = 204),
         (status = 404, description = "No such map.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 503, description = "It has no members yet, as far as is known here.",
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 503, description = "This node knows of no members yet.",
             body = Problem),
         (status = 504, description = "Too few owners confirmed it in time.", body = Problem),
     ))]
@@ -146,16 +149,17 @@ pub(in crate::api) async fn remove(
         ("map" = String, Path, description = "The map's id, or its name."),
         ("level" = Option<Level>, Query, description = "How many owners must answer."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
-        ("from" = Option<String>, Query, description = "`next` of the page before."),
+        ("from" = Option<String>, Query, description = "The previous page's `next`."),
         ("limit" = Option<usize>, Query, description = "100 by default, 1,024 at most."),
     ),
     responses(
         (status = 200, body = PmapPage),
         (status = 404, description = "No such map.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 422, description = "`from` is no page's `next`.", body = Problem),
-        (status = 503, description = "It has no members yet, as far as is known here.",
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 422, description = "`from` isn't a valid page cursor.", body = Problem),
+        (status = 503, description = "This node knows of no members yet.",
             body = Problem),
         (status = 504, description = "Too few owners answered in time.", body = Problem),
     ))]

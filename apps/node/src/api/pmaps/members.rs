@@ -13,16 +13,18 @@ use crate::api::{Api, PmapMember, PmapMembers, Problem, spaces::parse_peer};
 /// Lists a map's members as known to this node. Each owns some of the partitions.
 #[utoipa::path(get, path = "/v1/pmaps/{map}/members",
     params(
-        ("map" = String, Path, description = "Its id, or its name if no other has it."),
+        ("map" = String, Path, description = "The id, or the name if it is unique."),
         ("deadline_seconds" = Option<f64>, Query,
-            description = "How long its settings are waited for; 10 by default, a day at most."),
+            description = "Seconds to wait for the map's settings: 10 by default, a day at most."),
     ),
     responses(
         (status = 200, body = PmapMembers),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 503, description = "Its settings aren't here yet, or stopping.",
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 503,
+            description = "The map's settings haven't arrived, or the node is shutting down.",
             body = Problem),
     ))]
 pub(in crate::api) async fn members(
@@ -42,18 +44,20 @@ pub(in crate::api) async fn members(
 /// map's status shows the progress.
 #[utoipa::path(post, path = "/v1/pmaps/{map}/serve",
     params(
-        ("map" = String, Path, description = "Its id, or its name if no other has it."),
+        ("map" = String, Path, description = "The id, or the name if it is unique."),
         ("deadline_seconds" = Option<f64>, Query,
-            description = "How long its settings are waited for; 10 by default, a day at most."),
+            description = "Seconds to wait for the map's settings: 10 by default, a day at most."),
     ),
     responses(
         (status = 204),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 503, description = "Its settings aren't here yet, or stopping.",
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 503,
+            description = "The map's settings haven't arrived, or the node is shutting down.",
             body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn serve(
     State(api): State<Api>,
@@ -68,18 +72,20 @@ pub(in crate::api) async fn serve(
 /// deadline passes first, the handover continues in the background; see the map's status.
 #[utoipa::path(post, path = "/v1/pmaps/{map}/retire",
     params(
-        ("map" = String, Path, description = "Its id, or its name if no other has it."),
+        ("map" = String, Path, description = "The id, or the name if it is unique."),
         ("deadline_seconds" = Option<f64>, Query, description = "10 by default, a day at most."),
     ),
     responses(
         (status = 204),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "It is the last member; or several have the name, or it is \
-            closed or no partitioned map.", body = Problem),
-        (status = 503, description = "Its settings aren't here yet, or stopping.",
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409,
+            description = "This node is the last member, the name is ambiguous, or the space is \
+                closed or not a partitioned map.", body = Problem),
+        (status = 503,
+            description = "The map's settings haven't arrived, or the node is shutting down.",
             body = Problem),
-        (status = 504, description = "It isn't done yet, and goes on.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 504, description = "The handover is still in progress.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn retire(
     State(api): State<Api>,
@@ -94,16 +100,17 @@ pub(in crate::api) async fn retire(
 /// from the remaining replicas.
 #[utoipa::path(delete, path = "/v1/pmaps/{map}/members/{peer}",
     params(
-        ("map" = String, Path, description = "Its id, or its name if no other has it."),
+        ("map" = String, Path, description = "The id, or the name if it is unique."),
         ("peer" = String, Path, description = "The node's peer id."),
     ),
     responses(
         (status = 204),
-        (status = 404, description = "There is no such map.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed or no partitioned \
-            map.", body = Problem),
-        (status = 422, description = "That is no peer id.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 404, description = "No such map.", body = Problem),
+        (status = 409,
+            description = "The name is ambiguous, or the space is closed or not a partitioned \
+                map.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn expel(
     State(api): State<Api>,

@@ -36,11 +36,11 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Exports the node's current copy of a space as an archive: a backup that another node can import.
 /// The archive has an end record, without which it is incomplete.
 #[utoipa::path(get, path = "/v1/spaces/{space}/archive",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, content_type = "application/octet-stream", body = Vec<u8>),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name, or it is closed.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "Ambiguous name, or the space is closed.", body = Problem),
     ))]
 pub(in crate::api) async fn archive(
     State(api): State<Api>,
@@ -106,10 +106,10 @@ impl Write for ChunkWriter {
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses(
         (status = 200, body = SpaceImported),
-        (status = 400, description = "The body broke off.", body = Problem),
-        (status = 422, description = "That is no archive, or it is torn or forged.",
+        (status = 400, description = "The upload was interrupted.", body = Problem),
+        (status = 422, description = "The archive is invalid, truncated or forged.",
             body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn import(
     State(api): State<Api>,

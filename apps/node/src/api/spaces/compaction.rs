@@ -26,16 +26,16 @@ pub(in crate::api) struct CompactQuery {
 /// responds once the decision is durable; the payloads are dropped afterwards.
 #[utoipa::path(post, path = "/v1/spaces/{space}/compact",
     params(
-        ("space" = String, Path, description = "Its id, or its name if no other has it."),
-        ("dry_run" = Option<bool>, Query, description = "Only tell what would go."),
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
+        ("dry_run" = Option<bool>, Query, description = "Only report what would be removed."),
     ),
     responses(
         (status = 200, body = SpaceCompacted),
         (status = 403, description = "This node isn't an owner.", body = Problem),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
-        (status = 503, description = "Too busy, or stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 503, description = "Overloaded or shutting down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn compact(
     State(api): State<Api>,

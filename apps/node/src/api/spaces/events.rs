@@ -22,13 +22,13 @@ use crate::{
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
         ("map" = String, Path, description = "The map's name."),
-        ("last-event-id" = Option<u64>, Header, description = "The id of the last event had."),
+        ("last-event-id" = Option<u64>, Header, description = "The last event id received."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = MapEvent),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 422, description = "That is no event's id.", body = Problem),
-        (status = 503, description = "Too many streams are open, or stopping.", body = Problem),
+        (status = 422, description = "Invalid event id.", body = Problem),
+        (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn events(
     State(api): State<Api>,

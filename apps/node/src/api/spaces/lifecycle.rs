@@ -12,13 +12,13 @@ use crate::api::{Api, Problem, Space};
 /// Closes a space: the node stops participating, also across restarts, but retains its data.
 /// Succeeds if the space is already closed.
 #[utoipa::path(post, path = "/v1/spaces/{space}/close",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 204),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
         (status = 503, description = "The node is stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn close(
     State(api): State<Api>,
@@ -31,13 +31,13 @@ pub(in crate::api) async fn close(
 
 /// Reopens a closed space. Succeeds if the space is already open.
 #[utoipa::path(post, path = "/v1/spaces/{space}/open",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = Space),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
         (status = 503, description = "The node is stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn open_again(
     State(api): State<Api>,
@@ -51,13 +51,13 @@ pub(in crate::api) async fn open_again(
 /// Deletes this node's copy of an open or closed space. Other nodes retain theirs; data held only
 /// by this node is lost.
 #[utoipa::path(delete, path = "/v1/spaces/{space}",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 204),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
         (status = 503, description = "The node is stopping.", body = Problem),
-        (status = 507, description = "It can't be written down.", body = Problem),
+        (status = 507, description = "The change can't be stored.", body = Problem),
     ))]
 pub(in crate::api) async fn delete(
     State(api): State<Api>,

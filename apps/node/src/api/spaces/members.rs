@@ -14,11 +14,11 @@ use crate::api::{Api, Problem, SpaceMember, SpaceMembers, SpaceRole};
 /// Lists a space's members: the nodes that were granted a role. A space with open access may have
 /// none.
 #[utoipa::path(get, path = "/v1/spaces/{space}/members",
-    params(("space" = String, Path, description = "Its id, or its name if no other has it.")),
+    params(("space" = String, Path, description = "The id, or the name if it is unique.")),
     responses(
         (status = 200, body = SpaceMembers),
-        (status = 404, description = "There is none.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
+        (status = 404, description = "Not found.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
     ))]
 pub(in crate::api) async fn members(
     State(api): State<Api>,
@@ -42,16 +42,16 @@ pub(in crate::api) async fn members(
 /// writer.
 #[utoipa::path(put, path = "/v1/spaces/{space}/members/{peer}",
     params(
-        ("space" = String, Path, description = "Its id, or its name if no other has it."),
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
         ("peer" = String, Path, description = "The node's peer id."),
     ),
     request_body = SpaceRole,
     responses(
         (status = 204),
-        (status = 403, description = "This node may not grant that.", body = Problem),
-        (status = 404, description = "There is no such space.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
-        (status = 422, description = "That is no peer id.", body = Problem),
+        (status = 403, description = "This node may not grant the role.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
     ))]
 pub(in crate::api) async fn grant(
     State(api): State<Api>,
@@ -72,15 +72,15 @@ pub(in crate::api) async fn grant(
 /// others ever take effect.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
     params(
-        ("space" = String, Path, description = "Its id, or its name if no other has it."),
+        ("space" = String, Path, description = "The id, or the name if it is unique."),
         ("peer" = String, Path, description = "The node's peer id."),
     ),
     responses(
         (status = 204),
-        (status = 403, description = "This node may not remove it.", body = Problem),
-        (status = 404, description = "There is no such space.", body = Problem),
-        (status = 409, description = "Several have the name.", body = Problem),
-        (status = 422, description = "That is no peer id.", body = Problem),
+        (status = 403, description = "This node may not remove the member.", body = Problem),
+        (status = 404, description = "No such space.", body = Problem),
+        (status = 409, description = "The name is ambiguous.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
     ))]
 pub(in crate::api) async fn expel(
     State(api): State<Api>,

@@ -34,15 +34,15 @@ pub(in crate::api) struct PageQuery {
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
         ("map" = String, Path, description = "The map's name."),
-        ("prefix" = Option<String>, Query, description = "Only keys that begin so."),
+        ("prefix" = Option<String>, Query, description = "Only keys with this prefix."),
         ("after" = Option<String>, Query,
-            description = "Only keys behind this one: `next` of the page before."),
+            description = "Only keys after this one: the previous page's `next`."),
         ("limit" = Option<usize>, Query, description = "100 by default, 1,000 at most."),
     ),
     responses(
         (status = 200, body = MapPage),
         (status = 404, description = "No such space.", body = Problem),
-        (status = 500, description = "What is stored can't be read.", body = Problem),
+        (status = 500, description = "The stored data can't be read.", body = Problem),
     ))]
 pub(in crate::api) async fn page(
     State(api): State<Api>,

@@ -85,11 +85,11 @@ macro_rules! number_and_text {
 }
 
 number_and_text! {
-    amount LedgerAmount amount_text: "How much."
-    coins LedgerCoins coins_text: "What it has, in coins."
-    fee LedgerFee fee_text: "What a transaction pays, or has to pay at least, in coins."
-    fee_per_byte LedgerFeePerByte fee_per_byte_text: "What it has to pay for each byte beside that."
-    fee_per_work LedgerFeePerWork fee_per_work_text: "What it has to pay for each unit of work."
+    amount LedgerAmount amount_text: "The amount."
+    coins LedgerCoins coins_text: "The balance, in coins."
+    fee LedgerFee fee_text: "A transaction's fee, or the minimum fee, in coins."
+    fee_per_byte LedgerFeePerByte fee_per_byte_text: "The additional fee per byte."
+    fee_per_work LedgerFeePerWork fee_per_work_text: "The fee per unit of work."
 }
 
 pub(crate) mod tokens {
