@@ -56,8 +56,10 @@ impl Genesis {
         name: impl Into<String>,
         admins: impl IntoIterator<Item = PublicKey>,
     ) -> Result<Self, GenesisError> {
-        let admins: BTreeSet<PublicKey> = admins.into_iter().take(Self::MAX_ADMINS + 1).collect();
-        let admins: Vec<PublicKey> = admins.into_iter().collect();
+        let mut seen = BTreeSet::new();
+        let distinct = admins.into_iter().filter(|admin| seen.insert(*admin));
+        let mut admins: Vec<PublicKey> = distinct.take(Self::MAX_ADMINS + 1).collect();
+        admins.sort_unstable();
         let usable = admins.iter().all(|admin| admin.check().is_ok());
         if admins.is_empty() || admins.len() > Self::MAX_ADMINS || !usable {
             return Err(GenesisError::Admins);
@@ -284,6 +286,16 @@ mod tests {
         let mut open = bytes;
         open[1] = 0;
         assert_eq!(Genesis::decode(&open), Err(GenesisError::Admins));
+    }
+
+    #[test]
+    fn repeated_admins_do_not_displace_later_ones() {
+        let repeated = std::iter::repeat_n(admin(1), Genesis::MAX_ADMINS + 1).chain([admin(2)]);
+        assert_eq!(Genesis::closed("m", repeated), Genesis::closed("m", [admin(1), admin(2)]));
+        assert_eq!(
+            Genesis::closed("m", (0..=129).map(|n| admin(n / 2))),
+            Err(GenesisError::Admins)
+        );
     }
 
     #[test]
