@@ -468,7 +468,9 @@ impl Edge {
     ) -> Result<Receipt, EdgeError> {
         let started = now();
         self.expire_purges(started).await?;
-        let (row, at) = (format!("purged {scope:?}"), millis(started));
+        // Separate rows, so that a soft purge can't replace a hard one that an edge has yet to see.
+        let kind = if is_soft { "soft-purged" } else { "purged" };
+        let (row, at) = (format!("{kind} {scope:?}"), millis(started));
         records.push((row.clone(), Record::Purged { scope, is_soft, at }));
         let mut batch = self.inner.records.batch();
         for (row, record) in &records {

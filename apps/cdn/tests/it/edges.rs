@@ -423,3 +423,36 @@ async fn what_another_release_says_does_no_harm() {
     assert_eq!(one.get("/a").await.1, "/a ");
     one.node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_soft_purge_does_not_hide_a_hard_one_from_an_offline_edge() {
+    let web = Web::new(page).await;
+    let spawn = async || Node::builder(Preset::Local).mesh("cdn offline").spawn().await.unwrap();
+    let first = spawn().await;
+    let first_spaces = Spaces::open(&first).await.unwrap();
+    let site = first_spaces.create("site").await.unwrap();
+    let ticket = site.ticket().await.unwrap().to_string();
+    let (online, _guard) = Edge::open(&first, &site, EdgeCache::default()).await.unwrap();
+    online.set_source(Source::server(&web.address())).await.unwrap();
+    // The offline edge's cache, with one response.
+    let cache = EdgeCache::default();
+    let request = Request::get("/a").header("host", online.host());
+    let response = cache.answer(request.body(Body::empty()).unwrap(), &online).await;
+    response.into_body().collect().await.unwrap();
+    // A soft purge counts the stored responses without removing any.
+    let stored = || cache.purge(&Purge { scope: Scope::All, is_soft: true });
+    assert_eq!(stored(), 1);
+    for is_soft in [false, true] {
+        online.purge(Purge { scope: Scope::All, is_soft }).await.unwrap();
+    }
+
+    let node = spawn().await;
+    let spaces = Spaces::open(&node).await.unwrap();
+    let space = spaces.join(&ticket[..]).await.unwrap();
+    // Sync first, so that the edge sees only the latest value of each row.
+    while space.state_hash().unwrap() != site.state_hash().unwrap() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let _edge = Edge::open(&node, &space, cache.clone()).await.unwrap();
+    assert_eq!(stored(), 0);
+}
