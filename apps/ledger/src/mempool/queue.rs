@@ -181,6 +181,10 @@ impl Queue {
     /// Evicts the cheapest transactions if space is needed and all of them pay less than `entry`.
     fn evict_for(&mut self, entry: &Entry) -> Result<Vec<Entry>, MempoolError> {
         let (mut len, mut bytes) = (self.len + 1, self.bytes + entry.len);
+        let account = self.accounts.get(&entry.sender);
+        if let Some(replaced) = account.and_then(|it| it.waiting.get(&entry.transaction.nonce)) {
+            (len, bytes) = (len - 1, bytes - replaced.len);
+        }
         let mut leaving = Vec::new();
         let is_full = |len, bytes| len > self.bounds.count || bytes > self.bounds.bytes;
         for (price, _, address) in &self.tails {

@@ -81,6 +81,18 @@ fn a_full_queue_evicts_the_cheapest_without_dependents() {
 }
 
 #[test]
+fn a_fee_bump_in_a_full_queue_evicts_only_its_rival() {
+    let by_bytes = Bounds { bytes: 2 * entry(1, 0, 100).len, ..BOUNDS };
+    for bounds in [Bounds { count: 2, ..BOUNDS }, by_bytes] {
+        for other in [50, 110] {
+            let mut queue = Queue { bounds, ..waiting([(1, 0, 100), (2, 0, other)]) };
+            assert_eq!(queue.add(entry(1, 0, 120), 0, NOW).map(|left| left.len()), Ok(1));
+            assert_eq!(fees(&mut queue), [120, other]);
+        }
+    }
+}
+
+#[test]
 fn an_account_has_no_more_than_its_part() {
     let mut queue = waiting([0, 1, 2, 3].map(|nonce| (1, nonce, 1)));
     assert_eq!(queue.add(entry(1, 4, 100), 0, NOW), Err(MempoolError::Many { most: 4 }));
