@@ -160,6 +160,9 @@ impl World {
     /// # Errors
     /// Fails if the OS rejects the change, or there are more than 250 hosts.
     pub fn site(&mut self, routers: &[Nat], hosts: u8) -> io::Result<Vec<Host>> {
+        if hosts > 250 {
+            return Err(io::Error::other("a site has 250 hosts at most"));
+        }
         self.sites = next(self.sites, 100)?;
         let n = self.sites;
         let bridge = |k: usize| match k {

@@ -88,7 +88,8 @@ async fn puts(effort: Effort, report: &mut Report) {
 async fn footprint(effort: Effort, report: &mut Report) {
     let keys = if effort.quick { 20_000 } else { 200_000 };
     let mut all = [runs(Subject::Kept, keys)];
-    interleave(effort.runs.min(3), &mut all).await;
+    let effort = Effort { runs: effort.runs.min(3), ..effort };
+    interleave(effort.runs, &mut all).await;
     let [kept] = &all;
     let conditions = format!(
         "{keys} keys of 20 bytes with values of 100, each written eleven times, then compacted, \
@@ -103,7 +104,8 @@ async fn sync(effort: Effort, report: &mut Report) {
     let keys = if effort.quick { 10_000 } else { 1_000_000 };
     let differences = [0, 100, 10_000];
     let mut all = differences.map(|differences| runs(Subject::Sync { differences }, keys));
-    interleave(effort.runs.min(3), &mut all).await;
+    let effort = Effort { runs: effort.runs.min(3), ..effort };
+    interleave(effort.runs, &mut all).await;
     for (differences, runs) in differences.into_iter().zip(&all) {
         let conditions = format!(
             "two replicas of {keys} keys, {differences} entries differ, in memory, signatures \

@@ -113,3 +113,9 @@ fn three_sites_that_began_with_one_address_survive_what_strikes_a_fifth() {
     inject_faults(&mut world, &mut nodes, folder.path(), &args);
     all_read(&nodes, 4, 20, Duration::ZERO);
 }
+
+#[test]
+fn a_site_with_too_many_hosts_is_refused() {
+    let Some(mut world) = world() else { return };
+    assert!(world.site(&[], 251).is_err_and(|error| error.to_string().contains("250 hosts")));
+}
