@@ -247,7 +247,11 @@ pub(super) async fn get(
             }
         };
         let event = match got {
-            Ok(size) => BlobEvent::Added(BlobAdded { id: id.to_string(), size, files: 1 }),
+            Ok(size) => {
+                let collection = if query.content { blobs.collection(id).await.ok() } else { None };
+                let files = collection.map_or(1, |files| files.len() as u64);
+                BlobEvent::Added(BlobAdded { id: id.to_string(), size, files })
+            }
             Err(error) => BlobEvent::Failed { error: error.to_string() },
         };
         let _ = sender.send(event).await;

@@ -9,7 +9,7 @@ use axum::extract::State;
 use serde_json::{Map, Value, json};
 use utoipa::{PartialSchema as _, openapi::OpenApi};
 
-use super::{Api, Level};
+use super::{Api, Level, conditions};
 
 type Object = Map<String, Value>;
 
@@ -116,8 +116,7 @@ fn complete(path: &str, method: &str, operation: &mut Object) {
 
 /// Whether the operation supports preconditions.
 fn is_conditional(path: &str, method: &str) -> bool {
-    let ends = ["/maps/{map}/{key}", "/text", "/splices"];
-    method != "get" && ends.iter().any(|end| path.ends_with(end))
+    method != "get" && conditions::is_supported(path)
 }
 
 const fn success(status: &str) -> &'static str {

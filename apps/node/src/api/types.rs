@@ -389,7 +389,7 @@ pub struct BlobAdded {
     pub id: String,
     /// Size in bytes; for a collection that came with its files, the total.
     pub size: u64,
-    /// Number of files added from a folder.
+    /// Number of files added from a folder or fetched with a collection; otherwise 1.
     pub files: u64,
 }
 

@@ -51,6 +51,8 @@ async fn a_folder_goes_from_node_to_node() {
     let got = output(&mut second.aether(&["blob", "get", &id, target.to_str().unwrap()]));
     assert!(got.status.success(), "{got:?}");
     assert_eq!(std::fs::read_to_string(target.join("sub/two.txt")).unwrap(), "two");
+    let got = stdout(&output(&mut second.aether(&["blob", "get", &id, "-o", "json"])));
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&got).unwrap()["files"], 2);
 }
 
 #[tokio::test]

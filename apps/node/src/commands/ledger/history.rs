@@ -281,8 +281,10 @@ pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
         let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
         u64::try_from(since.as_millis()).ok()
     };
+    // Validate the month first, so that computing the next one can't overflow.
+    let first = start(year, month).ok_or_else(wrong)?;
     let next = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
-    Ok(start(year, month).ok_or_else(wrong)?..start(next.0, next.1).ok_or_else(wrong)?)
+    Ok(first..start(next.0, next.1).ok_or_else(wrong)?)
 }
 
 #[cfg(test)]
@@ -296,5 +298,7 @@ mod tests {
         for wrong in ["2026", "2026-13", "2026-00", "2026-12-01", "12-2026", "x-y"] {
             assert!(month(wrong).is_err(), "{wrong}");
         }
+        assert!(month(&format!("{}-12", u64::MAX)).is_err());
+        assert!(month(&format!("2026-{}", u64::MAX)).is_err());
     }
 }
