@@ -20,10 +20,12 @@ pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod topic;
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 
 use crate::{
-    cli::{Common, Interrupted, NoNode, Remote},
+    cli::{Common, Interrupted, NoNode, Remote, TimedOut},
     client::{ApiFile, Client, ClientError, ClientOptions},
 };
 
@@ -40,6 +42,22 @@ pub(crate) async fn until_stopped(
         biased;
         _ = tokio::signal::ctrl_c() => if only_watches { Ok(()) } else { Err(Interrupted.into()) },
         result = work => result,
+    }
+}
+
+/// Runs a watch for at most `timeout`. Timing out is an error, described by `missing`, only if the
+/// watch waits for a `count` of events.
+async fn watch_for(
+    timeout: Option<Duration>,
+    count: Option<u64>,
+    missing: &str,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let Some(timeout) = timeout else { return work.await };
+    match tokio::time::timeout(timeout, work).await {
+        Ok(result) => result,
+        Err(_) if count.is_none() => Ok(()),
+        Err(_) => Err(TimedOut(format!("{missing} within {timeout:?}")).into()),
     }
 }
 

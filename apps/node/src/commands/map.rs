@@ -12,10 +12,10 @@ use comfy_table::{Cell, Table};
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use super::{Connected, until_stopped};
+use super::{Connected, until_stopped, watch_for};
 use crate::{
     api::{MapBatch, MapEntry, MapEvent, MapPage},
-    cli::{Common, Map, MapArgs, MapWatchArgs, NoNode, Output, ScanArgs, TimedOut},
+    cli::{Common, Map, MapArgs, MapWatchArgs, NoNode, Output, ScanArgs},
     client::Events,
     exact_json, output,
 };
@@ -166,12 +166,7 @@ async fn watch(common: &Common, args: &MapWatchArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     let events = node.client.watch_map(&place.space, &place.map, *after).await;
     let events = node.explain(events)?;
-    let Some(timeout) = timeout else { return print(events, common.output, *count).await };
-    match tokio::time::timeout(*timeout, print(events, common.output, *count)).await {
-        Ok(result) => result,
-        Err(_) if count.is_none() => Ok(()),
-        Err(_) => Err(TimedOut(format!("not all changes came within {timeout:?}")).into()),
-    }
+    watch_for(*timeout, *count, "not all changes came", print(events, common.output, *count)).await
 }
 
 async fn print(

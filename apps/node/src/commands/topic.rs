@@ -6,10 +6,10 @@ use anyhow::Context as _;
 use futures::{StreamExt as _, stream};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use super::{Connected, until_stopped};
+use super::{Connected, until_stopped, watch_for};
 use crate::{
     api::TopicEvent,
-    cli::{Common, NoNode, Output, Remote, TimedOut, Topic},
+    cli::{Common, NoNode, Output, Remote, Topic},
     client::{ClientError, Events},
     output,
 };
@@ -85,12 +85,7 @@ async fn subscribe(
 ) -> anyhow::Result<()> {
     let events = node.explain(node.client.subscribe(name).await)?;
     output::note(&format!("subscribed to {name}"));
-    let Some(timeout) = timeout else { return print(events, form, count).await };
-    match tokio::time::timeout(timeout, print(events, form, count)).await {
-        Ok(result) => result,
-        Err(_) if count.is_none() => Ok(()),
-        Err(_) => Err(TimedOut(format!("not all messages came within {timeout:?}")).into()),
-    }
+    watch_for(timeout, count, "not all messages came", print(events, form, count)).await
 }
 
 async fn print(

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::connect;
 use crate::{
     api::PresenceEvent,
-    cli::{Common, NoNode, Output, PresenceArgs, TimedOut},
-    commands::Connected,
+    cli::{Common, NoNode, Output, PresenceArgs},
+    commands::{Connected, watch_for},
     output,
 };
 
@@ -30,14 +30,7 @@ pub(super) async fn presence(common: &Common, args: &PresenceArgs) -> anyhow::Re
             result = watch(common.output, &node, args, value.as_ref()) => result,
         }
     };
-    let done = match timeout {
-        None => work.await,
-        Some(timeout) => match tokio::time::timeout(*timeout, work).await {
-            Ok(result) => result,
-            Err(_) if count.is_none() => Ok(()),
-            Err(_) => Err(TimedOut(format!("nobody else came within {timeout:?}")).into()),
-        },
-    };
+    let done = watch_for(*timeout, *count, "nobody else came", work).await;
     if value.is_some() {
         // Best effort: the state expires anyway.
         let _ = node.client.clear_presence(&doc.space, &doc.name).await;

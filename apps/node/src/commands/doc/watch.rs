@@ -5,9 +5,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::{connect, difference};
 use crate::{
     api::DocumentEvent,
-    cli::{Common, DocArgs, DocWatchArgs, NoNode, Output, TimedOut},
+    cli::{Common, DocArgs, DocWatchArgs, NoNode, Output},
     client::Events,
-    commands::Connected,
+    commands::{Connected, watch_for},
     output,
 };
 
@@ -17,12 +17,7 @@ pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Resul
     let events = node.client.watch_document(&doc.space, &doc.name).await;
     let events = node.explain(events)?;
     let work = print(common.output, &node, doc, events, *count);
-    let Some(timeout) = timeout else { return work.await };
-    match tokio::time::timeout(*timeout, work).await {
-        Ok(result) => result,
-        Err(_) if count.is_none() => Ok(()),
-        Err(_) => Err(TimedOut(format!("not all changes came within {timeout:?}")).into()),
-    }
+    watch_for(*timeout, *count, "not all changes came", work).await
 }
 
 async fn print(

@@ -6,9 +6,9 @@ use futures::StreamExt as _;
 
 use crate::{
     api::{GroupChange, GroupEvent, GroupExpected, GroupSwap},
-    cli::{CasCondition, Common, Group, GroupArgs, GroupCallArgs, NoNode, Output, TimedOut},
+    cli::{CasCondition, Common, Group, GroupArgs, GroupCallArgs, NoNode, Output},
     client::Events,
-    commands::{Connected, map::parse},
+    commands::{Connected, map::parse, watch_for},
     output,
 };
 
@@ -65,12 +65,8 @@ pub(super) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let GroupArgs { group, remote } = target;
             let node = Connected::new(common, &remote)?;
             let events = node.explain(node.client.watch_group(&group, &prefix).await)?;
-            let Some(timeout) = timeout else { return print(events, common.output, count).await };
-            match tokio::time::timeout(timeout, print(events, common.output, count)).await {
-                Ok(result) => result,
-                Err(_) if count.is_none() => Ok(()),
-                Err(_) => Err(TimedOut(format!("not all changes came within {timeout:?}")).into()),
-            }
+            watch_for(timeout, count, "not all changes came", print(events, common.output, count))
+                .await
         }
         _ => unreachable!("what isn't about names is done before"),
     }
