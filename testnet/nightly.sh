@@ -69,9 +69,10 @@ fuzz() {
 }
 
 mutants() {
-    local list status=0
+    local list package status=0
     for list in */mutants.txt; do
-        ./testnet/mutants.sh "aether-${list%%/*}" || status=1
+        package=$(awk -F'"' '/^name = / { print $2; exit }' "${list%/*}/Cargo.toml")
+        ./testnet/mutants.sh "$package" || status=1
     done
     return "$status"
 }

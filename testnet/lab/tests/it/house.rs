@@ -84,12 +84,13 @@ fn a_dependency_that_points_up_is_found() {
     let of = |metadata: &Metadata, name: &str| {
         metadata.packages.iter().position(|package| *package.name == name).expect(name)
     };
-    let (core, lab) = (of(&metadata, "aether-core"), of(&metadata, "aether-lab"));
+    let (core, lab) = (of(&metadata, "aether-mesh-core"), of(&metadata, "aether-lab"));
     let (mesh, sim) = (of(&metadata, "aether-mesh"), of(&metadata, "aether-sim"));
     let down = metadata.packages[mesh].dependencies.iter();
-    let mut edge = down.clone().find(|d| d.name == "aether-core").expect("mesh uses core").clone();
+    let mut edge =
+        down.clone().find(|d| d.name == "aether-mesh-core").expect("mesh uses core").clone();
     edge.kind = DependencyKind::Normal;
-    for (from, to) in [(core, "aether-mesh"), (mesh, "aether-lab"), (sim, "aether-store")] {
+    for (from, to) in [(core, "aether-mesh"), (mesh, "aether-lab"), (sim, "aether-mesh-store")] {
         edge.name = to.to_owned();
         metadata.packages[from].dependencies.push(edge.clone());
     }
@@ -118,7 +119,7 @@ fn protocols_build_without_the_network() {
     let tree = String::from_utf8(output.stdout).unwrap();
     let names: BTreeSet<&str> =
         tree.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    assert!(names.contains("aether-core"), "this is no tree:\n{tree}");
+    assert!(names.contains("aether-mesh-core"), "this is no tree:\n{tree}");
     for name in names {
         assert!(!name.starts_with("libp2p") && name != "tokio", "aether-mesh's proto needs {name}");
     }
@@ -167,6 +168,37 @@ fn a_version_of_its_own_is_found() {
     "#;
     let wrong: BTreeSet<String> = own_versions(manifest).into_iter().collect();
     assert_eq!(wrong, ["c", "d", "e"].map(str::to_owned).into());
+}
+
+#[test]
+fn libraries_are_ready_for_a_registry() {
+    let metadata = workspace();
+    for package in metadata.packages.iter().filter(|package| package.publish.is_none()) {
+        let name = &package.name;
+        assert!(package.description.is_some(), "{name} has no description");
+        assert!((1..=5).contains(&package.keywords.len()), "{name} needs 1 to 5 keywords");
+        assert!(!package.categories.is_empty(), "{name} has no category");
+        for (_, target) in inner(&metadata, package) {
+            assert!(target.publish.is_none(), "{name} needs the unpublished {}", target.name);
+        }
+    }
+}
+
+#[test]
+fn former_package_names_forward_every_feature() {
+    let metadata = workspace();
+    let manifest = metadata.workspace_root.join("testnet/compat/renamed/Cargo.toml");
+    let mut command = MetadataCommand::new();
+    command.cargo_path(env!("CARGO")).manifest_path(manifest);
+    for former in &command.no_deps().exec().unwrap().packages {
+        let (dependency, target) = inner(&metadata, former).next().expect("it forwards");
+        assert_eq!(dependency.path.as_deref(), target.manifest_path.parent());
+        assert_eq!(former.version, target.version, "{}", former.name);
+        for feature in target.features.keys() {
+            let forwarded = vec![format!("renamed/{feature}")];
+            assert_eq!(former.features.get(feature), Some(&forwarded), "{}", former.name);
+        }
+    }
 }
 
 /// Returns the workspace root.

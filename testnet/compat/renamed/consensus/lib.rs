@@ -1,0 +1,3 @@
+//! The former name of the package `aether-mesh-consensus`.
+
+pub use renamed::*;

@@ -1,0 +1,3 @@
+//! The former name of the package `aether-mesh-core`.
+
+pub use renamed::*;
