@@ -12,6 +12,8 @@
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
+#   compat    programs written for an earlier release, built from a git URL; and that release's
+#             nodes in one mesh with today's            AETHER_OLD names its program
 #   soak      steady writing, 30 minutes in each way    AETHER_SOAK_MINUTES
 #   fuzz      each decoder, ten minutes                 AETHER_FUZZ_SECONDS
 #   mutants   every mutant of every crate that has some
@@ -19,10 +21,13 @@
 #
 # The log of each part stays in target/nightly. Status: 0 if no part found anything.
 set -uo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
 logs=target/nightly
 mkdir -p "$logs"
+# Nodes of the other parts would read it as a setting.
+old=${AETHER_OLD-}
+unset AETHER_OLD
 
 seeds() {
     local status=0 seeds=${AETHER_SEEDS:-20000}
@@ -60,6 +65,13 @@ systems() {
     ./testnet/systems.sh
 }
 
+compat() {
+    local status=0
+    ./testnet/compat/git.sh || status=1
+    AETHER_OLD=$old ./testnet/compat/mixed.sh || status=1
+    return "$status"
+}
+
 soak() {
     cargo run --release --locked -p aether-bench -- soak --minutes "${AETHER_SOAK_MINUTES:-30}"
 }
@@ -83,10 +95,10 @@ bench() {
 }
 
 parts=("$@")
-[[ ${#parts[@]} -gt 0 ]] || parts=(seeds values kills tour networks systems soak fuzz mutants bench)
+[[ ${#parts[@]} -gt 0 ]] || parts=(seeds values kills tour networks systems compat soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | tour | networks | systems | soak | fuzz | mutants | bench) ;;
+        seeds | values | kills | tour | networks | systems | compat | soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done
