@@ -2,6 +2,7 @@
 
 mod house;
 mod layers;
+mod links;
 mod mutants;
 mod networks;
 mod released;

@@ -1,0 +1,35 @@
+//! Compiles the Rust examples in the README and `docs/` as doctests.
+//!
+//! The other files in this folder are the example programs.
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+mod readme {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/blobs.md")]
+mod blobs {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/edge-cache.md")]
+mod edge_cache {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/getting-started.md")]
+mod getting_started {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/groups.md")]
+mod groups {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/services.md")]
+mod services {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/shared-state.md")]
+mod shared_state {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/topics.md")]
+mod topics {}
