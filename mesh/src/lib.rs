@@ -125,7 +125,9 @@ pub use self::{
         Announced, Call, CallBuilder, CallFailed, Client, Context, Failure, Hedge, Items, Replies,
         ServeError, Service, ServiceHandle,
     },
-    streams::{AcceptError, Incoming, MAX_STREAM_NAME, OpenError, Stream},
+    streams::{
+        AcceptError, FrameReader, FrameWriter, Incoming, MAX_STREAM_NAME, OpenError, Stream,
+    },
 };
 pub use aether_core::BlobId;
 #[cfg(feature = "net")]

@@ -1,6 +1,7 @@
 //! Named, ordered, bidirectional byte streams between two nodes.
 
 mod behaviour;
+mod channel;
 pub(crate) mod framed;
 mod handler;
 
@@ -20,6 +21,7 @@ use tokio::{
 };
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
+pub use self::channel::{FrameReader, FrameWriter};
 pub(crate) use self::{
     behaviour::{Behaviour, Event},
     handler::{OpenFailure, OpenRequest, OutboundStream},

@@ -24,16 +24,11 @@ use std::{
 use aether_core::PublicKey;
 use aether_light::{GroupId, Validators};
 use aether_mesh::{Incoming, Node, PeerId, Stream, identity::peer_id};
-use futures::{SinkExt as _, StreamExt as _};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
 };
-use tokio_util::{
-    bytes::Bytes,
-    codec::{Framed, LengthDelimitedCodec},
-    sync::CancellationToken,
-};
+use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use crate::{
     simplex::proto::{
@@ -263,36 +258,26 @@ impl Dialer {
 /// Forwards frames both ways until the peer disconnects or the driver drops its sender.
 async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: EventSink) {
     let peer = stream.peer();
-    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_FRAME).new_codec();
-    let (mut sink, mut source) = Framed::new(stream, codec).split();
-    let (frames, mut unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
+    let (writer, mut reader) = stream.into_frames(MAX_FRAME);
+    let (frames, unsent) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
     let waiting = Arc::new(AtomicUsize::new(0));
     let link = Link { number, frames, unsent: Arc::clone(&waiting) };
     if events.send(Event::Up { peer, link }).await.is_err() {
         return;
     }
-    let writing = async {
-        while let Some(bytes) = unsent.recv().await {
-            let mut next = Some(bytes);
-            while let Some(bytes) = next {
-                let len = bytes.len();
-                sink.feed(bytes).await?;
-                waiting.fetch_sub(len, Relaxed);
-                next = unsent.try_recv().ok();
-            }
-            sink.flush().await?;
-        }
-        sink.close().await
-    };
+    let writing = writer.forward(unsent, |bytes| {
+        waiting.fetch_sub(bytes.len(), Relaxed);
+        bytes
+    });
     let capacity = Arc::new(Semaphore::new(MAX_INBOUND));
     // Commands have their own queue, so that preparing them does not delay votes.
     let (slow, mut commands) = mpsc::channel(MAX_UNPREPARED);
     let reading = async {
-        while let Some(Ok(bytes)) = source.next().await {
+        while let Ok(Some(bytes)) = reader.next().await {
             let len = u32::try_from(bytes.len()).expect("a frame is short");
             let Ok(_permit) = Arc::clone(&capacity).acquire_many_owned(len).await else { return };
             let is_slow = prepare.is_some() && bytes.first() == Some(&COMMANDS);
-            let event = Event::Frame { peer, number, bytes: bytes.freeze(), _permit };
+            let event = Event::Frame { peer, number, bytes, _permit };
             let next = if is_slow { &slow } else { &events };
             if next.send(event).await.is_err() {
                 return;

@@ -15,12 +15,8 @@
 
 use aether_core::{Domain, PublicKey};
 use aether_mesh::{PeerId, Stream};
-use futures::{SinkExt as _, StreamExt as _};
 use tokio::sync::mpsc;
-use tokio_util::{
-    bytes::{Bytes, BytesMut},
-    codec::{Framed, LengthDelimitedCodec},
-};
+use tokio_util::bytes::Bytes;
 
 use super::proto::sync::MAX_MESSAGE;
 use crate::log::proto::id::SpaceId;
@@ -66,8 +62,7 @@ impl Frame {
         }
     }
 
-    fn decode(bytes: BytesMut) -> Option<Self> {
-        let bytes = bytes.freeze();
+    fn decode(bytes: Bytes) -> Option<Self> {
         let (kind, rest) = bytes.split_first()?;
         match kind {
             0 => Some(Self::Offer(rest.try_into().ok()?)),
@@ -89,24 +84,14 @@ pub(crate) enum Event {
 /// Forwards frames both ways until the driver drops its sender or the peer disconnects.
 pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>) {
     let peer = stream.peer();
-    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_FRAME).new_codec();
-    let (mut sink, mut source) = Framed::new(stream, codec).split();
-    let (frames, mut unsent) = mpsc::channel::<Frame>(MAX_UNSENT);
+    let (writer, mut reader) = stream.into_frames(MAX_FRAME);
+    let (frames, unsent) = mpsc::channel::<Frame>(MAX_UNSENT);
     if events.send(Event::Up { peer, number, frames }).await.is_err() {
         return;
     }
-    let writing = async {
-        while let Some(frame) = unsent.recv().await {
-            sink.feed(frame.encode()).await?;
-            while let Ok(frame) = unsent.try_recv() {
-                sink.feed(frame.encode()).await?;
-            }
-            sink.flush().await?;
-        }
-        sink.close().await
-    };
+    let writing = writer.forward(unsent, |frame| frame.encode());
     let reading = async {
-        while let Some(Ok(bytes)) = source.next().await {
+        while let Ok(Some(bytes)) = reader.next().await {
             let Some(frame) = Frame::decode(bytes) else { return };
             // Backpressure: nothing is read while the driver is busy.
             if events.send(Event::Frame { peer, number, frame }).await.is_err() {
@@ -135,7 +120,7 @@ mod tests {
             Frame::Message([9; 8], Bytes::from_static(b"hello")),
         ];
         for frame in frames {
-            assert_eq!(Frame::decode(frame.encode()[..].into()), Some(frame));
+            assert_eq!(Frame::decode(frame.encode()), Some(frame));
         }
         for torn in [&[][..], &[0, 1], &[1], &[2, 1, 2], &[3]] {
             assert_eq!(Frame::decode(torn.into()), None);

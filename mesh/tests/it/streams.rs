@@ -262,3 +262,26 @@ async fn many_names_leave_a_node_a_member() {
     drop(taken);
     shutdown(vec![first, second]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frames_are_length_prefixed_and_bounded() {
+    let (first, second) = pair("frames").await;
+    let mut incoming = first.accept_streams("frames").await.unwrap();
+    let mut raw = within("a stream", second.open_stream(first.id(), "frames")).await.unwrap();
+    raw.write_all(b"\0\0\0\x04four\0\0\0\x05large").await.unwrap();
+    raw.flush().await.unwrap();
+    let accepted = within("the other end", incoming.next()).await.unwrap();
+    let (writer, mut reader) = accepted.into_frames(4);
+    assert_eq!(reader.next().await.unwrap().unwrap(), "four");
+    assert_eq!(reader.next().await.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
+
+    let (sender, queue) = tokio::sync::mpsc::channel(2);
+    sender.send("ab").await.unwrap();
+    sender.send("").await.unwrap();
+    drop(sender);
+    writer.forward(queue, Into::into).await.unwrap();
+    let mut received = Vec::new();
+    within("the end", raw.read_to_end(&mut received)).await.unwrap();
+    assert_eq!(received, b"\0\0\0\x02ab\0\0\0\0");
+    shutdown(vec![first, second]).await;
+}

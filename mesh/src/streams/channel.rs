@@ -1,0 +1,67 @@
+//! A message channel over a stream, as spaces and groups keep one to each of their peers.
+
+use std::io;
+
+use bytes::Bytes;
+use futures::{
+    SinkExt as _, StreamExt as _,
+    stream::{SplitSink, SplitStream},
+};
+use tokio::sync::mpsc;
+use tokio_util::codec::{Framed, LengthDelimitedCodec};
+
+use super::Stream;
+
+type Frames = Framed<Stream, LengthDelimitedCodec>;
+
+impl Stream {
+    /// Splits the stream into halves that carry frames of up to `max_frame` bytes, each prefixed
+    /// with its length in four bytes, big endian. The stream closes when both are dropped.
+    pub fn into_frames(self, max_frame: usize) -> (FrameWriter, FrameReader) {
+        let codec = LengthDelimitedCodec::builder().max_frame_length(max_frame).new_codec();
+        let (writer, reader) = Framed::new(self, codec).split();
+        (FrameWriter(writer), FrameReader(reader))
+    }
+}
+
+/// The writing half of [`Stream::into_frames`].
+#[derive(Debug)]
+pub struct FrameWriter(SplitSink<Frames, Bytes>);
+
+impl FrameWriter {
+    /// Writes each item of `queue` as a frame, and closes this half when all senders are dropped.
+    /// Items that are queued together share one flush.
+    ///
+    /// # Errors
+    ///
+    /// If the stream breaks or a frame is too long.
+    pub async fn forward<T>(
+        mut self,
+        mut queue: mpsc::Receiver<T>,
+        mut encode: impl FnMut(T) -> Bytes,
+    ) -> io::Result<()> {
+        while let Some(item) = queue.recv().await {
+            self.0.feed(encode(item)).await?;
+            while let Ok(item) = queue.try_recv() {
+                self.0.feed(encode(item)).await?;
+            }
+            self.0.flush().await?;
+        }
+        self.0.close().await
+    }
+}
+
+/// The reading half of [`Stream::into_frames`].
+#[derive(Debug)]
+pub struct FrameReader(SplitStream<Frames>);
+
+impl FrameReader {
+    /// Returns the next frame, or `None` at the end of the stream. Cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// If the stream breaks or ends within a frame, or a frame is too long.
+    pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        Ok(self.0.next().await.transpose()?.map(Bytes::from))
+    }
+}
