@@ -56,10 +56,10 @@ suite() {
         run "${arguments[@]}" "$@" || return 1
     done
 }
-# Tests that are named like a file's module, such as proto::feed: they catch most of its mutants, and
+# Tests that are named like a file's module, such as log::proto::feed: they catch most of its mutants, and
 # soon.
 near() {
-    suite "$(cut -d/ -f3 <<<"${1%.rs}")"
+    suite "$(cut -d/ -f2-4 --output-delimiter=:: <<<"${1%.rs}")"
 }
 
 echo "$crate: its tests, as it stands"

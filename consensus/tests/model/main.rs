@@ -1,6 +1,6 @@
 //! Model checking of the real protocol: exhaustive for two views, and sampled for four.
 //!
-//! `cargo test -p aether-consensus --test model -- --nocapture` prints the state counts. Where
+//! `cargo test -p aether-mesh-consensus --test model -- --nocapture` prints the state counts. Where
 //! there are too many states, `AETHER_SECONDS` sets the duration of the random walks, and
 //! `AETHER_SEED` their seed.
 //!

@@ -1,6 +1,6 @@
 //! Simulated groups with faulty networks, crashes, lost logs, clock skew and Byzantine validators.
 //!
-//! Run with `cargo test --release -p aether-consensus --test sim`. `AETHER_SEEDS` and
+//! Run with `cargo test --release -p aether-mesh-consensus --test sim`. `AETHER_SEEDS` and
 //! `AETHER_SECONDS` set how long it runs, and `AETHER_SEED` replays one run.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
@@ -102,7 +102,7 @@ fn size(run: &mut Run) -> (usize, usize) {
 }
 
 fn runner(test: &str) -> Runner {
-    Runner::new("aether-consensus", test).seeds(12)
+    Runner::new("aether-mesh-consensus", test).seeds(12)
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub const KEYS: &[Key] = &[
     key(
         "roles.relay_when_public",
         "Relay automatically if the preset is internet or closed and this node is directly \
-         reachable: up to 64 connections, each limited to an hour and 1 GiB.",
+         reachable: up to 1,024 connections, each limited to an hour and 1 GiB.",
         "true",
     ),
     key(
@@ -190,7 +190,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "api.certificate",
-        "PEM file with a certificate chain to use instead. Read at startup. Implies api.tls.",
+        "PEM file with a certificate chain to use instead. Reread every minute. Implies api.tls.",
         "\"/etc/aether/api.pem\"",
     ),
     key("api.key", "PEM file with that certificate's key.", "\"/etc/aether/api.key\""),

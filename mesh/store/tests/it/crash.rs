@@ -29,7 +29,7 @@ fn acknowledged_survives_and_nothing_is_found_in_part() {
     let seeds = env::var("AETHER_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
     let mut seen = [0; 4];
     for seed in seed.map_or(0..seeds, |seed| seed..seed + 1) {
-        println!("replay: AETHER_SEED={seed} cargo test -p aether-store --test it crash::");
+        println!("replay: AETHER_SEED={seed} cargo test -p aether-mesh-store --test it crash::");
         let folder = tempfile::tempdir().unwrap();
         live(folder.path(), &mut ChaCha8Rng::seed_from_u64(seed), &mut seen);
     }
