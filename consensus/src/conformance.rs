@@ -280,9 +280,8 @@ impl<S: StateMachine> Instance<S> {
     }
 }
 
-#[deprecated = "renamed to `Violation`"]
 #[doc(hidden)]
-pub type Broken = Violation;
+pub use Violation as Broken;
 
 #[cfg(test)]
 mod tests {

@@ -77,9 +77,8 @@ pub use self::{
 #[doc(hidden)]
 pub type Beginning = GenesisConfig;
 
-#[deprecated = "renamed to `GenesisConfigError`"]
 #[doc(hidden)]
-pub type BeginningError = GenesisConfigError;
+pub use GenesisConfigError as BeginningError;
 
 #[deprecated = "renamed to `EventPosition`"]
 #[doc(hidden)]
@@ -93,9 +92,8 @@ pub type Moment = BlockInfo;
 #[doc(hidden)]
 pub type Effort = KdfParams;
 
-#[deprecated = "renamed to `MempoolError`"]
 #[doc(hidden)]
-pub type Turned = MempoolError;
+pub use MempoolError as Turned;
 
 #[deprecated = "renamed to `CallTooLong`"]
 #[doc(hidden)]

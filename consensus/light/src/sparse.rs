@@ -177,9 +177,8 @@ impl SparseProof {
     }
 }
 
-#[deprecated = "renamed to `Subtree`"]
 #[doc(hidden)]
-pub type Part = Subtree;
+pub use Subtree as Part;
 
 #[deprecated = "renamed to `SparseProof`"]
 #[doc(hidden)]

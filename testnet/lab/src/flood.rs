@@ -136,9 +136,8 @@ impl Drop for Flood {
     }
 }
 
-#[deprecated = "renamed to `Attack`"]
 #[doc(hidden)]
-pub type Turn = Attack;
+pub use Attack as Turn;
 
 #[cfg(test)]
 mod tests {

@@ -52,9 +52,8 @@ fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {
     Some(if start < end { RequestedRange::Part(start..end) } else { RequestedRange::Nothing })
 }
 
-#[deprecated = "renamed to `RequestedRange`"]
 #[doc(hidden)]
-pub type Wanted = RequestedRange;
+pub use RequestedRange as Wanted;
 
 #[cfg(test)]
 mod tests {

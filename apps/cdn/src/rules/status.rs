@@ -76,9 +76,8 @@ impl fmt::Display for CacheStatus {
     }
 }
 
-#[deprecated = "renamed to `CacheStatus`"]
 #[doc(hidden)]
-pub type Told = CacheStatus;
+pub use CacheStatus as Told;
 
 #[cfg(test)]
 mod tests {

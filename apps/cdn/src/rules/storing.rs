@@ -126,9 +126,8 @@ pub fn check(
     if policy.is_of_use() || is_validated { Ok(()) } else { Err(Uncacheable::Useless) }
 }
 
-#[deprecated = "renamed to `Uncacheable`"]
 #[doc(hidden)]
-pub type Unfit = Uncacheable;
+pub use Uncacheable as Unfit;
 
 #[cfg(test)]
 mod tests {

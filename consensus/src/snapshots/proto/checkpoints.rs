@@ -244,9 +244,8 @@ pub type Agreed = StableCheckpoint;
 #[doc(hidden)]
 pub type Made = SnapshotMeta;
 
-#[deprecated = "renamed to `SnapshotVerdict`"]
 #[doc(hidden)]
-pub type Judged = SnapshotVerdict;
+pub use SnapshotVerdict as Judged;
 
 #[cfg(test)]
 mod tests {
