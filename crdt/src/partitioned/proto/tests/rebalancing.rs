@@ -20,7 +20,7 @@ const SAME: Comparison = Comparison {
 const NOTHING: Comparison = Comparison { owns: false, has_copy: false, covers_ours: false, ..SAME };
 
 struct Fixture {
-    keeper: Rebalancer,
+    rebalancer: Rebalancer,
     now: Time,
     epoch: u64,
     partition: u16,
@@ -30,7 +30,7 @@ impl Fixture {
     /// Creates a fixture with one partition that has `replicas` owners.
     fn new(replicas: u8, members: Vec<(PublicKey, MemberStatus)>) -> (Self, Vec<Output>) {
         let rebalancer = Rebalancer::new(Config::default(), peer(ME));
-        let mut fixture = Self { keeper: rebalancer, now: NOW, epoch: 0, partition: 0 };
+        let mut fixture = Self { rebalancer, now: NOW, epoch: 0, partition: 0 };
         let outputs = fixture.view(replicas, members);
         (fixture, outputs)
     }
@@ -41,7 +41,7 @@ impl Fixture {
     }
 
     fn handle(&mut self, input: Input) -> Vec<Output> {
-        outputs(&mut self.keeper, self.now, input)
+        outputs(&mut self.rebalancer, self.now, input)
     }
 
     fn opened(&mut self) -> Vec<Output> {
@@ -60,12 +60,12 @@ impl Fixture {
 
     /// Advances to the next timeout and returns the outputs.
     fn wait(&mut self) -> Vec<Output> {
-        self.now = self.keeper.poll_timeout().expect("something is to be done");
+        self.now = self.rebalancer.poll_timeout().expect("something is to be done");
         self.handle(Input::Timeout)
     }
 
     fn role(&self) -> Role {
-        self.keeper.role(self.partition)
+        self.rebalancer.role(self.partition)
     }
 
     fn is_whole(&self) -> bool {
@@ -90,7 +90,10 @@ fn who_is_alone_has_a_whole_copy_at_once() {
     assert_eq!(fixture.role(), Role::Owner { is_whole: false });
     assert_eq!(fixture.opened(), []);
     assert!(fixture.is_whole());
-    assert_eq!(fixture.keeper.progress(), Progress { owned: 1, whole: 1, ..Progress::default() });
+    assert_eq!(
+        fixture.rebalancer.progress(),
+        Progress { owned: 1, whole: 1, ..Progress::default() }
+    );
 }
 
 #[test]
@@ -167,7 +170,7 @@ fn parting() -> (Fixture, Vec<Output>) {
 fn a_copy_goes_when_all_owners_hold_just_what_it_holds_frozen() {
     let (mut fixture, outputs) = parting();
     assert_eq!(outputs, asks(1, vec![2, 3]));
-    assert_eq!(fixture.keeper.progress().parting, 1);
+    assert_eq!(fixture.rebalancer.progress().parting, 1);
     assert_eq!(fixture.said(2, Comparison { covers_ours: false, ..SAME }), [compare(2)]);
     assert_eq!(fixture.said(3, SAME), []);
     assert_eq!(fixture.wait(), asks(1, vec![2]));
@@ -181,7 +184,7 @@ fn a_copy_goes_when_all_owners_hold_just_what_it_holds_frozen() {
     assert_eq!(fixture.said(3, just), [Output::Drop { partition: 0, digest: OTHER }]);
     assert_eq!(fixture.role(), Role::Stranger, "nobody is answered of it any more");
     assert_eq!(fixture.handle(Input::Dropped { partition: 0 }), []);
-    assert_eq!(fixture.keeper.progress(), Progress { parted: 1, ..Progress::default() });
+    assert_eq!(fixture.rebalancer.progress(), Progress { parted: 1, ..Progress::default() });
 }
 
 #[test]
