@@ -17,8 +17,8 @@
 //! println!("join with {}", space.ticket().await?);
 //!
 //! let ages = space.map::<String, u32>("ages");
-//! ages.put("ada", &36).await?;
-//! assert_eq!(ages.get("ada")?, Some(36));
+//! ages.put(&"ada".to_owned(), &36).await?;
+//! assert_eq!(ages.get(&"ada".to_owned())?, Some(36));
 //! # Ok(())
 //! # }
 //! # }
@@ -100,9 +100,7 @@ pub use self::{
         Patches, Revision,
     },
     log::proto::space::{Mode, Role},
-    maps::{
-        Changed, Counter, Key, KeyRef, LookupError, Map, MapBatch, Register, Set, Watch, WriteError,
-    },
+    maps::{Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch, WriteError},
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,
         PartitionStatus, PartitionedMap, ScanCursor, ScanPage,

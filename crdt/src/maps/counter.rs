@@ -2,7 +2,7 @@
 
 use std::{fmt, marker::PhantomData};
 
-use super::{Key, KeyRef, LookupError, Watch, WriteError};
+use super::{Key, LookupError, Watch, WriteError};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -31,11 +31,8 @@ impl<K: Key> Counter<K> {
     ///
     /// # Errors
     /// See [`WriteError`]. The total added by one node must fit in 64 bits.
-    pub async fn add<'k, Q: ?Sized>(&self, key: &'k Q, more: i64) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.edit(key.key_bytes(), Action::Add(more)).await
+    pub async fn add(&self, key: &K, more: i64) -> Result<(), WriteError> {
+        self.edit(key, Action::Add(more)).await
     }
 
     /// Resets a counter to 0 as observed by this node. A concurrent increment survives, along with
@@ -43,15 +40,12 @@ impl<K: Key> Counter<K> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn reset<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.edit(key.key_bytes(), Action::Reset).await
+    pub async fn reset(&self, key: &K) -> Result<(), WriteError> {
+        self.edit(key, Action::Reset).await
     }
 
-    async fn edit(&self, key: Vec<u8>, action: Action) -> Result<(), WriteError> {
-        let edit = Edit::new(self.collection, key, action)?;
+    async fn edit(&self, key: &K, action: Action) -> Result<(), WriteError> {
+        let edit = Edit::new(self.collection, key.to_key(), action)?;
         self.space.edit(vec![edit]).await?;
         Ok(())
     }
@@ -60,11 +54,8 @@ impl<K: Key> Counter<K> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn get<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<i128, LookupError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        Ok(counter::value(&self.collection, &key.key_bytes(), self.space.storage())?)
+    pub fn get(&self, key: &K) -> Result<i128, LookupError> {
+        Ok(counter::value(&self.collection, &key.to_key(), self.space.storage())?)
     }
 
     /// Watches for changes from now on, or after a position reached by an earlier watch.

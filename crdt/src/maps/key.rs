@@ -1,7 +1,5 @@
 //! Keys, which order the elements of a collection.
 
-use std::{borrow::Cow, rc::Rc, sync::Arc};
-
 /// A collection key. Its encoding has at most 1,024 bytes and sorts like the key itself.
 ///
 /// Integers are big endian, signed ones with the sign bit flipped, so ranges work as expected.
@@ -13,35 +11,6 @@ pub trait Key: Sized {
     /// Decodes a key, or returns `None` if the bytes are invalid.
     fn from_key(bytes: &[u8]) -> Option<Self>;
 }
-
-/// A reference that stands for a key of type `K`: `&K`, and for `String` keys also `&str`.
-// Implemented on references, unlike `Borrow`: where only `&K` fits, the compiler then infers and
-// coerces an argument as it does for a parameter of type `&K`.
-#[diagnostic::on_unimplemented(message = "`{Self}` doesn't refer to a key of type `{K}`")]
-pub trait KeyRef<K> {
-    /// Encodes the key, exactly as [`Key::to_key`] does for its owned form.
-    fn key_bytes(self) -> Vec<u8>;
-}
-
-impl<K: Key> KeyRef<K> for &K {
-    fn key_bytes(self) -> Vec<u8> {
-        self.to_key()
-    }
-}
-
-macro_rules! strings {
-    ($($type:ty),*) => {$(
-        impl KeyRef<String> for &$type {
-            fn key_bytes(self) -> Vec<u8> {
-                self.as_bytes().to_vec()
-            }
-        }
-    )*};
-}
-
-strings!(str, &str, Cow<'_, str>);
-// With several candidates there is no deref coercion, so the usual pointers are listed.
-strings!(&String, &&String, &mut String, Box<String>, Rc<String>, Arc<String>);
 
 impl Key for String {
     fn to_key(&self) -> Vec<u8> {

@@ -4,7 +4,7 @@ use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Key, KeyRef, LookupError, Watch, WriteError, decode, encode};
+use super::{Key, LookupError, Watch, WriteError, decode, encode};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -40,10 +40,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn put<'k, Q: ?Sized>(&self, key: &'k Q, value: &V) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
+    pub async fn put(&self, key: &K, value: &V) -> Result<(), WriteError> {
         self.write(self.batch().put(key, value)?).await
     }
 
@@ -52,10 +49,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn remove<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
+    pub async fn remove(&self, key: &K) -> Result<(), WriteError> {
         self.write(self.batch().remove(key)?).await
     }
 
@@ -80,12 +74,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn get<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Option<V>, LookupError>
-    where
-        &'k Q: KeyRef<K>,
-    {
+    pub fn get(&self, key: &K) -> Result<Option<V>, LookupError> {
         let (store, names) = (self.space.storage(), self.space.feeds());
-        let alive = map::find(&self.collection, &key.key_bytes(), store)?;
+        let alive = map::find(&self.collection, &key.to_key(), store)?;
         alive.last(store, names)?.map(|latest| decode(&latest)).transpose()
     }
 
@@ -93,11 +84,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn all<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Vec<V>, LookupError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.elements(key.key_bytes())?.iter().map(|element| decode(&element.value)).collect()
+    pub fn all(&self, key: &K) -> Result<Vec<V>, LookupError> {
+        self.elements(key)?.iter().map(|element| decode(&element.value)).collect()
     }
 
     /// Iterates lazily over a range of keys in ascending order, each with its latest value.
@@ -167,7 +155,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         })
     }
 
-    fn elements(&self, key: Vec<u8>) -> Result<Vec<Element>, LookupError> {
+    fn elements(&self, key: &K) -> Result<Vec<Element>, LookupError> {
+        let key = key.to_key();
         Ok(map::get(&self.collection, &key, self.space.storage(), self.space.feeds())?)
     }
 }
@@ -191,12 +180,9 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     ///
     /// # Errors
     /// The key or the value is too large, or can't be encoded.
-    pub fn put<'k, Q: ?Sized>(mut self, key: &'k Q, value: &V) -> Result<Self, WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
+    pub fn put(mut self, key: &K, value: &V) -> Result<Self, WriteError> {
         let action = Action::Put(encode(value)?);
-        self.edits.push(Edit::new(self.collection, key.key_bytes(), action)?);
+        self.edits.push(Edit::new(self.collection, key.to_key(), action)?);
         Ok(self)
     }
 
@@ -204,11 +190,8 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     ///
     /// # Errors
     /// The key is too long.
-    pub fn remove<'k, Q: ?Sized>(mut self, key: &'k Q) -> Result<Self, WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.edits.push(Edit::new(self.collection, key.key_bytes(), Action::Remove)?);
+    pub fn remove(mut self, key: &K) -> Result<Self, WriteError> {
+        self.edits.push(Edit::new(self.collection, key.to_key(), Action::Remove)?);
         Ok(self)
     }
 

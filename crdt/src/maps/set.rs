@@ -2,7 +2,7 @@
 
 use std::{fmt, marker::PhantomData};
 
-use super::{Key, KeyRef, LookupError, Watch, WriteError};
+use super::{Key, LookupError, Watch, WriteError};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -32,26 +32,20 @@ impl<K: Key> Set<K> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn insert<'k, Q: ?Sized>(&self, element: &'k Q) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.edit(element.key_bytes(), Action::Put(Vec::new())).await
+    pub async fn insert(&self, element: &K) -> Result<(), WriteError> {
+        self.edit(element, Action::Put(Vec::new())).await
     }
 
     /// Removes the observed additions of an element. Returns once locally durable.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn remove<'k, Q: ?Sized>(&self, element: &'k Q) -> Result<(), WriteError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.edit(element.key_bytes(), Action::Remove).await
+    pub async fn remove(&self, element: &K) -> Result<(), WriteError> {
+        self.edit(element, Action::Remove).await
     }
 
-    async fn edit(&self, element: Vec<u8>, action: Action) -> Result<(), WriteError> {
-        let edit = Edit::new(self.collection, element, action)?;
+    async fn edit(&self, element: &K, action: Action) -> Result<(), WriteError> {
+        let edit = Edit::new(self.collection, element.to_key(), action)?;
         self.space.edit(vec![edit]).await?;
         Ok(())
     }
@@ -60,11 +54,8 @@ impl<K: Key> Set<K> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn contains<'k, Q: ?Sized>(&self, element: &'k Q) -> Result<bool, LookupError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        let key = element.key_bytes();
+    pub fn contains(&self, element: &K) -> Result<bool, LookupError> {
+        let key = element.to_key();
         Ok(!map::find(&self.collection, &key, self.space.storage())?.is_empty())
     }
 

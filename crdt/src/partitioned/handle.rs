@@ -20,7 +20,7 @@ use crate::{
         id::SpaceId,
         map::{Element, Rule},
     },
-    maps::{Key, KeyRef, decode, encode},
+    maps::{Key, decode, encode},
     replication::Ticket,
 };
 
@@ -131,11 +131,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
     /// # Errors
     /// Too few owners acknowledged the write in time (it may still take effect), or the key or
     /// value is too large.
-    pub async fn put<'k, Q: ?Sized>(&self, key: &'k Q, value: &V) -> Result<(), PartitionError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.write(key.key_bytes(), Some(encode(value)?)).await
+    pub async fn put(&self, key: &K, value: &V) -> Result<(), PartitionError> {
+        self.write(key.to_key(), Some(encode(value)?)).await
     }
 
     /// Removes the values that the coordinator holds at a key. Durable like [`put`](Self::put), but
@@ -143,22 +140,16 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
     ///
     /// # Errors
     /// As [`put`](Self::put).
-    pub async fn remove<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<(), PartitionError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        self.write(key.key_bytes(), None).await
+    pub async fn remove(&self, key: &K) -> Result<(), PartitionError> {
+        self.write(key.to_key(), None).await
     }
 
     /// Returns the value of a key; among concurrent values, the latest by hybrid time.
     ///
     /// # Errors
     /// Too few owners answered in time.
-    pub async fn get<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Option<V>, PartitionError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        let latest = Rule::Last.resolve(self.elements(key.key_bytes()).await?).pop();
+    pub async fn get(&self, key: &K) -> Result<Option<V>, PartitionError> {
+        let latest = Rule::Last.resolve(self.elements(key).await?).pop();
         Ok(latest.map(|element| decode(&element.value)).transpose()?)
     }
 
@@ -166,11 +157,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
     ///
     /// # Errors
     /// As [`get`](Self::get).
-    pub async fn all<'k, Q: ?Sized>(&self, key: &'k Q) -> Result<Vec<V>, PartitionError>
-    where
-        &'k Q: KeyRef<K>,
-    {
-        let all = Rule::All.resolve(self.elements(key.key_bytes()).await?);
+    pub async fn all(&self, key: &K) -> Result<Vec<V>, PartitionError> {
+        let all = Rule::All.resolve(self.elements(key).await?);
         Ok(all.iter().map(|element| decode(&element.value)).collect::<Result<_, _>>()?)
     }
 
@@ -230,7 +218,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> PartitionedMap<K, V> {
     }
 
     /// Reads the live elements of a key.
-    async fn elements(&self, key: Vec<u8>) -> Result<Vec<Element>, PartitionError> {
+    async fn elements(&self, key: &K) -> Result<Vec<Element>, PartitionError> {
+        let key = key.to_key();
         let partition = self.shared().placement(self.until()).await?.partition_of(&key);
         let request = MapRequest::Get { partition, key: ByteVec::from(key) };
         let answers = self.query(partition, &request, MapResponse::answer).await?;

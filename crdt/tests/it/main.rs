@@ -11,8 +11,6 @@ mod document;
 #[cfg(feature = "net")]
 mod documents;
 mod hostile;
-#[cfg(feature = "net")]
-mod keys;
 mod mutants;
 mod oracle;
 #[cfg(feature = "net")]
