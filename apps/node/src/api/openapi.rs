@@ -9,7 +9,7 @@ use axum::extract::State;
 use serde_json::{Map, Value, json};
 use utoipa::{PartialSchema as _, openapi::OpenApi};
 
-use super::{Api, Level, conditions};
+use super::{Api, Level};
 
 type Object = Map<String, Value>;
 
@@ -116,7 +116,8 @@ fn complete(path: &str, method: &str, operation: &mut Object) {
 
 /// Whether the operation supports preconditions.
 fn is_conditional(path: &str, method: &str) -> bool {
-    method != "get" && conditions::is_supported(path)
+    let ends = ["/maps/{map}/{key}", "/text", "/splices"];
+    method != "get" && ends.iter().any(|end| path.ends_with(end))
 }
 
 const fn success(status: &str) -> &'static str {

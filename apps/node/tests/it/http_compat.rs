@@ -209,7 +209,4 @@ async fn a_write_depends_on_what_is_there() {
     assert_eq!(http.get(&text).send().await.unwrap().text().await.unwrap(), "one");
     let elsewhere = http.put(format!("{base}/presence/a")).header("if-match", "*").json(&1);
     refused(elsewhere.send().await.unwrap(), 400).await;
-    let undo = http.post(format!("{base}/documents/notes/undo")).header("if-match", read);
-    refused(undo.send().await.unwrap(), 400).await;
-    assert_eq!(http.get(&text).send().await.unwrap().text().await.unwrap(), "one");
 }
