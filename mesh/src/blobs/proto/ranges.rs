@@ -9,12 +9,22 @@ use std::{fmt, ops::Range};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Ranges {
     runs: Vec<Range<u64>>,
+    /// The number of elements, cached because the store reads it for every group that arrives.
+    count: u64,
+}
+
+fn total(runs: &[Range<u64>]) -> u64 {
+    runs.iter().map(|run| run.end - run.start).sum()
 }
 
 impl Ranges {
     /// Creates an empty set.
     pub const fn new() -> Self {
-        Self { runs: Vec::new() }
+        Self { runs: Vec::new(), count: 0 }
+    }
+
+    fn from_sorted(runs: Vec<Range<u64>>) -> Self {
+        Self { count: total(&runs), runs }
     }
 
     /// Creates a set from runs. Returns `None` unless they are ascending, non-empty, disjoint and
@@ -22,7 +32,7 @@ impl Ranges {
     pub fn from_runs(runs: Vec<Range<u64>>) -> Option<Self> {
         let are_sorted = runs.windows(2).all(|two| two[0].end < two[1].start);
         let are_full = runs.iter().all(|run| run.start < run.end);
-        (are_sorted && are_full).then_some(Self { runs })
+        (are_sorted && are_full).then(|| Self::from_sorted(runs))
     }
 
     /// Returns the runs.
@@ -37,7 +47,7 @@ impl Ranges {
 
     /// Returns the number of elements.
     pub fn count(&self) -> u64 {
-        self.runs.iter().map(|run| run.end - run.start).sum()
+        self.count
     }
 
     /// Whether the set contains `number`.
@@ -66,11 +76,8 @@ impl Ranges {
         let start = self.runs.get(first).map_or(range.start, |run| run.start.min(range.start));
         let last = after.checked_sub(1).and_then(|last| self.runs.get(last));
         let end = last.map_or(range.end, |run| run.end.max(range.end));
-        if first == after {
-            self.runs.insert(first, range);
-        } else {
-            self.runs.splice(first..after, std::iter::once(start..end));
-        }
+        self.count += end - start - total(&self.runs[first..after]);
+        self.runs.splice(first..after, std::iter::once(start..end));
     }
 
     /// Removes a range.
@@ -83,6 +90,8 @@ impl Ranges {
         let before = self.runs[first].start..range.start;
         let behind = range.end..self.runs[after - 1].end;
         let rests = [before, behind].into_iter().filter(|run| !run.is_empty());
+        let kept: u64 = rests.clone().map(|run| run.end - run.start).sum();
+        self.count -= total(&self.runs[first..after]) - kept;
         self.runs.splice(first..after, rests);
     }
 
@@ -101,14 +110,14 @@ impl Ranges {
         let runs = self.runs[self.first_ending_above(range.start)..].iter();
         let runs = runs.take_while(|run| run.start < range.end);
         let cut = |run: &Range<u64>| run.start.max(range.start)..run.end.min(range.end);
-        Self { runs: runs.map(cut).filter(|run| !run.is_empty()).collect() }
+        Self::from_sorted(runs.map(cut).filter(|run| !run.is_empty()).collect())
     }
 
     /// Returns the intersection with `other`.
     pub fn intersection(&self, other: &Self) -> Self {
         let (few, many) =
             if self.runs.len() < other.runs.len() { (self, other) } else { (other, self) };
-        Self { runs: few.runs.iter().flat_map(|run| many.within(run).runs).collect() }
+        Self::from_sorted(few.runs.iter().flat_map(|run| many.within(run).runs).collect())
     }
 
     /// Iterates over the parts of `range` that aren't in the set, in order.
@@ -129,7 +138,7 @@ impl Ranges {
                 break;
             }
             let len = numbers.min(run.end - run.start);
-            first.runs.push(run.start..run.start + len);
+            first.insert(run.start..run.start + len);
             numbers -= len;
         }
         first
@@ -143,7 +152,7 @@ impl Ranges {
             self.runs.truncate(runs);
             self.runs.sort_by_key(|run| run.start);
         }
-        self
+        Self::from_sorted(self.runs)
     }
 
     /// Returns the index of the first run that ends above `number`.
