@@ -8,7 +8,7 @@ mod proof;
 mod restore;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
@@ -17,7 +17,7 @@ use aether_consensus::{Charter, FoundingError, Membership, Memberships, Options}
 pub(crate) use aether_consensus::{Ticket, TicketTarget};
 use aether_core::{Hash, PublicKey};
 use aether_mesh::Node;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use self::entry::Member;
 pub(crate) use self::{
@@ -40,7 +40,7 @@ struct Inner {
     options: Options,
     memberships: Memberships,
     /// The groups that have started, by [key](Membership::key).
-    members: Mutex<BTreeMap<Hash, Member>>,
+    members: Arc<Mutex<BTreeMap<Hash, Member>>>,
     /// Held while an archive is pinned but not yet listed, so that it isn't unpinned as unused.
     pinning: Mutex<()>,
 }
@@ -51,7 +51,7 @@ impl Groups {
     /// A group that fails to open is listed with its error, and does not affect the others.
     pub(crate) async fn open(node: &Node, options: Options) -> Result<Self, GroupsError> {
         let memberships = Memberships::open(node).await?;
-        let (node, members, pinning) = (node.clone(), Mutex::default(), Mutex::default());
+        let (node, members, pinning) = (node.clone(), Arc::default(), Mutex::default());
         let groups = Self(Arc::new(Inner { node, options, memberships, members, pinning }));
         drop(groups.members().await);
         // A crash may have left pinned archives that the list does not reference.
@@ -186,20 +186,27 @@ impl Groups {
     }
 
     /// Locks the members, after opening the groups that have started and dropping those left.
-    async fn members(&self) -> MutexGuard<'_, BTreeMap<Hash, Member>> {
-        let mut members = self.0.members.lock().await;
+    #[expect(clippy::disallowed_methods, reason = "`shutdown` waits for the lock that it holds")]
+    async fn members(&self) -> OwnedMutexGuard<BTreeMap<Hash, Member>> {
+        let mut members = Arc::clone(&self.0.members).lock_owned().await;
         let records = self.0.memberships.list();
         members.retain(|key, _| records.iter().any(|record| record.key() == *key));
         for record in records {
-            if let (Some(genesis), Entry::Vacant(slot)) =
-                (&record.genesis, members.entry(record.key()))
-            {
-                let opened = Box::pin(initial_state::open(&self.0.node, genesis, self.0.options));
-                slot.insert(opened.await.unwrap_or_else(|why| {
+            let key = record.key();
+            let unopened = record.genesis.as_ref().filter(|_| !members.contains_key(&key));
+            let Some(genesis) = unopened.cloned() else { continue };
+            let (node, options) = (self.0.node.clone(), self.0.options);
+            // In a task, because a cancelled request would leave the group half open.
+            let opening = tokio::spawn(async move {
+                let opened = Box::pin(initial_state::open(&node, &genesis, options)).await;
+                let member = opened.unwrap_or_else(|why| {
                     tracing::error!(name = genesis.name, why, "a group can't be opened");
                     Member::Failed(why)
-                }));
-            }
+                });
+                members.insert(key, member);
+                members
+            });
+            members = opening.await.expect("opening a group doesn't panic");
         }
         members
     }
