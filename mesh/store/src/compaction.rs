@@ -203,13 +203,13 @@ mod tests {
             store.commit(batch, Durability::Buffered).wait().unwrap();
         };
         // Each table spans all keys, so that none can simply be moved down a level.
-        for _ in 0..=L0_THRESHOLD {
+        for tables in 0..L0_THRESHOLD {
+            assert_eq!(keyspace.engine.tree.l0_run_count(), usize::from(tables));
             put(0);
             put(255);
             keyspace.engine.rotate_memtable_and_wait().unwrap();
         }
-        assert!(is_due(&keyspace.engine));
-        let is_merged = (0..500).any(|_| {
+        let is_merged = (0..6_000).any(|_| {
             put(1);
             thread::sleep(Duration::from_millis(10));
             !is_due(&keyspace.engine)

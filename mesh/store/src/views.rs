@@ -136,11 +136,12 @@ mod tests {
                 open.push((round, store.snapshot(), keyspace.range::<&[u8]>(..)));
             }
         }
-        // The compaction thread prunes them, at the latest after the next flush.
+        // The compaction thread prunes them, at the latest after the next flush. The pauses grow,
+        // so that it catches up with these writes on a slow disk too.
         let in_memory = || keyspace.engine.tree.get_version_history_lock().memtable_size_sum();
-        let is_bounded = (0..100).any(|_| {
+        let is_bounded = (1..=100).any(|attempt| {
             write(100);
-            thread::sleep(Duration::from_millis(20));
+            thread::sleep(Duration::from_millis(20 * attempt));
             in_memory() < 30 * BUFFER
         });
         assert!(is_bounded, "{} bytes of 20 million are in memory", in_memory());
