@@ -10,7 +10,7 @@ use std::{
     sync::{
         Arc, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+        mpsc::{SyncSender, TrySendError, sync_channel},
     },
     thread::{self, JoinHandle},
     time::Duration,
@@ -57,7 +57,14 @@ impl Compactor {
         let strategy = Leveled::default()
             .with_l0_threshold(L0_THRESHOLD)
             .with_table_target_size(write_buffer.saturating_mul(2).max(MIN_TABLE_SIZE));
-        let merge = move || run(&shared, &waiting, &Arc::new(strategy), &ends);
+        // The previous run may have left these with tables to compact.
+        let recovered = shared.all_keyspaces();
+        let merge = move || {
+            let strategy = Arc::new(strategy);
+            for keyspace in recovered.into_iter().chain(waiting) {
+                compact_due(&shared, &keyspace, &strategy, &ends);
+            }
+        };
         let thread = thread::Builder::new().name("aether-merges".to_owned()).spawn(merge)?;
         Ok(Self { queue, is_stopping, thread })
     }
@@ -75,20 +82,6 @@ impl Compactor {
         if self.thread.join().is_err() {
             tracing::error!("the thread that merges tables panicked");
         }
-    }
-}
-
-fn run(
-    shared: &Shared,
-    queue: &Receiver<Keyspace>,
-    strategy: &Arc<Leveled>,
-    is_stopping: &AtomicBool,
-) {
-    for keyspace in shared.all_keyspaces() {
-        compact_due(shared, &keyspace, strategy, is_stopping);
-    }
-    while let Ok(keyspace) = queue.recv() {
-        compact_due(shared, &keyspace, strategy, is_stopping);
     }
 }
 
