@@ -6,20 +6,20 @@
 //! compact, and the store runs the engine's strategy on a thread of its own.
 
 use std::{
-    io,
+    io, iter,
     sync::{
         Arc, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc::{SyncSender, TrySendError, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel},
     },
     thread::{self, JoinHandle},
     time::Duration,
 };
 
-use fjall::{AbstractTree as _, Keyspace, compaction::Leveled};
+use fjall::{AbstractTree as _, Keyspace, PersistMode, compaction::Leveled};
 use lsm_tree::compaction::PullDown;
 
-use crate::writer::Shared;
+use crate::{WriteError, writer::Shared};
 
 /// Number of level-0 tables that triggers a compaction. Each spans all keys, so a lookup may have
 /// to read them all.
@@ -37,6 +37,9 @@ const MAX_BASE_LEVEL: u64 = 256 << 20;
 
 /// Maximum number of polls for a flush to finish, 10 ms apart: 10 s in total.
 const MAX_FLUSH_POLLS: u32 = 1000;
+
+/// Interval at which an idle store checks that the engine hasn't failed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The engine's bottom level, which has no older rows below it.
 const LAST_LEVEL: u8 = 6;
@@ -61,7 +64,8 @@ impl Compactor {
         let recovered = shared.all_keyspaces();
         let merge = move || {
             let strategy = Arc::new(strategy);
-            for keyspace in recovered.into_iter().chain(waiting) {
+            let notified = iter::from_fn(|| next_due(&shared, &waiting));
+            for keyspace in recovered.into_iter().chain(notified) {
                 compact_due(&shared, &keyspace, &strategy, &ends);
             }
         };
@@ -81,6 +85,22 @@ impl Compactor {
         drop(self.queue);
         if self.thread.join().is_err() {
             tracing::error!("the thread that merges tables panicked");
+        }
+    }
+}
+
+/// Waits for the next keyspace to compact. Meanwhile poisons the store if a flush has failed, which
+/// the engine reports only to the next call that writes.
+fn next_due(shared: &Shared, queue: &Receiver<Keyspace>) -> Option<Keyspace> {
+    loop {
+        match queue.recv_timeout(PROBE_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => {}
+            received => return received.ok(),
+        }
+        if shared.check_poison().is_ok()
+            && let Err(error) = shared.db.persist(PersistMode::Buffer)
+        {
+            shared.fail(WriteError::Engine(error));
         }
     }
 }
@@ -187,6 +207,22 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_flush_is_reported_without_another_commit() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let keyspace = store.keyspace("k").unwrap();
+        let mut batch = Batch::new();
+        batch.put(&keyspace, [1], &[1]);
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+        std::fs::remove_dir(keyspace.engine.path().join("tables")).unwrap();
+        keyspace.engine.rotate_memtable().unwrap();
+        let has_failed = (0..6_000).any(|_| {
+            thread::sleep(Duration::from_millis(10));
+            store.health().is_err()
+        });
+        assert!(has_failed);
+    }
+
+    #[test]
     fn tables_that_the_engine_wrote_by_itself_are_merged_after_a_commit() {
         let store = Store::temporary(Options::default()).unwrap();
         let keyspace = store.keyspace("k").unwrap();
@@ -195,9 +231,9 @@ mod tests {
             batch.put(&keyspace, [key], &[key]);
             store.commit(batch, Durability::Buffered).wait().unwrap();
         };
-        // Each table spans all keys, so that none can simply be moved down a level.
-        for tables in 0..L0_THRESHOLD {
-            assert_eq!(keyspace.engine.tree.l0_run_count(), usize::from(tables));
+        // The engine may move the first tables to empty levels. The others span the same keys, so
+        // they stay.
+        while !is_due(&keyspace.engine) {
             put(0);
             put(255);
             keyspace.engine.rotate_memtable_and_wait().unwrap();

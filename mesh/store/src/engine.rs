@@ -1,8 +1,9 @@
 //! Opening the storage engine, and the on-disk layout of its keyspaces.
 
 use std::{
+    io,
     panic::{AssertUnwindSafe, catch_unwind},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -14,15 +15,23 @@ use fjall::{
         PartitioningPolicy,
     },
 };
-use lsm_tree::{Guard as _, SeqNo, SequenceNumberCounter};
+use lsm_tree::{AnyTree, Guard as _, SeqNo, SequenceNumberCounter};
 
 use crate::{OpenError, Options, folder::Folder, journal};
 
 /// Maximum total size of the engine's journals in bytes. All are replayed on open.
 const MAX_JOURNALS: u64 = 128 << 20;
 
-/// Path of the engine's per-keyspace settings, relative to its folder.
-const META_KEYSPACE: &str = "keyspaces/0";
+/// The engine's folder with one subfolder per keyspace, named by its number.
+pub(crate) const KEYSPACES: &str = "keyspaces";
+/// Number of the keyspace that lists the others and their settings.
+const META_KEYSPACE: u64 = 0;
+/// The file in a keyspace's folder that begins with the number of its manifest.
+pub(crate) const CURRENT: &str = "current";
+
+/// The errors of a system or a process that has too many open files: `ENFILE` and `EMFILE`, or
+/// `ERROR_TOO_MANY_OPEN_FILES`. They have no [`io::ErrorKind`].
+const TOO_MANY_FILES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
 
 /// Thresholds for table count and table size, so high that the engine never compacts.
 const NEVER_COMPACT: (u8, u64) = (u8::MAX, 1 << 50);
@@ -70,11 +79,7 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
         .max_cached_files(Some(options.max_open_files.max(10)))
         .max_journaling_size(MAX_JOURNALS)
         .manual_journal_persist(true);
-    // The engine panics on some kinds of corruption.
-    let open = AssertUnwindSafe(|| migrate(&engine).and_then(|()| builder.open()));
-    let db = catch_unwind(open)
-        .unwrap_or(Err(fjall::Error::Unrecoverable))
-        .map_err(|source| OpenError::Engine { path: engine.clone(), source })?;
+    let db = attempt(folder, || migrate(&engine).and_then(|()| builder.open()))?;
     let after = journal::ends(&engine).map_err(failed)?;
     let cut = |(number, end): (&u64, &u64)| end.saturating_sub(*after.get(number).unwrap_or(end));
     let trimmed = before.iter().map(cut).sum();
@@ -87,11 +92,83 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     Ok((db, trimmed))
 }
 
+/// Fails if an existing engine has lost its journals or a keyspace. The engine would take either
+/// for an interrupted creation, start without the rows, and delete the keyspace's tables.
+pub(crate) fn check_complete(folder: &Folder) -> Result<(), OpenError> {
+    let engine = folder.engine();
+    let current = |number| keyspace_path(&engine, number).join(CURRENT);
+    let find_missing = || {
+        if !journal::exists(&engine)? {
+            return Ok(Some(engine.join("*.jnl")));
+        }
+        if !current(META_KEYSPACE).try_exists()? {
+            return Ok(Some(current(META_KEYSPACE)));
+        }
+        for number in keyspace_numbers(&open_meta(&engine, &SequenceNumberCounter::default())?)? {
+            if !current(number).try_exists()? {
+                return Ok(Some(current(number)));
+            }
+        }
+        Ok(None)
+    };
+    attempt(folder, find_missing)?.map_or(Ok(()), |path| Err(OpenError::Missing { path }))
+}
+
+/// Runs a step of opening the engine. Its failure counts as damage, unless the system lacks a
+/// resource: a repair would then discard data that is intact.
+fn attempt<T>(folder: &Folder, step: impl FnOnce() -> fjall::Result<T>) -> Result<T, OpenError> {
+    // The engine panics on some kinds of corruption.
+    let result = catch_unwind(AssertUnwindSafe(step)).unwrap_or(Err(fjall::Error::Unrecoverable));
+    result.map_err(|error| match error {
+        fjall::Error::Locked => OpenError::Locked { path: folder.path().to_owned() },
+        fjall::Error::Io(source) | fjall::Error::Storage(lsm_tree::Error::Io(source))
+            if is_lack_of_resources(&source) =>
+        {
+            OpenError::Io { path: folder.engine(), source }
+        }
+        source => OpenError::Engine { path: folder.engine(), source },
+    })
+}
+
+fn is_lack_of_resources(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        FileTooLarge, OutOfMemory, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem,
+        StorageFull, WouldBlock,
+    };
+    let kinds = [
+        FileTooLarge,
+        OutOfMemory,
+        PermissionDenied,
+        QuotaExceeded,
+        ReadOnlyFilesystem,
+        StorageFull,
+        WouldBlock,
+    ];
+    error
+        .raw_os_error()
+        .is_some_and(|code| TOO_MANY_FILES.contains(&code) || kinds.contains(&error.kind()))
+}
+
+fn keyspace_path(engine: &Path, number: u64) -> PathBuf {
+    engine.join(KEYSPACES).join(number.to_string())
+}
+
+/// Opens the list of keyspaces. Its keys are `n` + number for a keyspace, and `c` + number + name
+/// for each of its settings.
+fn open_meta(engine: &Path, seqno: &SequenceNumberCounter) -> lsm_tree::Result<AnyTree> {
+    lsm_tree::Config::new(keyspace_path(engine, META_KEYSPACE), seqno.clone(), seqno.clone()).open()
+}
+
+fn keyspace_numbers(meta: &AnyTree) -> lsm_tree::Result<Vec<u64>> {
+    let number = |key: &[u8]| key[1..].try_into().map_err(|_| lsm_tree::Error::Unrecoverable);
+    let keys = meta.prefix("n", SeqNo::MAX, None).map(|row| row.key());
+    keys.map(|key| number(&key?).map(u64::from_be_bytes)).collect()
+}
+
 /// Updates older keyspaces to the settings of [`layout`] that leave flushing and compaction to the
 /// store. The engine reads these settings only on open.
 fn migrate(engine: &Path) -> fjall::Result<()> {
-    let path = engine.join(META_KEYSPACE);
-    if !path.try_exists()? {
+    if !keyspace_path(engine, META_KEYSPACE).try_exists()? {
         return Ok(());
     }
     let (tables, bytes) = NEVER_COMPACT;
@@ -101,13 +178,11 @@ fn migrate(engine: &Path) -> fjall::Result<()> {
         ("max_memtable_size", u64::MAX.to_le_bytes().to_vec()),
     ];
     let numbers = SequenceNumberCounter::default();
-    let meta = lsm_tree::Config::new(path, numbers.clone(), numbers.clone()).open()?;
+    let meta = open_meta(engine, &numbers)?;
     let mut changes = Vec::new();
-    // Keys are `n` + id for a keyspace, and `c` + id + name for each of its settings.
-    for row in meta.prefix("n", SeqNo::MAX, None) {
-        let number = row.key()?;
+    for number in keyspace_numbers(&meta)? {
         for (name, value) in &rules {
-            let key = [b"c", &number[1..], name.as_bytes()].concat();
+            let key = [b"c", &number.to_be_bytes()[..], name.as_bytes()].concat();
             if meta.get(&key, SeqNo::MAX)?.as_deref() != Some(value) {
                 changes.push((key, value));
             }
@@ -123,4 +198,24 @@ fn migrate(engine: &Path) -> fjall::Result<()> {
         all.write(key, &value[..])?;
     }
     Ok(all.finish()?)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_resources_is_not_damage() {
+        use rustix::io::Errno;
+        let path = tempfile::tempdir().unwrap();
+        let (folder, _) = Folder::open(path.path(), None, None).unwrap();
+        let is_damage = |errno: Errno| {
+            let fail = || Err::<(), _>(lsm_tree::Error::Io(errno.into()).into());
+            matches!(attempt(&folder, fail), Err(OpenError::Engine { .. }))
+        };
+        assert!(
+            ![Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::NOMEM].into_iter().any(is_damage)
+        );
+        assert!([Errno::NOENT, Errno::IO].into_iter().all(is_damage));
+    }
 }

@@ -6,6 +6,7 @@
 //! | `lock` | locked (flock) while the store is open |
 //! | `engine/` | the engine's files |
 //! | `logs/NAME.log` | the logs |
+//! | `logs/NAME.kept` | empty: shows that the log has existed, in case it is deleted |
 //! | `strays/` | foreign files found among the engine's |
 //! | `CLOSED` | the [inventory](crate::inventory), from a clean shutdown until the next open |
 
@@ -20,11 +21,11 @@ use crate::{
     CloseWaiter, Faults,
     close::CloseGuard,
     files::{self, FileExt as _},
-    inventory,
+    inventory, journal, log,
 };
 
 pub(crate) const FORMAT: &str = "FORMAT";
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 const CLOSED: &str = "CLOSED";
 const STRAYS: &str = "strays";
 pub(crate) const ENGINE: &str = "engine";
@@ -132,9 +133,9 @@ pub(crate) struct Folder {
     was_unclean: bool,
     _lock: File,
     /// See [`files::hold_dir`].
-    _hold: File,
+    hold: File,
     /// Removes the folder of a temporary store.
-    _temporary: Option<tempfile::TempDir>,
+    temporary: Option<tempfile::TempDir>,
     /// Must be dropped last.
     close_guard: CloseGuard,
 }
@@ -162,8 +163,8 @@ impl Folder {
             is_closed: AtomicBool::new(false),
             was_unclean: false,
             _lock: lock,
-            _hold: kept,
-            _temporary: temporary,
+            hold: kept,
+            temporary,
             close_guard: CloseGuard::default(),
         };
         if unfinished {
@@ -180,6 +181,14 @@ impl Folder {
             if !unfinished && !part.try_exists().or_else(at(&part))? {
                 return Err(OpenError::Missing { path: part });
             }
+        }
+        if let Some(path) = log::deleted(&folder.logs()).or_else(at(&folder.logs()))?.pop() {
+            return Err(OpenError::Missing { path });
+        }
+        // People delete lock files that they take for stale. The engine can't start without its own.
+        let lock = folder.engine().join(LOCK);
+        if !unfinished && !lock.exists() {
+            File::create(&lock).or_else(at(&lock))?;
         }
         folder.clear_strays(&folder.engine())?;
         folder.was_unclean = !folder.check_inventory(unfinished)? && !unfinished;
@@ -252,6 +261,10 @@ impl Folder {
         &self.path
     }
 
+    pub(crate) const fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
+    }
+
     pub(crate) fn close_waiter(&self) -> CloseWaiter {
         self.close_guard.waiter()
     }
@@ -269,6 +282,17 @@ impl Folder {
         files::free_space(&self.path)
     }
 
+    /// Whether the folder was replaced, or has lost a log or its journals. `path` is its absolute
+    /// path.
+    pub(crate) fn is_gone(&self, path: &Path) -> bool {
+        let is_missing = |part| matches!(path.join(part).try_exists(), Ok(false));
+        is_missing(LOGS)
+            || is_missing(ENGINE)
+            || files::is_replaced(&self.hold, path)
+            || log::deleted(&path.join(LOGS)).is_ok_and(|logs| !logs.is_empty())
+            || journal::exists(&path.join(ENGINE)).is_ok_and(|exists| !exists)
+    }
+
     fn write_format(&self, state: &str) -> Result<(), OpenError> {
         let path = self.path.join(FORMAT);
         replace(&path, format(state).as_bytes(), None).map(drop).or_else(at(&path))
@@ -283,7 +307,7 @@ impl Drop for Folder {
         {
             tracing::error!(%error, "the crash that was ordered couldn't be simulated");
         }
-        let is_orderly = self.is_closed.load(Ordering::Acquire) && self._temporary.is_none();
+        let is_orderly = self.is_closed.load(Ordering::Acquire) && !self.is_temporary();
         if is_orderly && !self.faults.as_ref().is_some_and(Faults::is_crashed) {
             let inventory = inventory::take(&self.engine());
             let path = self.path.join(CLOSED);
@@ -317,17 +341,6 @@ pub(crate) fn lock_existing(path: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Whether an open folder has lost its logs or its journals.
-pub(crate) fn is_gone(path: &Path) -> bool {
-    let is_missing = |part| matches!(path.join(part).try_exists(), Ok(false));
-    let may_be_journal = |entry: io::Result<fs::DirEntry>| {
-        entry.map_or(true, |entry| entry.path().extension().is_some_and(|it| it == "jnl"))
-    };
-    is_missing(LOGS)
-        || is_missing(ENGINE)
-        || fs::read_dir(path.join(ENGINE)).is_ok_and(|mut all| !all.any(may_be_journal))
-}
-
 /// Rejects a folder with unrelated files, before any change. Leftovers of a crashed creation pass.
 fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
     let mut ours = true;
@@ -343,6 +356,10 @@ fn refuse_foreign(path: &Path) -> Result<(), OpenError> {
 
 fn lock(folder: &Path) -> Result<File, OpenError> {
     let path = folder.join(LOCK);
+    // A new lock file would exclude nobody, if the one that is locked has been deleted.
+    if !path.exists() && folder.join(FORMAT).exists() && files::is_held(folder) {
+        return Err(OpenError::Locked { path: folder.to_owned() });
+    }
     let file = File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.or_else(at(&path))?;
     match file.try_lock() {

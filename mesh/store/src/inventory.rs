@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::journal;
+use crate::{folder::LOCK, journal};
 
 /// Size limit for listed files. Larger ones are tables, which the engine verifies, or journals.
 const MAX_FILE_SIZE: u64 = 1 << 20;
@@ -41,7 +41,9 @@ pub(crate) fn take(engine: &Path) -> io::Result<String> {
 pub(crate) fn first_mismatch(engine: &Path, inventory: &[u8]) -> io::Result<Option<PathBuf>> {
     let Some(listed) = read(inventory) else { return Ok(Some(PathBuf::new())) };
     let found = files(engine)?;
-    let differs = |path: &&PathBuf| listed.get(*path) != found.get(*path);
+    // The lock file has no content, and is recreated if it was deleted.
+    let differs =
+        |path: &&PathBuf| *path != Path::new(LOCK) && listed.get(*path) != found.get(*path);
     Ok(listed.keys().chain(found.keys()).find(differs).cloned())
 }
 

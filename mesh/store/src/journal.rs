@@ -32,6 +32,16 @@ pub(crate) fn ends(engine: &Path) -> io::Result<BTreeMap<u64, u64>> {
     Ok(ends)
 }
 
+/// Whether there is any journal. The engine always has at least one.
+pub(crate) fn exists(engine: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(engine)? {
+        if entry?.path().extension().is_some_and(|it| it == "jnl") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 pub(crate) fn path(engine: &Path, number: u64) -> PathBuf {
     engine.join(format!("{number}.jnl"))
 }

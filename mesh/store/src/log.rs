@@ -298,6 +298,23 @@ pub(crate) struct LogFile {
     dirty: bool,
 }
 
+/// The extension of the empty file that shows that a log has existed.
+const MARKER: &str = "kept";
+
+/// Returns the logs that have been deleted, as jobs that clean up `*.log` files do. Opening one
+/// would create it empty.
+pub(crate) fn deleted(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut deleted = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        let marker = entry?.path();
+        let log = marker.with_extension("log");
+        if marker.extension().is_some_and(|it| it == MARKER) && !log.try_exists()? {
+            deleted.push(log);
+        }
+    }
+    Ok(deleted)
+}
+
 impl LogFile {
     pub(crate) fn name(&self) -> &str {
         &self.name
@@ -321,6 +338,9 @@ impl LogFile {
             let mut head = Vec::new();
             put_header(Chain::new(name), &mut head);
             folder::replace(&path, &head, None).map_err(io)?;
+        }
+        if let Err(error) = File::create(path.with_extension(MARKER)) {
+            tracing::debug!(%error, log = name, "it won't be noticed if this log is deleted");
         }
         let bytes = std::fs::read(&path).map_err(io)?;
         let Decoded { records, end, chain } = decode(name, &bytes).map_err(|bad| match bad {

@@ -7,8 +7,10 @@ use std::{
 };
 
 use crate::{
-    Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store, files,
-    folder::{self, ENGINE, FORMAT, LOGS, is_name},
+    Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store,
+    engine::{CURRENT, KEYSPACES},
+    files,
+    folder::{self, ENGINE, FORMAT, Folder, LOGS, is_name},
     journal, log,
 };
 
@@ -48,8 +50,8 @@ pub struct CopyStats {
     pub name: String,
     /// Number of rows or records copied.
     pub copied: u64,
-    /// Number of corrupt values and unreadable key ranges. For a log, 1 if it is corrupt, in which
-    /// case all later records are lost.
+    /// Number of corrupt values and unreadable key ranges. For a log, 1 if it is deleted or corrupt,
+    /// in which case all later records are lost.
     pub lost: u64,
 }
 
@@ -144,6 +146,10 @@ impl DamagedStore {
             to.commit(batch, Durability::Buffered).wait()?;
             all.push(CopyStats { name, copied, lost });
         }
+        for log in log::deleted(&path).map_err(unread)? {
+            let name = log.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            all.push(CopyStats { name, copied: 0, lost: 1 });
+        }
         Ok(all)
     }
 }
@@ -188,22 +194,29 @@ impl ScratchCopy {
         if version.exists() {
             fs::write(version, ENGINE_VERSION).map_err(failed)?;
         }
+        restore_current(&path.join(ENGINE)).or_else(ignore_missing).map_err(failed)?;
         Ok(copy)
     }
 
     /// Opens the copy with as much of the journals as the engine accepts. Also returns the number
     /// of journals truncated.
     fn open(&self, engine: &Path, options: &Options) -> Result<(Option<Store>, usize), OpenError> {
-        let open = || match Store::open(&self.0, options.clone()) {
+        let open = || match Folder::open(&self.0, options.faults.clone(), None)
+            .and_then(|folder| Store::start(folder, options))
+        {
             Ok(store) => Ok(Some(store)),
             Err(OpenError::Engine { .. } | OpenError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
         };
-        if let Some(store) = open()? {
-            return Ok((Some(store), 0));
-        }
         let failed = |source| OpenError::Io { path: engine.to_owned(), source };
         let ends = journal::ends(engine).or_else(ignore_missing).map_err(failed)?;
+        if ends.is_empty() {
+            // Without any journal, the engine shows no rows of its tables either.
+            File::create(journal::path(&self.0.join(ENGINE), 0)).map_err(failed)?;
+        }
+        if let Some(store) = open()? {
+            return Ok((Some(store), usize::from(ends.is_empty())));
+        }
         // Start with the newest journal, which was being written.
         for (count, (number, end)) in (1..).zip(ends.iter().rev()) {
             let name = format!("{number}.jnl");
@@ -226,6 +239,23 @@ impl Drop for ScratchCopy {
             tracing::warn!(%error, path = %self.0.display(), "a copy is left, and can be deleted");
         }
     }
+}
+
+/// Points each keyspace that has lost its `current` file to its newest manifest, `vNUMBER`.
+fn restore_current(engine: &Path) -> io::Result<()> {
+    for keyspace in fs::read_dir(engine.join(KEYSPACES))? {
+        let keyspace = keyspace?.path();
+        if !keyspace.is_dir() || keyspace.join(CURRENT).try_exists()? {
+            continue;
+        }
+        let names = fs::read_dir(&keyspace)?.flatten().map(|entry| entry.file_name());
+        let numbers =
+            names.filter_map(|name| name.to_str()?.strip_prefix('v')?.parse::<u64>().ok());
+        if let Some(newest) = numbers.max() {
+            fs::write(keyspace.join(CURRENT), newest.to_le_bytes())?;
+        }
+    }
+    Ok(())
 }
 
 /// Treats a missing folder as empty.

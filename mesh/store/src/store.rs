@@ -109,7 +109,11 @@ impl Store {
     /// Opens the store in a data folder. A missing folder is created, readable only by its owner;
     /// an empty one is initialized.
     pub fn open(path: impl AsRef<Path>, options: Options) -> Result<Self, OpenError> {
-        Self::start(path.as_ref(), None, options)
+        let (folder, state) = Folder::open(path.as_ref(), options.faults.clone(), None)?;
+        if state != State::Unfinished {
+            engine::check_complete(&folder)?;
+        }
+        Self::start((folder, state), &options)
     }
 
     /// Opens a non-durable store, for nodes that always start from scratch. It runs the same engine
@@ -121,28 +125,28 @@ impl Store {
         let temporary =
             temporary.map_err(|source| OpenError::Io { path: std::env::temp_dir(), source })?;
         let path = temporary.path().to_owned();
-        Self::start(&path, Some(temporary), options)
+        Self::start(Folder::open(&path, options.faults.clone(), Some(temporary))?, &options)
     }
 
-    fn start(
-        path: &Path,
-        temporary: Option<tempfile::TempDir>,
-        options: Options,
+    /// Starts the store with whatever the folder has.
+    pub(crate) fn start(
+        (folder, state): (Folder, State),
+        options: &Options,
     ) -> Result<Self, OpenError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let settings = Settings {
             faults: options.faults.clone(),
             reserve: options.reserve,
-            temporary: temporary.is_some(),
+            temporary: folder.is_temporary(),
         };
-        let (folder, state) = Folder::open(path, options.faults.clone(), temporary)?;
-        let (db, trimmed) = engine::open(&folder, &options)?;
+        let path = folder.path().to_owned();
+        let (db, trimmed) = engine::open(&folder, options)?;
         if state != State::Finished {
             folder.finish()?;
         }
         let shared = Arc::new(Shared::new(db, folder, settings));
-        let running = Self::spawn_threads(&shared, &options);
-        let running = running.map_err(|source| OpenError::Io { path: path.to_owned(), source })?;
+        let running = Self::spawn_threads(&shared, options);
+        let running = running.map_err(|source| OpenError::Io { path, source })?;
         let inner = Inner {
             id: NEXT.fetch_add(1, Relaxed),
             running: Some(running),

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{Faults, WriteError, folder, queue::Queue, writer::Shared};
+use crate::{Faults, WriteError, queue::Queue, writer::Shared};
 
 /// Maximum duration of a commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ impl Watchdog {
         let path = std::path::absolute(shared.folder.path())?;
         let watch = move || {
             while stopped.recv_timeout(timeout / MAX_TICKS) == Err(RecvTimeoutError::Timeout) {
-                if shared.check_poison().is_ok() && folder::is_gone(&path) {
+                if shared.check_poison().is_ok() && shared.folder.is_gone(&path) {
                     shared.fail(WriteError::Gone { path: path.clone() });
                 }
                 for queue in lock(&watched).iter() {

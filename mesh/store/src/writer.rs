@@ -286,8 +286,11 @@ impl Shared {
 
     /// Poisons the store. Only the first failure is reported as the cause.
     pub(crate) fn fail(&self, error: WriteError) -> CommitError {
+        let error = Arc::new(error);
+        // Logging may block, so it comes second.
+        let cause = Arc::clone(self.poison.get_or_init(|| Arc::clone(&error)));
         tracing::error!(%error, "the store takes no more writes until it is reopened");
-        CommitError::Poisoned { cause: Arc::clone(self.poison.get_or_init(|| Arc::new(error))) }
+        CommitError::Poisoned { cause }
     }
 
     /// Rejects a write that would fill the disk, while that is still harmless: actually running out

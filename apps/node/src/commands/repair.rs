@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use aether_crdt::{REPAIRED, Repaired, repair_spaces};
+use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
 use aether_store::{CopyStats, DamagedStore, Options, Store, files};
 use anyhow::{Context as _, ensure};
@@ -85,6 +85,8 @@ pub(crate) fn is_interrupted(data: &Path) -> bool {
 
 pub(crate) fn repair(common: &Common, is_dry: bool) -> anyhow::Result<()> {
     let data = common.settings()?.settings.data;
+    #[cfg(unix)]
+    crate::system::raise_file_limit();
     let key = data.join("identity.key");
     let [old, new, whole] = ["", NEW, COMPLETE].map(|suffix| store(&data, suffix));
     if is_interrupted(&data) {
@@ -219,6 +221,10 @@ pub(crate) fn may_help(error: &anyhow::Error) -> bool {
             cause.downcast_ref::<OpenError>(),
             Some(OpenError::Damaged { .. } | OpenError::Engine { .. } | OpenError::Missing { .. })
         ) || matches!(cause.downcast_ref::<LogError>(), Some(LogError::Corrupt { .. }))
+            || matches!(
+                cause.downcast_ref::<StartError>(),
+                Some(StartError::Log(LogError::Corrupt { .. }))
+            )
             || matches!(
                 cause.downcast_ref::<ReadError>(),
                 Some(ReadError::Corrupt { .. } | ReadError::Engine { .. })

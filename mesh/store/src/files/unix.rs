@@ -4,7 +4,7 @@ pub use std::os::unix::fs::FileExt;
 use std::{
     fs::{DirBuilder, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
 };
 
@@ -48,6 +48,12 @@ pub fn hold_dir(path: &Path) -> io::Result<File> {
 /// Whether some process might be [holding](hold_dir) a folder.
 pub fn is_held(path: &Path) -> bool {
     !File::open(path).is_ok_and(|folder| folder.try_lock().is_ok())
+}
+
+/// Whether `path` now names another folder than the one that is [held](hold_dir).
+pub(crate) fn is_replaced(held: &File, path: &Path) -> bool {
+    let (Ok(held), Ok(named)) = (held.metadata(), path.metadata()) else { return false };
+    (held.dev(), held.ino()) != (named.dev(), named.ino())
 }
 
 /// Returns the bytes available to this user on a folder's disk, or 0 if few inodes are left.

@@ -117,6 +117,12 @@ pub fn is_held(path: &Path) -> bool {
     open_dir(path, 0).is_err()
 }
 
+/// Whether `path` now names another folder than the one that is [held](hold_dir). It never does, as
+/// a held folder can be neither renamed nor deleted.
+pub(crate) const fn is_replaced(_held: &File, _path: &Path) -> bool {
+    false
+}
+
 fn open_dir(path: &Path, share: u32) -> io::Result<File> {
     File::options().read(true).share_mode(share).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }

@@ -2,7 +2,10 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use aether_store::{Batch, Durability, Faults, KeyspaceError, LogError, OpenError, Options, Store};
+use aether_store::{
+    Batch, DamagedStore, Durability, Faults, KeyspaceError, LogError, OpenError, Options, Store,
+};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::chain;
 
@@ -50,6 +53,21 @@ fn a_folder_is_open_once_until_its_last_handle_is_gone() {
     drop((store, keyspace));
     assert!(matches!(refused(folder.path()), OpenError::Locked { .. }));
     drop(scan);
+    Store::open(folder.path(), Options::default()).unwrap();
+}
+
+#[test]
+fn deleting_lock_files_neither_frees_a_folder_nor_damages_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::open(folder.path(), Options::default()).unwrap();
+    let delete = || ["lock", "engine/lock"].map(|lock| fs::remove_file(folder.path().join(lock)));
+    assert!(delete().iter().all(Result::is_ok));
+    assert!(matches!(refused(folder.path()), OpenError::Locked { .. }));
+    let repair = DamagedStore::open(folder.path(), &Options::default());
+    assert!(matches!(repair, Err(OpenError::Locked { .. })));
+    drop(store);
+    drop(Store::open(folder.path(), Options::default()).unwrap());
+    assert!(delete().iter().all(Result::is_ok));
     Store::open(folder.path(), Options::default()).unwrap();
 }
 
@@ -214,12 +232,21 @@ fn a_disk_of_its_own_counts_as_empty() {
 
 #[test]
 fn a_store_whose_files_are_deleted_fails() {
-    for part in ["logs", "engine", "engine/0.jnl"] {
+    for part in ["logs", "logs/votes.log", "engine", "engine/0.jnl", ""] {
         let folder = tempfile::tempdir().unwrap();
         let faults = Some(Faults::with_patience(Duration::from_millis(600)));
-        let store = Store::open(folder.path(), Options { faults, ..Options::default() }).unwrap();
-        let path = folder.path().join(part);
-        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+        let data = folder.path().join("data");
+        let store = Store::open(&data, Options { faults, ..Options::default() }).unwrap();
+        store.log("votes").unwrap();
+        if part.is_empty() {
+            // A backup takes the folder's place.
+            let backup = folder.path().join("backup");
+            drop(Store::open(&backup, Options::default()).unwrap());
+            renameat_with(CWD, &data, CWD, &backup, RenameFlags::EXCHANGE).unwrap();
+        } else {
+            let path = data.join(part);
+            fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+        }
         let failure = (0..6000).find_map(|_| {
             std::thread::sleep(Duration::from_millis(10));
             store.health().err()

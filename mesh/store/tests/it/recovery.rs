@@ -236,3 +236,30 @@ fn damaged_markers_cost_no_rows() {
     let wreck = DamagedStore::open(&data, &options()).unwrap();
     assert_eq!(wreck.store().unwrap().keyspace("k").unwrap().prefix(b"").count(), rows.len());
 }
+
+#[test]
+fn a_file_that_is_missing_after_a_crash_is_reported_and_costs_no_tables() {
+    let (folder, whole) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let rows = filled(whole.path());
+    fs::remove_file(whole.path().join("CLOSED")).unwrap();
+    let parts = [
+        "engine/keyspaces/0/current",
+        "engine/keyspaces/1/current",
+        "engine/0.jnl",
+        "logs/log.log",
+    ];
+    for (number, part) in parts.into_iter().enumerate() {
+        let data = folder.path().join(number.to_string());
+        copy(whole.path(), &data);
+        fs::remove_file(data.join(part)).unwrap();
+        let tables = files(&data.join(TABLES));
+        assert!(matches!(Store::open(&data, options()), Err(OpenError::Missing { .. })), "{part}");
+        assert_eq!(files(&data.join(TABLES)), tables, "{part}");
+
+        let damaged = DamagedStore::open(&data, &options()).unwrap();
+        let copied = damaged.copy(&Store::temporary(options()).unwrap(), &[]).unwrap();
+        assert_eq!(copied[0].copied, rows.len() as u64, "{part}");
+        assert_eq!(damaged.journals(), usize::from(part.ends_with(".jnl")), "{part}");
+        assert_eq!(copied[1].lost, u64::from(part.ends_with(".log")), "{part}");
+    }
+}
