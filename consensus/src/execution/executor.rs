@@ -52,9 +52,10 @@ const HISTORY: Domain = Domain::new("aether 2026-12 consensus state history v1")
 /// The maximum time by which a block may be ahead of the clock, in milliseconds, unless its parent
 /// is as far ahead (clocks may have been set back). A block further ahead waits.
 const MAX_CLOCK_DRIFT: u64 = 5_000;
-/// The delay between building a snapshot and proposing it. By then the other validators have built
-/// it too, and need not delay their votes.
-const SNAPSHOT_GRACE: Duration = Duration::from_secs(1);
+/// The shortest and the longest delay between building a snapshot and proposing it. It is as long
+/// as the build took, so that validators half as fast have built theirs too: one that hasn't can
+/// neither vote for the block nor apply it.
+const SNAPSHOT_GRACE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 /// The number of recent state roots cached in memory.
 const MAX_ROOTS: usize = 1024;
 
@@ -109,6 +110,8 @@ pub(crate) struct Execution<S: StateMachine> {
     root: StateRoot,
     roots: BTreeMap<u64, StateRoot>,
     checkpoints: Checkpoints,
+    /// The time since which the pending snapshot has been due on this member.
+    snapshot_due: Instant,
     /// The earliest time at which this member may propose the pending snapshot.
     grace_ends: Option<Instant>,
     /// The keys whose pre-images were saved for the snapshot being built.
@@ -143,6 +146,7 @@ impl<S: StateMachine> Execution<S> {
             root: *chain.root(),
             roots: BTreeMap::new(),
             checkpoints: Checkpoints::default(),
+            snapshot_due: now(),
             grace_ends: None,
             preimages: BTreeSet::new(),
             sessions: Sessions::default(),
@@ -537,7 +541,8 @@ impl<S: StateMachine> Execution<S> {
     /// Records the snapshot built at `height`, and removes the pre-images saved for it.
     pub(crate) fn on_snapshot_built(&mut self, height: u64, meta: SnapshotMeta, batch: &mut Batch) {
         self.checkpoints.made(height, meta);
-        self.grace_ends = Some(now() + SNAPSHOT_GRACE);
+        let (shortest, longest) = SNAPSHOT_GRACE;
+        self.grace_ends = Some(now() + self.snapshot_due.elapsed().clamp(shortest, longest));
         let rows = self.keyspace();
         for key in std::mem::take(&mut self.preimages) {
             batch.remove(&rows, row(&self.group, PREIMAGES, &key));
@@ -614,6 +619,7 @@ impl<S: StateMachine> Execution<S> {
         let is_due = self.checkpoints.advance(header, len)?;
         let rows = self.keyspace();
         if is_due {
+            self.snapshot_due = now();
             batch.put(&rows, row(&self.group, HEAD, &[]), &self.head(header).encode());
         }
         batch.put(&rows, row(&self.group, CHECKPOINTS, &[]), &self.checkpoints.encode());

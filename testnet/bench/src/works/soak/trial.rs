@@ -13,14 +13,16 @@ use std::{
 use aether_crdt::Spaces;
 use aether_mesh::{Node, Preset};
 use aether_store::{Batch, Durability, Options, Store};
-use anyhow::Context as _;
 use ciborium::Value;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::works::{consensus, ledger};
+use crate::{
+    process,
+    works::{consensus, ledger},
+};
 
 /// The maximum acceptable latency of a write.
 pub const LONGEST: Duration = Duration::from_secs(2);
@@ -168,7 +170,7 @@ impl Writers {
                 writes: writes - before,
                 seconds: last_report.elapsed().as_secs_f64(),
                 longest: self.meter.longest().as_secs_f64(),
-                memory: memory()?,
+                memory: process::memory()?.resident,
                 journal: journals(folder)?,
             };
             eprintln!("  {:.0} s: {}", started.elapsed().as_secs_f64(), current.summary());
@@ -181,15 +183,6 @@ impl Writers {
         let writes = self.meter.writes.load(Relaxed);
         Ok(Sample { writes, seconds: started.elapsed().as_secs_f64(), longest, ..all })
     }
-}
-
-/// Returns the resident memory of this process, in bytes.
-fn memory() -> anyhow::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let line = line.and_then(|line| line.trim().strip_suffix(" kB"));
-    let kib: u64 = line.context("the kernel doesn't say what memory is used")?.trim().parse()?;
-    Ok(kib << 10)
 }
 
 /// Returns the largest total size of the journals in any one folder under `folder`.
