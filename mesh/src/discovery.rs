@@ -67,9 +67,16 @@ fn is_shared(ip: Ipv4Addr) -> bool {
     first == 100 && second & 0b1100_0000 == 64
 }
 
-/// Whether an address names a supported transport.
-pub(crate) fn has_transport(address: &Multiaddr) -> bool {
-    address.iter().any(|it| matches!(it, Protocol::Tcp(_) | Protocol::QuicV1 | Protocol::Memory(_)))
+/// Whether an address names a host and a supported transport.
+pub(crate) fn is_dialable(address: &Multiaddr) -> bool {
+    use Protocol::{Dnsaddr, Ip4, Ip6, Memory, Quic, QuicV1, Tcp, Udp};
+    match &address.iter().collect::<Vec<_>>()[..] {
+        [Ip4(ip), ..] if ip.is_unspecified() => false,
+        [Ip6(ip), ..] if ip.is_unspecified() => false,
+        [_, Tcp(_), Quic | QuicV1, ..] => false,
+        [Memory(_) | Dnsaddr(_), ..] | [_, Tcp(_), ..] | [_, Udp(_), QuicV1, ..] => true,
+        _ => false,
+    }
 }
 
 /// Whether an address goes through a relay.
@@ -104,6 +111,22 @@ pub(crate) fn one_per_relay(addresses: impl IntoIterator<Item = Multiaddr>) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn addresses_as_people_mistype_them_are_not_dialable() {
+        for (address, expected) in [
+            ("/ip4/192.0.2.1/udp/1/quic-v1", true),
+            ("/dns4/example.org/tcp/443/wss", true),
+            ("/dnsaddr/example.org", true),
+            ("/ip4/192.0.2.1/udp/1", false),
+            ("/ip4/192.0.2.1/udp/1/quic", false),
+            ("/ip4/192.0.2.1/tcp/1/quic-v1", false),
+            ("/ip4/0.0.0.0/tcp/1", false),
+            ("/ip4/192.0.2.1", false),
+        ] {
+            assert_eq!(is_dialable(&address.parse().unwrap()), expected, "{address}");
+        }
+    }
 
     #[test]
     fn reaches() {

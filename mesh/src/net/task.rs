@@ -17,6 +17,7 @@ mod maintenance;
 mod probes;
 mod providers;
 mod status;
+mod upgrade;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,6 +41,7 @@ pub use self::status::{Connection, Direction, NetworkStatus, WrongClock};
 use self::{
     external_addresses::ExternalState,
     providers::{Records, Searches},
+    upgrade::Backoff,
 };
 use super::{
     behaviour::{Behaviour, BehaviourEvent},
@@ -142,6 +144,8 @@ struct Peer {
     agent: String,
     /// Number of failed hole punches, and the time of the last.
     failed_punches: Option<(u32, Time)>,
+    /// The next attempt at a direct connection, while all are relayed.
+    upgrade: Option<Backoff>,
 }
 
 #[derive(Debug)]
@@ -274,6 +278,7 @@ impl Network {
     }
 
     fn start(&mut self) {
+        self.config.external.retain(check_dialable);
         for address in self.config.external.clone() {
             self.swarm.add_external_address(address);
         }
@@ -295,9 +300,7 @@ impl Network {
     fn add_seed(&mut self, address: Multiaddr) {
         let (bare, peer) = discovery::split_peer(address.clone());
         let Some(Protocol::Dnsaddr(name)) = bare.iter().next() else {
-            if !discovery::has_transport(&bare) {
-                tracing::warn!(%address, "can't be dialed: write /udp/PORT/quic-v1 or /tcp/PORT");
-            }
+            check_dialable(&address);
             return self.dialer.add_seed(address);
         };
         let name = (name.into_owned(), peer);
@@ -379,6 +382,18 @@ impl Network {
         }
         self.dial();
     }
+}
+
+/// Returns whether a configured address can be dialed, and warns if it can't.
+fn check_dialable(address: &Multiaddr) -> bool {
+    let is_dialable = discovery::is_dialable(address);
+    if !is_dialable {
+        tracing::warn!(
+            %address,
+            "can't be dialed: write the host's address, then /udp/PORT/quic-v1 or /tcp/PORT"
+        );
+    }
+    is_dialable
 }
 
 /// The network driver's dependencies other than the swarm.

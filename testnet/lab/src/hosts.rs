@@ -226,6 +226,24 @@ impl World {
         Ok((host, format!("203.0.113.{}", 100 + n)))
     }
 
+    /// Makes the router of a host's site forward a UDP port to the host's port 4001, and returns the
+    /// router's public address. Like most routers, it doesn't forward traffic from inside.
+    ///
+    /// # Errors
+    /// Fails if the host is not behind exactly one router, or the OS rejects the change.
+    pub fn forward(&mut self, host: &Host, port: u16) -> io::Result<String> {
+        let ([router], Some((site, number))) = (&host.routers[..], host.position()) else {
+            return Err(io::ErrorKind::InvalidInput.into());
+        };
+        self.shell.run(&format!(
+            "ip netns exec {router} nft 'insert rule ip site through ct status dnat accept
+             add chain ip site inward {{ type nat hook prerouting priority -100; }}
+             add rule ip site inward iifname wan udp dport {port} dnat to 192.168.{site}.{}:4001'",
+            number + 2
+        ))?;
+        Ok(format!("203.0.113.{}", 100 + site))
+    }
+
     /// Disconnects a host from its network.
     ///
     /// # Errors
@@ -327,6 +345,12 @@ fn nat_script(name: &str, nat: Nat) -> String {
 }
 
 impl Host {
+    /// Returns the number of the host's site and its index there, unless it is a public host.
+    fn position(&self) -> Option<(u8, u8)> {
+        let (site, index) = self.name.strip_prefix('s')?.split_once('h')?;
+        Some((site.parse().ok()?, index.parse().ok()?))
+    }
+
     /// A command that runs there.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");

@@ -61,6 +61,7 @@ impl Network {
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
         for address in discovery::one_per_relay(addresses) {
             if self.is_routable(&address) {
+                self.on_peer_address(&address);
                 self.dialer.add_address(peer, address);
             }
         }

@@ -174,6 +174,7 @@ impl Network {
             linked: false,
             agent: String::new(),
             failed_punches: None,
+            upgrade: None,
         });
         let (now, is_relayed) = (link.since, link.relayed);
         state.connections.insert(id, link);

@@ -34,6 +34,8 @@ pub(super) struct ExternalState {
     nat: Reachability,
     /// The kinds of dials to public addresses that failed since the network last changed.
     failed: BTreeSet<PathKind>,
+    /// A forwarded public address that another node has too.
+    shared: Option<IpAddr>,
 }
 
 impl Network {
@@ -297,18 +299,31 @@ impl Network {
         config.roles.relay || by_itself && self.external.is_public
     }
 
-    /// Whether this node is directly reachable over IPv4. A node reachable only over IPv6 still
-    /// needs relays, since many hosts have no IPv6.
-    fn is_public_ipv4(&self) -> bool {
+    /// Notes if a peer's address is on the router that forwards a port to this node too.
+    pub(super) fn on_peer_address(&mut self, address: &Multiaddr) {
+        let Some(theirs) = ip(address).filter(|_| !discovery::is_relayed(address)) else { return };
+        let has_it = |own: &Multiaddr| !discovery::is_relayed(own) && ip(own) == Some(theirs);
+        if self.swarm.external_addresses().any(has_it) && !self.swarm.listeners().any(has_it) {
+            self.external.shared = Some(theirs);
+        }
+    }
+
+    /// Whether all peers can reach this node directly. That takes IPv4, since many hosts have no
+    /// IPv6, and no peer behind the same router, since few routers support hairpinning.
+    fn is_reached_by_all(&self) -> bool {
+        let is_partial = |ip: IpAddr| ip.is_ipv6() || Some(ip) == self.external.shared;
         let mut addresses = self.swarm.external_addresses();
-        let is_ip6 = |address: &Multiaddr| matches!(ip(address), Some(IpAddr::V6(_)));
-        addresses.any(|a| self.is_routable(a) && !discovery::is_relayed(a) && !is_ip6(a))
+        addresses.any(|address| {
+            self.is_routable(address)
+                && !discovery::is_relayed(address)
+                && !ip(address).is_some_and(is_partial)
+        })
     }
 
     /// Opens the relay listeners that are due and closes those no longer needed.
     pub(super) fn listen_through_relays(&mut self) {
         let now = self.clock.now();
-        let is_public = self.is_public_ipv4() || !self.config.preset.is_internet();
+        let is_public = self.is_reached_by_all() || !self.config.preset.is_internet();
         for listener in self.relays.surplus(is_public) {
             self.swarm.remove_listener(listener);
         }

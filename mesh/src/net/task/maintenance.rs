@@ -54,6 +54,7 @@ impl Network {
         self.close_unresponsive(now);
         self.close_duplicates(now);
         self.reset_unsubscribed(now);
+        self.upgrade_relayed(now);
         self.trim();
         self.swarm.behaviour_mut().streams.on_tick();
         self.listen_through_relays();

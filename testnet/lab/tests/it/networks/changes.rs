@@ -174,3 +174,27 @@ fn a_home_finds_back_to_a_seed_that_was_off_and_has_a_dead_address() {
     until("a link", || is_connected(&home, &id).then_some(()));
     eprintln!("back at its seed after {:?}", begun.elapsed());
 }
+
+#[test]
+#[ignore = "takes over a minute: testnet/nightly.sh networks"]
+fn hole_punching_is_tried_again_after_a_passing_fault() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (_public, seed) = public(&mut world, folder.path());
+    let hosts = [0; 2].map(|_| world.home(Nat::PortKeeping).unwrap());
+    // The first home can't reach the second one's router.
+    sh(
+        &hosts[0],
+        "nft 'add table ip fault; add chain ip fault out { type filter hook output priority 0; }
+         add rule ip fault out ip daddr 203.0.113.102 drop'",
+    );
+    let [ann, bob] = [("ann", &hosts[0]), ("bob", &hosts[1])]
+        .map(|(name, host)| Node::start(host, folder.path(), name, Some(&seed)));
+    let id = bob.id();
+    until("a link", || ann.is_relayed(&id));
+    // DCUtR gives up after three attempts of ten seconds.
+    thread::sleep(Duration::from_secs(40));
+    assert_eq!(ann.is_relayed(&id), Some(true));
+    sh(&hosts[0], "nft delete table ip fault");
+    until("a direct link", || (ann.is_relayed(&id) == Some(false)).then_some(()));
+}

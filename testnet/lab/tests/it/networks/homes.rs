@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration, time::Instant};
 
-use aether_lab::hosts::{Nat, World};
+use aether_lab::hosts::{Host, Nat, World};
 
 use super::{Node, Reader, full, missing, public, publish, until, world};
 
@@ -85,4 +85,32 @@ fn homes_that_nobody_gets_through_to_do_all_by_a_relay() {
     until("a link", || nodes[0].is_relayed(&bob_id));
     do_all(folder, &public, nodes.each_ref());
     assert_eq!(nodes[0].is_relayed(&bob_id), Some(true));
+}
+
+/// Starts a node behind a forwarded port, which it names in `network.external`.
+fn forwarded(world: &mut World, host: &Host, port: u16, folder: &Path, seed: &str) -> Node {
+    let ip = world.forward(host, port).unwrap();
+    let file = folder.join(format!("{port}.toml"));
+    let settings = format!("[network]\nexternal = [\"/ip4/{ip}/udp/{port}/quic-v1\"]\n");
+    fs::write(&file, settings).unwrap();
+    let args = ["--preset", "internet", "--seed", seed, "--config", file.to_str().unwrap()];
+    Node::start_with(host, folder, &format!("port{port}"), args)
+}
+
+#[test]
+fn forwarded_ports_give_direct_links_from_outside_and_behind_one_router() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let (_public, seed) = public(&mut world, folder);
+    // The others find this node first, and dial it through the relay.
+    let far = at_home(&mut world, folder, &seed, "far", Nat::Symmetric);
+    until("a reservation", || far.run(&["status"]).contains("p2p-circuit").then_some(()));
+    let hosts = world.site(&[Nat::Symmetric], 2).unwrap();
+    let ann = forwarded(&mut world, &hosts[0], 5001, folder, &seed);
+    let bob = forwarded(&mut world, &hosts[1], 5002, folder, &seed);
+    let id = ann.id();
+    for node in [&far, &bob] {
+        until("a direct link", || (node.is_relayed(&id) == Some(false)).then_some(()));
+    }
 }

@@ -1,0 +1,56 @@
+//! Repeated attempts to replace a relayed connection with a direct one.
+//!
+//! DCUtR punches only when a relayed connection is new, and only to observed addresses. Without
+//! more attempts, a peer would stay relayed after a passing fault, or despite a forwarded port.
+
+use libp2p::swarm::dial_opts::PeerCondition;
+
+use super::*;
+
+/// The first and the longest wait between attempts.
+const MIN_BACKOFF: Duration = Duration::from_secs(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
+
+/// The time of the next attempt, and the wait that led to it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backoff {
+    due: Time,
+    wait: Duration,
+}
+
+impl Backoff {
+    fn after(now: Time, wait: Duration) -> Self {
+        Self { due: now + wait, wait }
+    }
+}
+
+impl Network {
+    /// Dials the peers that have only relayed connections and whose next attempt is due.
+    pub(super) fn upgrade_relayed(&mut self, now: Time) {
+        let can_punch = self.reachability().is_some_and(|it| it != Reachability::Symmetric);
+        for (peer, state) in &mut self.peers {
+            if !state.connections.values().all(|link| link.relayed) {
+                state.upgrade = None;
+                continue;
+            }
+            let backoff = state.upgrade.get_or_insert(Backoff::after(now, MIN_BACKOFF));
+            if now < backoff.due {
+                continue;
+            }
+            *backoff = Backoff::after(now, (backoff.wait * 2).min(MAX_BACKOFF));
+            let known = self.dialer.addresses(peer).iter();
+            let direct: Vec<Multiaddr> =
+                known.filter(|address| !discovery::is_relayed(address)).cloned().collect();
+            // Another circuit starts DCUtR again. Only the end that dialed the first one opens it,
+            // so that it ranks lower at both ends, and is closed as a duplicate.
+            let circuit = state.connections.values().find(|link| link.dialed && can_punch);
+            let circuit = circuit.map(|link| link.address.clone()).into_iter().collect();
+            for addresses in [direct, circuit].into_iter().filter(|it| !it.is_empty()) {
+                let options = DialOpts::peer_id(*peer).condition(PeerCondition::Always);
+                if let Err(error) = self.swarm.dial(options.addresses(addresses).build()) {
+                    tracing::debug!(%peer, %error, "stays relayed");
+                }
+            }
+        }
+    }
+}
