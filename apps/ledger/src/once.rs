@@ -107,10 +107,22 @@ impl<A: Application> Mempool<A> {
         &self,
         transaction: Transaction,
     ) -> Result<Pending<A>, CallError<A::Error>> {
-        match find_receipt(self.group(), &transaction).await? {
+        match self.find_request(&transaction).await? {
             Some(receipt) => Ok(Pending::resolved(receipt.id, Ok(receipt))),
             None => self.submit(transaction).await,
         }
+    }
+
+    /// Returns the receipt of a [request](Transaction::request) that its account has made before,
+    /// with any nonce. Linearizable.
+    ///
+    /// # Errors
+    /// As for [`submit_once`](Self::submit_once).
+    pub async fn find_request(
+        &self,
+        transaction: &Transaction,
+    ) -> Result<Option<Receipt>, CallError<A::Error>> {
+        find_receipt(self.group(), transaction).await
     }
 }
 

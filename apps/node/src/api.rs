@@ -76,7 +76,7 @@ use axum::{
         sse::{Event, KeepAlive, Sse},
     },
 };
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use serde::Serialize;
 use tokio::{
     sync::{Mutex, MutexGuard, OwnedSemaphorePermit, watch},
@@ -264,13 +264,17 @@ impl Api {
         S: Stream<Item = (&'static str, T)> + Send + 'static,
         T: Serialize + 'static,
     {
-        self.events_with_ids(permit, events.map(|(name, event)| (None, name, event)))
+        self.events_with_ids(permit, None, events.map(|(name, event)| (None, name, event)))
     }
 
     /// Like `events`, with optional ids, which a reconnecting client sends as `Last-Event-ID`.
+    ///
+    /// `start` is sent at once as an id without data, which dispatches no event. A client that is
+    /// disconnected before its first event thus resumes from where it started.
     fn events_with_ids<S, T>(
         &self,
         permit: OwnedSemaphorePermit,
+        start: Option<u64>,
         events: S,
     ) -> Sse<impl Stream<Item = Result<Event, axum::Error>> + use<S, T>>
     where
@@ -289,7 +293,9 @@ impl Api {
             };
             sent.json_data(event)
         });
-        Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
+        let start = start.map(|id| Ok(Event::default().id(id.to_string())));
+        Sse::new(stream::iter(start).chain(events))
+            .keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
     }
 }
 
@@ -336,8 +342,6 @@ pub(crate) fn router(
     let router = router
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(middleware::from_fn(conditions::evaluate))
-        .layer(middleware::from_fn(media::limit_ratio))
-        .layer(media::decompression())
         .layer(middleware::from_fn(media::normalize))
         .layer(middleware::map_response(problem::unify))
         .layer(middleware::map_response(disable_buffering))

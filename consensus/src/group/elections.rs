@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use aether_light::GroupId;
+use aether_mesh::{Node, identity::peer_id};
 
-use super::handle::Group;
+use super::{handle::Group, links};
 use crate::{
     elections::proto::ballots::{Ballot, BallotError, Election, Motion},
     error::SubmitError,
@@ -13,6 +14,8 @@ use crate::{
 
 /// The interval at which a candidate checks for its nomination.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a newcomer may take to show that it has joined the group.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A state machine whose validators [elect](crate::proto::ballots) their successors.
 ///
@@ -50,6 +53,28 @@ pub trait Elective: StateMachine {
 
 fn decode_election(row: Option<Vec<u8>>) -> Election {
     row.and_then(|row| Election::decode(&row).ok()).unwrap_or_default()
+}
+
+impl<S: StateMachine> Group<S> {
+    /// Checks that a quorum would be running after a change of the validator set that needs no
+    /// consent, such as one by stake. Unlike [`Status::check_motion`](crate::Status::check_motion),
+    /// this contacts a newcomer. `node` is the node that the group was opened on.
+    ///
+    /// # Errors
+    /// The group would halt, or the member stopped.
+    pub async fn check_change(&self, node: &Node, motion: &Motion) -> Result<(), SubmitError> {
+        let status = self.status().await?;
+        let is_new = |key: &_| status.validators.index(key).is_none() && *key != self.key.public();
+        let newcomer = motion.comes.map(|it| it.key).filter(is_new);
+        let checked = status.check_quorum(motion, newcomer);
+        let (Err(_), Some(newcomer)) = (&checked, newcomer) else { return checked };
+        let name = links::stream_name(&self.id());
+        let probe = node.open_stream(peer_id(&newcomer), &name);
+        match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
+            Ok(Ok(_)) => status.check_motion(motion),
+            _ => checked,
+        }
+    }
 }
 
 impl<S: Elective> Group<S> {

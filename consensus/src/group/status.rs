@@ -47,13 +47,23 @@ impl Status {
     /// # Errors
     /// The group would halt if the motion passed.
     pub fn check_motion(&self, motion: &Motion) -> Result<(), SubmitError> {
+        self.check_quorum(motion, None)
+    }
+
+    /// Like [`check_motion`](Self::check_motion), given a newcomer that is known to be absent.
+    pub(super) fn check_quorum(
+        &self,
+        motion: &Motion,
+        absent: Option<PublicKey>,
+    ) -> Result<(), SubmitError> {
         if let Ok(next) = motion.change(&self.validators) {
-            let up = next.iter().filter(|it| self.is_up(&it.key));
+            let up = next.iter().filter(|it| self.is_up(&it.key) && Some(it.key) != absent);
             let up: u64 = up.map(|it| it.stake).sum();
             if up < next.quorum() {
                 let reason = format!(
                     "the group would stop: of those that would vote, this node is linked to a \
-                     stake of {up}, and a quorum has {}; start the others first",
+                     stake of {up}, and a quorum has {}; start the others first, and have \
+                     them join the group",
                     next.quorum()
                 );
                 return Err(SubmitError::Refused { reason });

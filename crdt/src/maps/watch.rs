@@ -23,8 +23,9 @@ pub enum Changed<K> {
         /// The position from which a later watch can resume.
         at: Position,
     },
-    /// Any key may have changed: an author forked and the collections were rebuilt, or an owner
-    /// discarded entries that the watch hadn't read yet.
+    /// Any key may have changed: an author forked and the collections were rebuilt, an owner
+    /// discarded entries that the watch hadn't read yet, or it resumed from a position that this
+    /// node hasn't reached, as after a restore from a backup.
     Rebuilt,
 }
 
@@ -42,9 +43,12 @@ pub struct Watch<K> {
 impl<K: Key> Watch<K> {
     pub(super) fn new(space: Space, collection: Collection, after: Option<Position>) -> Self {
         let events = space.subscribe();
+        let last = store::last(space.storage()).ok();
+        let is_lost = last.is_some() && after > last;
         // Start from now, not from the first call to `next`.
-        let at = after.or_else(|| store::last(space.storage()).ok());
-        Self { space, collection, events, at, ready: VecDeque::new() }
+        let at = after.filter(|_| !is_lost).or(last);
+        let ready = is_lost.then_some(Changed::Rebuilt).into_iter().collect();
+        Self { space, collection, events, at, ready }
     }
 
     /// Returns the next change, or `None` once the node has stopped. Cancel safe.

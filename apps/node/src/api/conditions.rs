@@ -72,7 +72,8 @@ pub(super) async fn evaluate(request: Request, next: Next) -> Response {
     if !matches!(method, Method::GET | Method::HEAD) || !response.status().is_success() {
         return response;
     }
-    let response = if method == Method::GET { add_etag(response).await } else { response };
+    // A response to HEAD still has its body here.
+    let response = add_etag(response).await;
     let tag = response.headers().get(header::ETAG);
     if tag.is_some() && matches_tag(&headers, header::IF_MATCH, tag) == Some(false) {
         let detail = "it isn't what If-Match names";

@@ -2,6 +2,7 @@
 
 mod blocks;
 mod events;
+mod staking;
 mod statement;
 
 use aether_consensus::{SubmitError, View};
@@ -10,6 +11,7 @@ use aether_ledger::{
     Pending, Prices, Receipt, Refused, Staking, Transaction, TransactionId,
     tokens::{Refusal, Tokens, TransferEvent, holdings},
 };
+use aether_light::Genesis;
 use aether_mesh::identity::peer_id;
 use axum::{
     Json,
@@ -74,8 +76,17 @@ pub(super) async fn create(
         beginning.staking = Some(Staking { least, term, lost });
         beginning.stakes = vec![(api.node().secret_key().public().into(), founder, 1)];
     }
+    let encoded = beginning.encode();
+    if encoded.len() > Genesis::MAX_APPLICATION {
+        let count = beginning.accounts.len();
+        let most = count * Genesis::MAX_APPLICATION / encoded.len();
+        return Err(wrong(&format!(
+            "a ledger begins with about {most} such accounts at most, not {count}: fund one \
+             account, and pay the others from it"
+        )));
+    }
     // Reject an initial state that can't be decoded again.
-    let checked = GenesisConfig::decode(&beginning.encode());
+    let checked = GenesisConfig::decode(&encoded);
     checked.map_err(|error| wrong(&error))?;
     found(&api, &group, InitialState::Ledger(&beginning)).await
 }
@@ -301,6 +312,7 @@ pub(super) async fn submit(
     let mempool = joined.ledger().map_err(group_problem)?;
     let deadline = deadline_seconds.unwrap_or(10.0);
     let joined = async {
+        staking::check_liveness(api.node(), mempool, &transaction, once).await?;
         match once {
             true => mempool.submit_once(transaction).await,
             false => mempool.submit(transaction).await,

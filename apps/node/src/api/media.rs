@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use async_compression::tokio::bufread::GzipDecoder;
 use axum::{
     body::Body,
     extract::Request,
@@ -16,13 +17,11 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
-use futures::StreamExt as _;
-use tower_http::{
-    compression::{
-        CompressionLayer, Predicate,
-        predicate::{NotForContentType, SizeAbove},
-    },
-    decompression::RequestDecompressionLayer,
+use futures::{StreamExt as _, TryStreamExt as _};
+use tokio_util::io::{ReaderStream, StreamReader};
+use tower_http::compression::{
+    CompressionLayer, Predicate,
+    predicate::{NotForContentType, SizeAbove},
 };
 
 use super::Problem;
@@ -34,10 +33,6 @@ const MAX_RATIO: u64 = 200;
 /// Decompressed bytes that every body is allowed, regardless of the ratio.
 const ALLOWANCE: u64 = 16 << 20;
 
-/// The number of compressed body bytes received so far.
-#[derive(Clone, Debug, Default)]
-struct WireBytes(Arc<AtomicU64>);
-
 /// Compresses responses for clients that accept gzip. Skips blobs and archives, which are often
 /// compressed already, and event streams, which must not be delayed.
 pub(super) fn compression() -> CompressionLayer<impl Predicate> {
@@ -47,13 +42,8 @@ pub(super) fn compression() -> CompressionLayer<impl Predicate> {
     CompressionLayer::new().compress_when(worth)
 }
 
-/// Decompresses gzip request bodies.
-pub(super) fn decompression() -> RequestDecompressionLayer {
-    RequestDecompressionLayer::new()
-}
-
 /// Middleware that lowercases the media type, which is case-insensitive (RFC 9110, section 8.3.1),
-/// and rejects unsupported content encodings.
+/// decompresses gzip bodies, and rejects other content encodings.
 pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
     let headers = request.headers_mut();
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
@@ -70,8 +60,9 @@ pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
             next.run(request).await
         }
         Some(b"gzip" | b"x-gzip") => {
-            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            next.run(count_bytes(request)).await
+            headers.remove(header::CONTENT_ENCODING);
+            headers.remove(header::CONTENT_LENGTH);
+            next.run(request.map(gunzip)).await
         }
         Some(_) => {
             let detail = "the body's Content-Encoding isn't known: send it as gzip, or as it is";
@@ -87,14 +78,29 @@ fn lowercase_type(kind: &str) -> String {
     name.trim().to_ascii_lowercase() + parameters
 }
 
-fn count_bytes(mut request: Request) -> Request {
-    let WireBytes(received) = request.extensions_mut().get_or_insert_default::<WireBytes>().clone();
-    request.map(|body| {
-        let count = move |piece: &Result<Bytes, _>| {
-            received.fetch_add(piece.as_ref().map_or(0, |it| it.len() as u64), Relaxed);
-        };
-        Body::from_stream(body.into_data_stream().inspect(count))
-    })
+/// Decompresses a body, and aborts it if its ratio is excessive.
+fn gunzip(body: Body) -> Body {
+    let received = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&received);
+    let count = move |piece: &Bytes| {
+        counter.fetch_add(piece.len() as u64, Relaxed);
+    };
+    let compressed = body.into_data_stream().map_err(io::Error::other).inspect_ok(count);
+    let mut decoder = GzipDecoder::new(StreamReader::new(compressed));
+    // Concatenated files are one body (RFC 1952, section 2.2). By default all but the first are
+    // dropped without an error.
+    decoder.multiple_members(true);
+    let mut grown = 0;
+    Body::from_stream(ReaderStream::new(decoder).map(move |piece| {
+        let piece = piece?;
+        grown += piece.len() as u64;
+        if grown > ALLOWANCE + received.load(Relaxed).saturating_mul(MAX_RATIO) {
+            let detail =
+                format!("it unpacks to more than {MAX_RATIO} times its size: send it as it is");
+            return Err(io::Error::other(detail));
+        }
+        Ok(piece)
+    }))
 }
 
 /// Treats a JSON body, which clients send by default, as a single line of NDJSON.
@@ -104,26 +110,6 @@ pub(super) async fn json_as_ndjson(mut request: Request) -> Request {
         *kind = HeaderValue::from_static("application/x-ndjson");
     }
     request
-}
-
-/// Middleware that aborts a body whose decompression ratio is excessive.
-pub(super) async fn limit_ratio(mut request: Request, next: Next) -> Response {
-    let Some(WireBytes(received)) = request.extensions_mut().remove() else {
-        return next.run(request).await;
-    };
-    let mut grown = 0;
-    let check = move |piece: Result<Bytes, axum::Error>| {
-        let piece = piece.map_err(io::Error::other)?;
-        grown += piece.len() as u64;
-        if grown > ALLOWANCE + received.load(Relaxed).saturating_mul(MAX_RATIO) {
-            let detail =
-                format!("it unpacks to more than {MAX_RATIO} times its size: send it as it is");
-            return Err(io::Error::other(detail));
-        }
-        Ok(piece)
-    };
-    let request = request.map(|body| Body::from_stream(body.into_data_stream().map(check)));
-    next.run(request).await
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(groups::join))
         .routes(routes!(groups::leave))
         .routes(routes!(groups::vote))
-        .routes(routes!(ledgers::create))
+        .merge(founding())
         .merge(imports())
         .routes(routes!(access::revoke))
         .routes(routes!(access::accept))
@@ -180,6 +180,12 @@ fn publishing() -> OpenApiRouter<Api> {
 /// Routes with unlimited bodies, which are streamed to disk.
 fn uploads() -> OpenApiRouter<Api> {
     OpenApiRouter::default().routes(routes!(blobs::add)).layer(DefaultBodyLimit::disable())
+}
+
+/// The route whose body lists a new ledger's accounts.
+fn founding() -> OpenApiRouter<Api> {
+    let router = OpenApiRouter::default().routes(routes!(ledgers::create));
+    router.layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
 }
 
 /// Admin routes that upload archives.

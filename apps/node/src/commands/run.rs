@@ -16,6 +16,7 @@ use aether_mesh::{Config, Node, access::wall_now, identity};
 use aether_store::{CloseWaiter, files};
 use anyhow::Context as _;
 use tokio::runtime::Runtime;
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 
 use self::interface::{ApiFileWriter, bind, setup_tls, url};
@@ -34,6 +35,9 @@ use crate::{
 /// The window within which repeated signals count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
+/// The maximum number of log lines waiting to be written. Further lines are dropped.
+const MAX_LOG_BACKLOG: usize = 16_384;
+
 /// The name of the node's key file in the data folder.
 pub(super) const KEY: &str = "identity.key";
 
@@ -46,6 +50,7 @@ pub(super) const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs a node, with a development chain if one is given, until a signal stops it. Returns once the
 /// store has closed.
 pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<()> {
+    let _flush_log = start_log(&loaded.settings.log);
     let ending = runtime.block_on(run_node(loaded, dev))?;
     // Cancel the remaining tasks, which may hold the store open.
     drop(runtime);
@@ -57,7 +62,6 @@ pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> any
 
 async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseWaiter> {
     let settings = &loaded.settings;
-    start_log(&settings.log);
     #[cfg(unix)]
     crate::system::raise_file_limit();
     let files = loaded.tls_files()?;
@@ -172,17 +176,20 @@ async fn second_signal(signals: &mut Signals) {
     signals.next().await;
 }
 
-fn start_log(log: &Log) {
+/// Starts the log, and returns a guard that flushes it on drop. Lines are written by a thread of
+/// their own, so that a reader that stops, such as a paused terminal, can't block the node.
+fn start_log(log: &Log) -> WorkerGuard {
+    let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_LOG_BACKLOG);
+    let (writer, guard) = queue.thread_name("aether-log").finish(io::stderr());
     let log_lines = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(&log.filter))
-        .with_writer(io::stderr)
-        // These errors would be printed to the stream that just failed, ending the program.
-        .log_internal_errors(false)
+        .with_writer(writer)
         .with_ansi(io::stderr().is_terminal() && !output::no_color());
     match log.format {
         LogFormat::Human => log_lines.init(),
         LogFormat::Json => log_lines.json().init(),
     }
+    guard
 }
 
 /// Creates the data folder, private to its owner, and checks up front that it is writable.

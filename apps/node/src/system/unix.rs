@@ -27,6 +27,8 @@ pub(crate) struct Signals {
 
 impl Signals {
     pub(crate) fn catch() -> io::Result<Self> {
+        // A write beyond `ulimit -f` then fails, instead of killing the process.
+        drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
         let interrupt = catch_interrupt()?;
         let terminate = signal(SignalKind::terminate())?;
         Ok(Self { interrupt, terminate, hangup: signal(SignalKind::hangup())? })

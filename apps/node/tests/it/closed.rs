@@ -73,6 +73,35 @@ async fn a_mesh_is_founded_joined_and_a_member_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_say_what_they_do_not_take_away() {
+    let (home, _) = founded("derived");
+    let folder = data(home.path()).join("admin");
+    let admin = Node::start_in(home, "derived", &["--admin", folder.to_str().unwrap()]).await;
+    let mesh = |arguments: &[&str]| output(&mut admin.aether(&[&["mesh"], arguments].concat()));
+    let wide = json(&mesh(&["invite", "-o", "json"]));
+    let (wide, id) = (wide["token"].as_str().unwrap(), wide["id"].as_str().unwrap());
+    let derived = mesh(&["invite", "--from", wide]);
+    assert!(stderr(&derived).contains(&format!("revoke {id}")), "{}", stderr(&derived));
+    let derived = stdout(&derived).trim().to_owned();
+    let member = Node::start("derived", &["--invite", &derived]).await;
+    until("the member to be renewed", || async {
+        !member.client.status().await.unwrap().access.unwrap().provisional
+    })
+    .await;
+    let peer = member.client.status().await.unwrap().peer.to_string();
+
+    let demoted = stderr(&mesh(&["admit", &peer, "--role", "reader"]));
+    assert!(demoted.contains("is writer now"), "{demoted}");
+    let stays = failure(&mesh(&["revoke", &derived]), 1);
+    assert!(stays.contains(&peer) && stays.contains(&format!("revoke {id}")), "{stays}");
+    assert!(mesh(&["revoke", id]).status.success());
+    until("the member to be out", || async {
+        admin.client.status().await.unwrap().connections == 0
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_admin_who_is_offline_admits_renews_and_revokes_by_text() {
     let (home, _) = founded("offline");
     let admin = |arguments: &[&str]| {

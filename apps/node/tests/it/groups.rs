@@ -9,7 +9,9 @@ use aether_node::{
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use crate::support::{DEADLINE, Node, data, failure, http, output, stderr, stdout, until, within};
+use crate::support::{
+    DEADLINE, Node, data, events_until, failure, http, output, stderr, stdout, until, within,
+};
 
 fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
     output(&mut node.aether(&[&["group"], arguments].concat()))
@@ -300,6 +302,9 @@ async fn changes_are_reported_in_their_order_and_refusals_say_what_to_do() {
     assert!(matches!(removed, GroupEvent::Removed { version: 3, .. }), "{removed:?}");
 
     let (http, base) = (http(), format!("{}/v1/groups", node.client.url()));
+    let resumed = http.get(format!("{base}/g/events")).header("last-event-id", 1);
+    let resumed = events_until(resumed, "\"count\":2").await;
+    assert!(resumed.contains("event: missed") && resumed.contains("id: 3"), "{resumed}");
     let create = |body: Value| http.post(&base).json(&body).send();
     for wrong in [json!({ "name": "", "validators": 1 }), json!({ "name": "n", "validators": 0 })] {
         assert_eq!(create(wrong).await.unwrap().status(), 422);

@@ -141,6 +141,10 @@ async fn bodies_come_packed_and_no_larger_than_they_may() {
     let text = b"one line of a log and another one\n".repeat(1000);
     let added = post("/v1/blobs", "gzip", packed(&text)).await.unwrap();
     assert_eq!(added.json::<BlobUploaded>().await.unwrap().size, text.len() as u64);
+    let both = [packed(b"one "), packed(b"two")].concat();
+    let added = post("/v1/blobs", "gzip", both.clone()).await.unwrap();
+    assert_eq!(added.json::<BlobUploaded>().await.unwrap().size, 7, "files are concatenated");
+    refused(post("/v1/blobs", "gzip", both[..both.len() - 3].to_vec()).await.unwrap(), 400).await;
     let bomb = packed(&vec![0; 64 << 20]);
     assert!(bomb.len() < 1 << 20);
     let detail = refused(post("/v1/blobs", "gzip", bomb).await.unwrap(), 400).await;
@@ -196,6 +200,8 @@ async fn a_write_depends_on_what_is_there() {
     assert_eq!(put("if-none-match", "*", json!(36)).await, 412);
     let found = http.get(&key).send().await.unwrap();
     let tag = found.headers()["etag"].to_str().unwrap().to_owned();
+    assert_eq!(http.head(&key).send().await.unwrap().headers()["etag"], tag);
+    assert_eq!(http.head(&key).header("if-none-match", &tag).send().await.unwrap().status(), 304);
     assert_eq!(put("if-match", &tag, json!(36)).await, 204);
     assert_eq!(put("if-match", &tag, json!(37)).await, 412);
     assert_eq!(http.get(&key).send().await.unwrap().json::<Value>().await.unwrap(), json!(36));

@@ -5,7 +5,8 @@ mod payments;
 
 use std::{path::Path, process::Stdio};
 
-use aether_ledger::{Address, tokens::Call};
+use aether_core::SecretKey;
+use aether_ledger::{Address, Signers, tokens::Call};
 use aether_node::{
     Client,
     api::{LedgerAccount, LedgerPayment, LedgerStanding, LedgerTransaction},
@@ -13,7 +14,10 @@ use aether_node::{
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use crate::support::{Node, Running, aether, failure, output, read_line, stderr, stdout, within};
+use crate::support::{
+    Node, Running, aether, events_until, failure, http, output, read_line, stderr, stdout, until,
+    within,
+};
 
 fn run(node: &Node, arguments: &[&str]) -> std::process::Output {
     output(node.aether(&[&["ledger"], arguments].concat()).env("AETHER_PASSWORD", "tea"))
@@ -101,6 +105,10 @@ async fn who_has_coins_at_stake_votes() {
     let ticket = done(&one, &[&["init", "coins"], &fund[..], &staking].concat());
     done(&one, &["stake", "coins", "40"]);
     assert_eq!(done(&one, &["balance", "coins"]), "60");
+    // The quorum would need a node that hasn't joined.
+    let other = two.client.status().await.expect("it runs").peer.to_string();
+    let halts = failure(&run(&one, &["stake", "coins", "50", "--node", &other]), 1);
+    assert!(halts.contains("would stop"), "{halts}");
     let joined = output(&mut two.aether(&["group", "join", &ticket]));
     assert!(joined.status.success(), "{joined:?}");
     let few = failure(&run(&two, &["stake", "coins", "9", "--from", "ada"]), 1);
@@ -127,6 +135,73 @@ async fn who_has_coins_at_stake_votes() {
     let first: Value = serde_json::from_str(all.lines().next().unwrap()).unwrap();
     assert_eq!((&first["call"]["stake"]["coins"], &first["done"]), (&40.into(), &true.into()));
     assert!(all.lines().last().unwrap().contains("redeem"), "{all}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stake_for_another_member_is_accepted_unless_a_quorum_would_be_missing() {
+    let (one, mut two) = Node::pair("stakes for others").await;
+    done(&one, &["keys", "new"]);
+    let ticket = done(&one, &["init", "coins", "--fund", "main=500", "--staked-by", "main"]);
+    assert!(output(&mut two.aether(&["group", "join", &ticket])).status.success());
+    assert!(
+        output(&mut two.aether(&["group", "status", "coins", "--wait", "60s"])).status.success()
+    );
+    let other = two.client.status().await.expect("it runs").peer.to_string();
+    let stake = ["stake", "coins", "100", "--node", &other, "--id", "first"];
+    // The quorum needs the newcomer after this stake, and no longer after the next.
+    done(&one, &stake);
+    done(&one, &["stake", "coins", "300", "--deadline", "60s"]);
+    within("another votes", async {
+        while one
+            .client
+            .group_members("coins")
+            .await
+            .unwrap()
+            .members
+            .iter()
+            .map(|it| it.stake)
+            .sum::<u64>()
+            < 401
+        {
+            done(&one, &["send", "coins", "main", "1"]);
+        }
+    })
+    .await;
+    two.program.signal("KILL");
+    two.program.ended().await;
+    until("the link to end", || async {
+        one.client
+            .group_members("coins")
+            .await
+            .unwrap()
+            .members
+            .iter()
+            .all(|it| it.is_self || !it.is_linked)
+    })
+    .await;
+    for change in [&["unstake", "coins"][..], &stake[..5]] {
+        let halts = failure(&run(&one, change), 1);
+        assert!(halts.contains("would stop"), "{halts}");
+    }
+    // A request that was made before isn't refused, as that would mean that it had no effect.
+    done(&one, &stake);
+    assert_eq!(done(&one, &["balance", "coins"]), "100");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ledger_begins_with_hundreds_of_accounts_and_says_when_there_are_too_many() {
+    let node = Node::start("many accounts", &[]).await;
+    let init = |count: u16| {
+        let fund = (0..count).flat_map(|n| {
+            let key = SecretKey::from_bytes(*aether_core::BlobId::of(&n.to_be_bytes()).as_bytes());
+            ["--fund".to_owned(), format!("{}=1000", Signers::one(key.public()).address())]
+        });
+        output(node.aether(&["ledger", "init", "coins", "--validators", "1"]).args(fund))
+    };
+    let refused = failure(&init(1000), 1);
+    assert!(refused.contains("not 1000: fund one account"), "{refused}");
+    let founded = init(350);
+    assert!(founded.status.success(), "{}", stderr(&founded));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -279,6 +354,14 @@ async fn blocks_and_payments_are_reported_as_they_come_and_can_be_read_later() {
     let mut rest = client.payment_events("dev", &bob, Some(heights[0])).await.unwrap();
     assert_eq!(within("a payment", rest.next()).await.unwrap().unwrap().amount, 6);
 
+    // So does one that is disconnected before its first event: it has an id from the start.
+    for path in ["events".to_owned(), format!("accounts/{bob}/events")] {
+        let request = http().get(format!("{}/v1/ledgers/dev/{path}", client.url()));
+        let first = events_until(request, "\n\n").await;
+        let id = first.lines().next().and_then(|line| line.strip_prefix("id: ")?.parse().ok());
+        assert!(id >= Some(heights[1]), "{first}");
+    }
+
     let block = client.ledger_block("dev", heights[0]).await.unwrap();
     let [call] = &block.calls[..] else { panic!("{block:?}") };
     assert!(call.done && call.id == first && matches!(call.call, Some(Call::Pay { .. })));
@@ -320,7 +403,7 @@ async fn an_id_is_paid_once_and_amounts_arrive_as_they_were_given() {
     let [alice, bob] = [0, 1].map(|at| printed["accounts"][at]["address"].as_str().unwrap());
     let account = client.url().to_owned() + "/v1/ledgers/dev/accounts/" + bob;
     let get = async |url: String| -> Value {
-        let answer = crate::support::http().get(url).send().await.unwrap();
+        let answer = http().get(url).send().await.unwrap();
         serde_json::from_str(&answer.text().await.unwrap()).unwrap()
     };
     let known = get(account.clone()).await;

@@ -2,15 +2,18 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Read as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    os::{fd::OwnedFd, unix::net::UnixStream},
     process::Stdio,
 };
 
-use aether_node::api::TopicEvent;
+use aether_node::{ApiFile, api::TopicEvent};
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use crate::support::{Node, Running, failure, output, read_line, stderr, stdout, until, within};
+use crate::support::{
+    Node, Running, aether, data, failure, output, read_line, stderr, stdout, until, within,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lines_go_from_one_node_to_the_other() {
@@ -153,7 +156,7 @@ async fn a_reader_of_the_output_that_leaves_is_no_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn logs_are_json_and_warn_of_tokens_in_the_clear() {
     let home = tempfile::tempdir().unwrap();
-    let mut command = crate::support::aether(home.path());
+    let mut command = aether(home.path());
     command.args(["run", "--preset", "local", "--api", "0.0.0.0:0", "--api-auth", "token"]);
     command.args(["--log-format", "json"]);
     let mut node = Running::start(command.stderr(Stdio::piped()));
@@ -190,10 +193,31 @@ async fn input_that_is_no_text_is_named() {
 #[test]
 fn completions_and_version_are_printed() {
     let home = tempfile::tempdir().unwrap();
-    let version = stdout(&output(crate::support::aether(home.path()).arg("--version")));
+    let version = stdout(&output(aether(home.path()).arg("--version")));
     assert_eq!(version.trim(), concat!("aether ", env!("CARGO_PKG_VERSION")));
     for shell in ["bash", "zsh", "fish"] {
-        let printed = output(crate::support::aether(home.path()).args(["completions", shell]));
+        let printed = output(aether(home.path()).args(["completions", shell]));
         assert!(stdout(&printed).contains("aether"), "{shell}: {}", stderr(&printed));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_nobody_reads_and_a_file_size_limit_stop_nothing() {
+    let home = tempfile::tempdir().unwrap();
+    let mut command = aether(home.path());
+    command.args(["run", "--preset", "local", "--mesh", "unread log", "--api", "127.0.0.1:0"]);
+    command.env("AETHER_LOG__FILTER", "trace").env("AETHER_LOG__FORMAT", "json");
+    // The socket's buffer is full from the start.
+    let (_unread, mut log) = UnixStream::pair().unwrap();
+    log.set_nonblocking(true).unwrap();
+    while log.write(&[b'\n'; 1024]).is_ok() {}
+    log.set_nonblocking(false).unwrap();
+    let mut program = Running::start(command.stderr(OwnedFd::from(log)));
+    let file = || ApiFile::read(&data(home.path())).ok().flatten();
+    until("the interface", || async { file().is_some() }).await;
+    program.signal("XFSZ");
+    let client = file().unwrap().client().unwrap();
+    within("a write", client.create_space("s")).await.unwrap();
+    program.signal("TERM");
+    assert!(program.ended().await.success());
 }

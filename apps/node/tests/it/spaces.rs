@@ -6,7 +6,7 @@ use aether_node::api::{MapBatch, MapEvent};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use crate::support::{Node, failure, http, output, stderr, stdout, until, within};
+use crate::support::{Node, events_until, failure, http, output, stderr, stdout, until, within};
 
 /// Starts two nodes that share a space named `guests`.
 pub(crate) async fn space_pair(mesh: &str) -> (Node, Node) {
@@ -211,12 +211,7 @@ async fn a_watch_goes_on_where_it_ended() {
     // A browser sends these event ids when it reconnects.
     let url = format!("{}/v1/spaces/{space}/events/m", node.client.url());
     let request = http().get(url).header("last-event-id", begin);
-    let mut response = request.send().await.unwrap();
-    let mut text = String::new();
-    while !text.contains("\"key\":\"c\"") {
-        let chunk = within("an event", response.chunk()).await.unwrap().unwrap();
-        text.push_str(std::str::from_utf8(&chunk).unwrap());
-    }
+    let text = events_until(request, "\"key\":\"c\"").await;
     let ids: Vec<u64> =
         text.lines().filter_map(|line| line.strip_prefix("id: ")?.parse().ok()).collect();
     // Keys a and b were written together, so a has the previous id: resuming replays both.
@@ -225,6 +220,10 @@ async fn a_watch_goes_on_where_it_ended() {
     within("the begin", rest.next()).await.unwrap().unwrap();
     let next = within("a change", rest.next()).await.unwrap().unwrap();
     assert!(matches!(&next, MapEvent::Put { key, .. } if key == "c"), "{next:?}");
+    // A node restored from a backup is behind the positions that its clients have.
+    let mut ahead = node.client.watch_map(&space, "m", Some(begin + 9)).await.unwrap();
+    within("the begin", ahead.next()).await.unwrap().unwrap();
+    assert_eq!(within("the reset", ahead.next()).await.unwrap().unwrap(), MapEvent::Rebuilt);
     let command = ["map", "watch", &space, "m", "--after", &begin.to_string(), "--count", "3"];
     assert_eq!(stdout(&output(&mut node.aether(&command))), "a \"a\"\nb \"b\"\nc \"c\"\n");
     let late = ["map", "watch", &space, "m", "--count", "1", "--timeout", "100ms"];

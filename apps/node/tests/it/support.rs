@@ -215,3 +215,14 @@ impl Node {
 pub(crate) fn data(home: &Path) -> PathBuf {
     home.join(".local/share/aether")
 }
+
+/// Reads a stream of server-sent events until `text` has arrived, and returns all of it.
+pub(crate) async fn events_until(request: reqwest::RequestBuilder, text: &str) -> String {
+    let mut response = request.send().await.expect("the node runs");
+    let mut all = String::new();
+    while !all.contains(text) {
+        let chunk = within(text, response.chunk()).await.expect("the stream is whole");
+        all.push_str(&String::from_utf8_lossy(&chunk.expect("the stream goes on")));
+    }
+    all
+}

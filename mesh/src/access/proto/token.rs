@@ -189,6 +189,13 @@ impl Invite {
         self.key.public()
     }
 
+    /// Returns the id that renewed members record as their origin: that of the first invite in the
+    /// chain, which differs from [`id`](Self::id) if this one is [derived](Self::attenuate).
+    pub fn origin(&self) -> PublicKey {
+        let mut holders = self.capability.grants().map(|grant| grant.to);
+        holders.find(|to| matches!(to, Holder::Invite(_))).map_or(self.id(), |to| to.key())
+    }
+
     /// Returns the multiaddresses of the seed nodes.
     pub fn addresses(&self) -> &[String] {
         &self.addresses

@@ -3,15 +3,16 @@
 use aether_consensus::View;
 use axum::{
     extract::{Path, Query, State},
+    http::HeaderMap,
     response::sse::{Event, Sse},
 };
-use futures::{Stream, stream};
+use futures::{Stream, StreamExt as _, stream};
 use serde::Deserialize;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use super::{group_problem, items::json, submit_problem};
 use crate::{
-    api::{Api, GroupEvent, Problem},
+    api::{Api, GroupEvent, Problem, last_event_id},
     registry::{Registry, RegistryEvent},
 };
 
@@ -23,23 +24,27 @@ pub(in crate::api) struct WatchQuery {
 }
 
 /// Streams future changes to a group's registry in consensus order, as server-sent events named
-/// `begun`, `put`, `removed` and `missed`. The first event gives the starting point.
+/// `begun`, `put`, `removed` and `missed`. The first event gives the starting point. A client that
+/// resumes with `Last-Event-ID` is told by `missed` how many changes there were in between.
 #[utoipa::path(get, path = "/v1/groups/{group}/events",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
         ("prefix" = Option<String>, Query, description = "Only names with this prefix."),
+        ("last-event-id" = Option<u64>, Header, description = "The last event id received."),
     ),
     responses(
         (status = 200, content_type = "text/event-stream", body = GroupEvent),
         (status = 404, description = "No such group.", body = Problem),
         (status = 409, description = "The group hasn't started, or its name is ambiguous.",
             body = Problem),
+        (status = 422, description = "Invalid event id.", body = Problem),
         (status = 503, description = "Too many open streams, or shutting down.", body = Problem),
     ))]
 pub(in crate::api) async fn watch(
     State(api): State<Api>,
     Path(group): Path<String>,
     Query(WatchQuery { prefix }): Query<WatchQuery>,
+    headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let joined = api.groups().get(&group).await.map_err(group_problem)?;
@@ -48,9 +53,12 @@ pub(in crate::api) async fn watch(
     };
     let begun = joined.group().map_err(group_problem)?.query_local(begin).await;
     let (changes, version, height) = begun.map_err(submit_problem)?;
-    let begun = Some(GroupEvent::Begun { version, height });
-    let reader = Subscriber { changes, version, prefix, ready: begun };
-    Ok(api.events(permit, stream::unfold(reader, Subscriber::next)))
+    let last = last_event_id(&headers)?.unwrap_or(version);
+    let missed = (version > last).then(|| (version, GroupEvent::Missed { count: version - last }));
+    let first = [(last, GroupEvent::Begun { version, height })].into_iter().chain(missed);
+    let reader = Subscriber { changes, version, prefix, ready: None };
+    let events = stream::iter(first).chain(stream::unfold(reader, Subscriber::next));
+    Ok(api.events_with_ids(permit, None, events.map(|(id, event)| (Some(id), event.name(), event))))
 }
 
 /// A subscriber to registry changes.
@@ -63,10 +71,11 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    async fn next(mut self) -> Option<((&'static str, GroupEvent), Self)> {
+    /// Returns the next event, with the last version that it covers.
+    async fn next(mut self) -> Option<((u64, GroupEvent), Self)> {
         loop {
             if let Some(event) = self.ready.take() {
-                return Some(((event.name(), event), self));
+                return Some(((self.version, event), self));
             }
             let change = match self.changes.recv().await {
                 Ok(change) => change,
@@ -78,8 +87,7 @@ impl Subscriber {
             self.version = change.version;
             self.ready = change.name.starts_with(&self.prefix).then(|| api_event(change));
             if missed > 0 {
-                let event = GroupEvent::Missed { count: missed };
-                return Some(((event.name(), event), self));
+                return Some(((self.version - 1, GroupEvent::Missed { count: missed }), self));
             }
         }
     }

@@ -51,7 +51,7 @@ pub(in crate::api) async fn watch(
     };
     let (blocks, epochs) = (group.subscribe(after), Epochs::load(&joined, 0).await?);
     let reader = BlockStream { joined, blocks, epochs };
-    Ok(api.events_with_ids(permit, stream::unfold(reader, BlockStream::next)))
+    Ok(api.events_with_ids(permit, Some(after), stream::unfold(reader, BlockStream::next)))
 }
 
 /// A subscriber to final blocks.
@@ -104,7 +104,7 @@ pub(in crate::api) async fn watch_account(
     let (blocks, cursor) = (mempool.group().subscribe(after), (after, u32::MAX));
     let ready = VecDeque::new();
     let payments = PaymentStream { mempool, address, blocks, cursor, ready, is_partial: false };
-    Ok(api.events_with_ids(permit, stream::unfold(payments, PaymentStream::next)))
+    Ok(api.events_with_ids(permit, Some(after), stream::unfold(payments, PaymentStream::next)))
 }
 
 /// A subscriber to an account's payments.

@@ -28,11 +28,10 @@ async fn opening(node: &Connected, ledger: &str) -> anyhow::Result<BTreeMap<Stri
     Ok(opening)
 }
 
-/// Prints the transactions of the blocks that this node still has. The first line also carries the
-/// opening balances.
+/// Prints the transactions of the blocks that this node still has. If those are all blocks, the
+/// first line also carries the opening balances.
 pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &target.remote)?;
-    let mut opening = Some(opening(&node, &target.group).await?);
     let (mut full, mut next) = (Vec::new(), None);
     loop {
         let page = node.explain(node.client.ledger_blocks(&target.group, next, PAGE).await)?;
@@ -42,6 +41,17 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
             break;
         }
     }
+    let status = node.explain(node.client.group_status(&target.group).await)?;
+    let mut opening = match status.agreed.map_or(0, |agreed| agreed.begins_after) {
+        0 => Some(opening(&node, &target.group).await?),
+        missing => {
+            output::note(&format!(
+                "this node joined late and lacks blocks 1 to {missing}, so their transactions and \
+                 the opening balances are left out: export on a node that has all blocks"
+            ));
+            None
+        }
+    };
     for height in full.into_iter().rev() {
         let block = node.explain(node.client.ledger_block(&target.group, height).await)?;
         let proposer = public_key(&block.block.proposer);

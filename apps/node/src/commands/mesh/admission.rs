@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aether_mesh::{
     Multiaddr, PeerId,
-    access::{Invite, Membership, PublicKey, Wall, wall_now},
+    access::{Invite, Membership, PublicKey, Role, Wall, wall_now},
     identity::{self, peer_id},
 };
 use serde::Serialize;
@@ -113,7 +113,7 @@ fn print_invite(common: &Common, invite: &Invite) -> anyhow::Result<()> {
         output::sanitize(invite.genesis().name()),
         grant.role,
         grant.expires,
-        peer_id(&invite.id()),
+        peer_id(&invite.origin()),
     ));
     Ok(())
 }
@@ -185,6 +185,7 @@ pub(super) async fn admit(
             peer_id(&key)
         );
     }
+    warn_if_demoted(node.as_ref(), &key, granted.role);
     let now = wall_now();
     let capability = admin.issuer()?.admit(key, granted.role, now, granted.term, None)?;
     let expires = now + granted.term;
@@ -211,6 +212,20 @@ pub(super) async fn admit(
         granted.role,
     ));
     Ok(())
+}
+
+/// Warns that a narrower role doesn't invalidate the membership that a node already has.
+fn warn_if_demoted(node: Option<&Node>, key: &PublicKey, role: Role) {
+    let id = peer_id(key);
+    let known = node.and_then(|node| node.roll.members.iter().find(|member| member.peer == id));
+    let before = known.and_then(|member| member.role.parse::<Role>().ok());
+    if let Some(before) = before.filter(|before| *before > role) {
+        output::note(&format!(
+            "{id} is {before} now. It stays so unless it accepts this, and is so again if it is \
+             restored from a backup. To take the role away for certain, revoke the node and invite \
+             it with a new key."
+        ));
+    }
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ pub(super) async fn revoke(
     what: &str,
     flags: RevokeFlags,
 ) -> anyhow::Result<()> {
+    let mut parent = None;
     let (key, is_sure) = match Invite::parse(what) {
         Ok(invite) => {
             anyhow::ensure!(
@@ -51,6 +52,7 @@ pub(super) async fn revoke(
                 "this is no invite to this admin's mesh; name another admin with --admin, or take \
                  a token of a node's interface back with `aether api revoke`"
             );
+            parent = Some(invite.origin()).filter(|origin| *origin != invite.id());
             (invite.id(), true)
         }
         Err(TokenError::OtherKind { found: "a revocation", .. }) => {
@@ -89,6 +91,9 @@ pub(super) async fn revoke(
     let revocation = Revocation::sign(&admin.issuer()?, key, wall_now())?;
     admin.log(&AuditEntry::Revocation(revocation.clone()));
     deliver(common, remote, &revocation, named, flags).await?;
+    if let Some(parent) = parent {
+        ensure_nobody_stays(node.as_ref(), &parent)?;
+    }
     if admin.genesis.admins().contains(&key) && common.output != Output::Json {
         output::note(
             "What that key signed lets nobody in any more. An admin's node with another key \
@@ -96,6 +101,28 @@ pub(super) async fn revoke(
              the others anew. If a thief has the machine too, revoke its node as well.",
         );
     }
+    Ok(())
+}
+
+/// Fails if members may have outlasted the revocation of an invite derived from `parent`. A renewed
+/// membership names only the parent.
+fn ensure_nobody_stays(node: Option<&Node>, parent: &PublicKey) -> anyhow::Result<()> {
+    if node.is_some_and(|node| node.revoked(parent).is_some()) {
+        return Ok(());
+    }
+    let parent = peer_id(parent);
+    let remedy = format!(
+        "nobody can join with this invite any more, but it was made from another one, and members \
+         that were renewed count as that one's and stay in. Revoke them by id, or all of them with \
+         `aether mesh revoke {parent}`"
+    );
+    let members = node.into_iter().flat_map(|node| {
+        let is_in = |id| node.roll.revoked.iter().all(|revoked| revoked.id != id);
+        node.roll.members.iter().filter(move |it| it.invite == Some(parent) && is_in(it.peer))
+    });
+    let members: Vec<String> = members.map(|member| member.peer.to_string()).collect();
+    anyhow::ensure!(members.is_empty(), "{remedy}. They are: {}", members.join(", "));
+    output::note(&remedy);
     Ok(())
 }
 

@@ -1,0 +1,41 @@
+//! The refusal of stakes that would halt a ledger.
+
+use aether_consensus::proto::ballots::Motion;
+use aether_ledger::{
+    CallError, Mempool, Transaction,
+    tokens::{Call, Refusal, Tokens},
+};
+use aether_light::{Validator, Validators};
+use aether_mesh::Node;
+
+/// Fails if a transaction would leave the ledger without a running quorum, as a stake for a
+/// mistyped id does. Nothing could undo that, since undoing takes a quorum too.
+pub(super) async fn check_liveness(
+    node: &Node,
+    mempool: &Mempool<Tokens>,
+    transaction: &Transaction,
+    once: bool,
+) -> Result<(), CallError<Refusal>> {
+    let group = mempool.group();
+    let motion = match ciborium::from_reader(&transaction.call[..]) {
+        Ok(Call::Unstake { validator }) => Motion { leaves: Some(validator.0), comes: None },
+        Ok(Call::Stake { validator, coins }) => {
+            let staking = group.query_local(|ledger, _| ledger.beginning().staking).await?;
+            let validators = group.status().await?.validators;
+            let staked = validators.iter().find(|it| it.key == validator.0);
+            let stake = staked.map_or(0, |it| it.stake).saturating_add(coins);
+            if staking.is_none_or(|staking| stake < staking.least) {
+                // The ledger refuses it, with a better reason.
+                return Ok(());
+            }
+            let comes = Validator { key: validator.0, stake: stake.min(Validators::MAX_STAKE) };
+            Motion { leaves: None, comes: Some(comes) }
+        }
+        _ => return Ok(()),
+    };
+    let Err(refusal) = group.check_change(node, &motion).await else { return Ok(()) };
+    // A refusal means that the transaction has no effect, which doesn't hold for a repeated one.
+    let is_repeated = mempool.find(&transaction.id(&group.id())).await?.is_some()
+        || (once && mempool.find_request(transaction).await?.is_some());
+    if is_repeated { Ok(()) } else { Err(refusal.into()) }
+}
