@@ -3,8 +3,8 @@
 //! Rules:
 //!
 //! 1. The node always listens through configured relays.
-//! 2. A node without a public IPv4 address of its own listens through up to [`MAX_DISCOVERED`] relays
-//!    among its connected peers. It releases them once it has such an address.
+//! 2. A node without a public IPv4 address of its own listens through up to [`MAX_DISCOVERED`]
+//!    relays among its connected peers. It releases them once it has such an address.
 //! 3. A relay that refuses or is lost is retried with a backoff that doubles from 5 seconds up to 5
 //!    minutes. A discovered relay is removed when its peer disconnects.
 

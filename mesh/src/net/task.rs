@@ -164,6 +164,8 @@ struct Link {
     since: Time,
     /// The time of the outstanding probe, if any.
     probed: Option<Time>,
+    /// The round-trip time of the last ping.
+    rtt: Option<Duration>,
     /// This node's IP address as observed by the peer.
     observed_ip: Option<IpAddr>,
     /// This node's UDP port as observed by the peer.

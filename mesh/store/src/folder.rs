@@ -185,7 +185,7 @@ impl Folder {
         if let Some(path) = log::deleted(&folder.logs()).or_else(at(&folder.logs()))?.pop() {
             return Err(OpenError::Missing { path });
         }
-        // People delete lock files that they take for stale. The engine can't start without its own.
+        // People delete lock files that they take for stale, and the engine needs its own.
         let lock = folder.engine().join(LOCK);
         if !unfinished && !lock.exists() {
             File::create(&lock).or_else(at(&lock))?;

@@ -308,7 +308,8 @@ pub(crate) fn deleted(folder: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in std::fs::read_dir(folder)? {
         let marker = entry?.path();
         let log = marker.with_extension("log");
-        if marker.extension().is_some_and(|it| it == MARKER) && !log.try_exists()? {
+        let is_own = marker.file_stem().and_then(|name| name.to_str()).is_some_and(folder::is_name);
+        if is_own && marker.extension().is_some_and(|it| it == MARKER) && !log.try_exists()? {
             deleted.push(log);
         }
     }

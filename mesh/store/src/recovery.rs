@@ -10,7 +10,7 @@ use crate::{
     Batch, CommitError, Durability, KeyspaceError, LogError, OpenError, Options, Store,
     engine::{CURRENT, KEYSPACES},
     files,
-    folder::{self, ENGINE, FORMAT, Folder, LOGS, is_name},
+    folder::{self, ENGINE, FORMAT, Folder, LOCK, LOGS, is_name},
     journal, log,
 };
 
@@ -50,8 +50,8 @@ pub struct CopyStats {
     pub name: String,
     /// Number of rows or records copied.
     pub copied: u64,
-    /// Number of corrupt values and unreadable key ranges. For a log, 1 if it is deleted or corrupt,
-    /// in which case all later records are lost.
+    /// Number of corrupt values and unreadable key ranges. For a log, 1 if it is deleted or
+    /// corrupt, in which case all later records are lost.
     pub lost: u64,
 }
 
@@ -189,6 +189,7 @@ impl ScratchCopy {
         files::create_private_dir(&path).map_err(failed)?;
         fs::create_dir(path.join(LOGS)).map_err(failed)?;
         fs::write(path.join(FORMAT), folder::format("")).map_err(failed)?;
+        File::create(path.join(LOCK)).map_err(failed)?;
         copy_folder(&of.join(ENGINE), &path.join(ENGINE)).map_err(failed)?;
         let version = path.join(ENGINE).join("version");
         if version.exists() {
@@ -280,11 +281,8 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces `to` with the first `len` bytes of a journal, or removes it if `len` is 0.
+/// Replaces `to` with the first `len` bytes of a journal.
 fn copy_prefix(whole: &Path, to: &Path, len: u64) -> io::Result<()> {
-    if len == 0 {
-        return fs::remove_file(to).or_else(ignore_missing);
-    }
     io::copy(&mut File::open(whole)?.take(len), &mut File::create(to)?)?;
     Ok(())
 }

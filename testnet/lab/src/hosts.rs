@@ -226,8 +226,8 @@ impl World {
         Ok((host, format!("203.0.113.{}", 100 + n)))
     }
 
-    /// Makes the router of a host's site forward a UDP port to the host's port 4001, and returns the
-    /// router's public address. Like most routers, it doesn't forward traffic from inside.
+    /// Makes the router of a host's site forward a UDP port to the host's port 4001, and returns
+    /// the router's public address. Like most routers, it doesn't forward traffic from inside.
     ///
     /// # Errors
     /// Fails if the host is not behind exactly one router, or the OS rejects the change.

@@ -6,7 +6,8 @@ use std::{
     fs::{self, OpenOptions},
     io::{self, IsTerminal as _},
     path::Path,
-    sync::Arc,
+    sync::{Arc, mpsc},
+    thread,
     time::Duration,
 };
 
@@ -37,6 +38,8 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// The maximum number of log lines waiting to be written. Further lines are dropped.
 const MAX_LOG_BACKLOG: usize = 16_384;
+/// The time limit for writing those lines at exit.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the node's key file in the data folder.
 pub(super) const KEY: &str = "identity.key";
@@ -50,7 +53,7 @@ pub(super) const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs a node, with a development chain if one is given, until a signal stops it. Returns once the
 /// store has closed.
 pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<()> {
-    let _flush_log = start_log(&loaded.settings.log);
+    let _flush_log = FlushLog(Some(start_log(&loaded.settings.log)));
     let ending = runtime.block_on(run_node(loaded, dev))?;
     // Cancel the remaining tasks, which may hold the store open.
     drop(runtime);
@@ -190,6 +193,19 @@ fn start_log(log: &Log) -> WorkerGuard {
         LogFormat::Json => log_lines.json().init(),
     }
     guard
+}
+
+/// Flushes the log on drop, unless its reader has stalled. The guard itself would then complain on
+/// standard output, which may be stalled too.
+struct FlushLog(Option<WorkerGuard>);
+
+impl Drop for FlushLog {
+    fn drop(&mut self) {
+        let (guard, (flushing, flushed)) = (self.0.take(), mpsc::channel::<()>());
+        if thread::Builder::new().spawn(move || drop((guard, flushing))).is_ok() {
+            let _ = flushed.recv_timeout(LOG_FLUSH_TIMEOUT);
+        }
+    }
 }
 
 /// Creates the data folder, private to its owner, and checks up front that it is writable.

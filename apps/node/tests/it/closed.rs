@@ -81,7 +81,6 @@ async fn commands_say_what_they_do_not_take_away() {
     let wide = json(&mesh(&["invite", "-o", "json"]));
     let (wide, id) = (wide["token"].as_str().unwrap(), wide["id"].as_str().unwrap());
     let derived = mesh(&["invite", "--from", wide]);
-    assert!(stderr(&derived).contains(&format!("revoke {id}")), "{}", stderr(&derived));
     let derived = stdout(&derived).trim().to_owned();
     let member = Node::start("derived", &["--invite", &derived]).await;
     until("the member to be renewed", || async {
@@ -92,7 +91,7 @@ async fn commands_say_what_they_do_not_take_away() {
 
     let demoted = stderr(&mesh(&["admit", &peer, "--role", "reader"]));
     assert!(demoted.contains("is writer now"), "{demoted}");
-    let stays = failure(&mesh(&["revoke", &derived]), 1);
+    let stays = stderr(&mesh(&["revoke", &derived]));
     assert!(stays.contains(&peer) && stays.contains(&format!("revoke {id}")), "{stays}");
     assert!(mesh(&["revoke", id]).status.success());
     until("the member to be out", || async {

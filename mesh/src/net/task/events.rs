@@ -107,6 +107,10 @@ impl Network {
     /// Closes a connection whose pings fail, since an unplugged or suspended peer never closes it.
     /// That can't happen on a single machine, where a busy peer is tolerated instead.
     fn on_ping(&mut self, event: &ping::Event) {
+        let state = self.peers.get_mut(&event.peer);
+        if let Some(link) = state.and_then(|state| state.connections.get_mut(&event.connection)) {
+            link.rtt = event.result.as_ref().ok().copied();
+        }
         let is_gone =
             matches!(event.result, Err(ping::Failure::Timeout | ping::Failure::Other { .. }));
         if is_gone && self.config.preset != Preset::Local {

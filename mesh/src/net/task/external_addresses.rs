@@ -212,6 +212,7 @@ impl Network {
                 && !was_relayed
                 && !self.dialer.may_have_dialed(peer),
             probed: None,
+            rtt: None,
             relay: discovery::relay(through),
             punched: is_inward && was_relayed && !self.is_public(),
             beat_quic: endpoint.is_dialer() && is_tcp && has_quic,

@@ -11,6 +11,10 @@ use super::*;
 const MIN_BACKOFF: Duration = Duration::from_secs(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
+/// The round-trip time above which a relayed connection counts as congested. The peer would answer
+/// another circuit with a [probe](super::probes), and close the connection if that took too long.
+const CONGESTED: Duration = Duration::from_secs(1);
+
 /// The time of the next attempt, and the wait that led to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backoff {
@@ -43,7 +47,9 @@ impl Network {
                 known.filter(|address| !discovery::is_relayed(address)).cloned().collect();
             // Another circuit starts DCUtR again. Only the end that dialed the first one opens it,
             // so that it ranks lower at both ends, and is closed as a duplicate.
-            let circuit = state.connections.values().find(|link| link.dialed && can_punch);
+            let is_idle = |link: &Link| link.rtt.is_some_and(|rtt| rtt < CONGESTED);
+            let mut links = state.connections.values();
+            let circuit = links.find(|link| can_punch && link.dialed && is_idle(link));
             let circuit = circuit.map(|link| link.address.clone()).into_iter().collect();
             for addresses in [direct, circuit].into_iter().filter(|it| !it.is_empty()) {
                 let options = DialOpts::peer_id(*peer).condition(PeerCondition::Always);

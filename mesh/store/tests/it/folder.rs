@@ -153,6 +153,7 @@ fn what_file_managers_leave_between_the_files_is_moved_away() {
     fs::write(engine.join(".directory"), "icons").unwrap();
     fs::write(engine.join("keyspaces/1/tables/.DS_Store"), "more icons").unwrap();
     fs::create_dir(engine.join("keyspaces/@eaDir")).unwrap();
+    fs::write(folder.path().join("logs/._votes.kept"), "is no sign of a deleted log").unwrap();
     let store = Store::open(folder.path(), Options::default()).unwrap();
     let found = store.keyspace("k").unwrap().get(b"key").unwrap();
     assert_eq!(found.as_deref(), Some(&b"value"[..]));

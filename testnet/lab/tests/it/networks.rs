@@ -128,12 +128,22 @@ impl Node {
         });
     }
 
-    /// Kills the node with SIGKILL by its pid: this process's child is `nsenter`, not the node.
-    fn kill(&mut self) {
+    /// Signals the node by its pid: this process's child is `nsenter`, not the node.
+    fn signal(&self, signal: &str) {
         let file = fs::read(self.data.join("api.json")).unwrap_or_default();
         if let Ok(file) = serde_json::from_slice::<Value>(&file) {
-            let _ = self.host.command("kill").args(["-9", &file["pid"].to_string()]).output();
+            let _ = self.host.command("kill").args([signal, &file["pid"].to_string()]).output();
         }
+    }
+
+    /// Shuts the node down gracefully.
+    fn stop(&mut self) {
+        self.signal("-TERM");
+        until("the node to end", || self.process.try_wait().unwrap());
+    }
+
+    fn kill(&mut self) {
+        self.signal("-KILL");
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

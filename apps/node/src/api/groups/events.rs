@@ -25,7 +25,8 @@ pub(in crate::api) struct WatchQuery {
 
 /// Streams future changes to a group's registry in consensus order, as server-sent events named
 /// `begun`, `put`, `removed` and `missed`. The first event gives the starting point. A client that
-/// resumes with `Last-Event-ID` is told by `missed` how many changes there were in between.
+/// resumes with `Last-Event-ID` is told by `missed` how many changes there were in between, to
+/// any name.
 #[utoipa::path(get, path = "/v1/groups/{group}/events",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),
@@ -53,7 +54,7 @@ pub(in crate::api) async fn watch(
     };
     let begun = joined.group().map_err(group_problem)?.query_local(begin).await;
     let (changes, version, height) = begun.map_err(submit_problem)?;
-    let last = last_event_id(&headers)?.unwrap_or(version);
+    let last = last_event_id(&headers)?.map_or(version, |last| last.min(version));
     let missed = (version > last).then(|| (version, GroupEvent::Missed { count: version - last }));
     let first = [(last, GroupEvent::Begun { version, height })].into_iter().chain(missed);
     let reader = Subscriber { changes, version, prefix, ready: None };

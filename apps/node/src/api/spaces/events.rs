@@ -17,7 +17,7 @@ use crate::{
 /// Streams a map's changes as server-sent events, in the order this node applied them, each with
 /// the key's current value. The first event gives the starting point: now, or after the event given
 /// by `Last-Event-ID`. No change is missed, but changes written together with the last received one
-/// may be repeated. An id beyond the last change, as after a restore from a backup, gives `rebuilt`.
+/// may be repeated. An id beyond the last change, as after a restore, gives `rebuilt`.
 #[utoipa::path(get, path = "/v1/spaces/{space}/events/{map}", operation_id = "watchSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -37,13 +37,12 @@ pub(in crate::api) async fn events(
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let permit = api.stream_permit()?;
     let space = open(&api, &space).await?;
-    let after = match last_event_id(&headers)? {
-        Some(id) => id,
-        None => space.status().await.map_err(open_problem)?.entries,
-    };
+    let last = space.status().await.map_err(open_problem)?.entries;
+    let after = last_event_id(&headers)?.unwrap_or(last);
     let map = space.map::<String, AnyJson>(&map);
     let watch = map.watch(Some(Position::from_number(after)));
-    let reader = Subscriber { map, watch, peeked: None, start: Some(after), has_ended: false };
+    let start = Some(after.min(last));
+    let reader = Subscriber { map, watch, peeked: None, start, has_ended: false };
     Ok(api.events_with_ids(permit, None, stream::unfold(reader, Subscriber::next)))
 }
 

@@ -46,8 +46,8 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
         0 => Some(opening(&node, &target.group).await?),
         missing => {
             output::note(&format!(
-                "this node joined late and lacks blocks 1 to {missing}, so their transactions and \
-                 the opening balances are left out: export on a node that has all blocks"
+                "this node lacks blocks 1 to {missing}, so their transactions and the opening \
+                 balances are left out: export on a node that has all blocks"
             ));
             None
         }

@@ -104,16 +104,20 @@ fn print_invite(common: &Common, invite: &Invite) -> anyhow::Result<()> {
         })?);
     }
     output::line(&token)?;
+    // No admin has recorded a derived invite's id, so `revoke` would take it for a typo.
+    let name = match invite.origin() == invite.id() {
+        true => peer_id(&invite.id()).to_string(),
+        false => "INVITE, which leaves in the members who were renewed".to_owned(),
+    };
     output::note(&format!(
         "\nlets whoever has it join {} as {} until {}; a secret\n\
          joins      AETHER_ACCESS__INVITE=... aether run\n\
-         take back  aether mesh revoke {}\n\
+         take back  aether mesh revoke {name}\n\
          An admin's node (`aether run --admin FOLDER`) must be met before then, or membership ends \
          with the invite.\n",
         output::sanitize(invite.genesis().name()),
         grant.role,
         grant.expires,
-        peer_id(&invite.origin()),
     ));
     Ok(())
 }

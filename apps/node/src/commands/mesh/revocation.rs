@@ -92,7 +92,7 @@ pub(super) async fn revoke(
     admin.log(&AuditEntry::Revocation(revocation.clone()));
     deliver(common, remote, &revocation, named, flags).await?;
     if let Some(parent) = parent {
-        ensure_nobody_stays(node.as_ref(), &parent)?;
+        warn_of_renewed(node.as_ref(), &parent);
     }
     if admin.genesis.admins().contains(&key) && common.output != Output::Json {
         output::note(
@@ -104,26 +104,24 @@ pub(super) async fn revoke(
     Ok(())
 }
 
-/// Fails if members may have outlasted the revocation of an invite derived from `parent`. A renewed
+/// Warns that members may outlast the revocation of an invite derived from `parent`. A renewed
 /// membership names only the parent.
-fn ensure_nobody_stays(node: Option<&Node>, parent: &PublicKey) -> anyhow::Result<()> {
+fn warn_of_renewed(node: Option<&Node>, parent: &PublicKey) {
     if node.is_some_and(|node| node.revoked(parent).is_some()) {
-        return Ok(());
+        return;
     }
     let parent = peer_id(parent);
-    let remedy = format!(
-        "nobody can join with this invite any more, but it was made from another one, and members \
-         that were renewed count as that one's and stay in. Revoke them by id, or all of them with \
-         `aether mesh revoke {parent}`"
-    );
-    let members = node.into_iter().flat_map(|node| {
-        let is_in = |id| node.roll.revoked.iter().all(|revoked| revoked.id != id);
-        node.roll.members.iter().filter(move |it| it.invite == Some(parent) && is_in(it.peer))
-    });
+    output::note(&format!(
+        "Members who came by this invite and have been renewed STAY IN: they count as members of \
+         the invite that it was made from. Revoke them by id, or everybody who came by that one \
+         with `aether mesh revoke {parent}`."
+    ));
+    let members = node.into_iter().flat_map(|node| &node.roll.members);
+    let members = members.filter(|member| member.invite == Some(parent));
     let members: Vec<String> = members.map(|member| member.peer.to_string()).collect();
-    anyhow::ensure!(members.is_empty(), "{remedy}. They are: {}", members.join(", "));
-    output::note(&remedy);
-    Ok(())
+    if !members.is_empty() {
+        output::note(&format!("They are among: {}", members.join(", ")));
+    }
 }
 
 /// Queries the node that will receive the revocation, and checks that it is in the admin's mesh.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use aether_lab::hosts::{Nat, World};
+use serde_json::Value;
 
 use super::{Node, Reader, full, missing, public, publish, sh, until, world};
 
@@ -197,4 +198,32 @@ fn hole_punching_is_tried_again_after_a_passing_fault() {
     assert_eq!(ann.is_relayed(&id), Some(true));
     sh(&hosts[0], "nft delete table ip fault");
     until("a direct link", || (ann.is_relayed(&id) == Some(false)).then_some(()));
+}
+
+#[test]
+fn two_nodes_of_one_machine_meet_again_after_both_were_restarted() {
+    // On a host of their own, no other test can take their ports in between.
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (host, _) = world.public().unwrap();
+    let start = |name, seed: &[&str]| {
+        let args = ["--preset", "local"].iter().chain(seed).copied();
+        Node::start_with(&host, folder.path(), name, args)
+    };
+    let ann = start("ann", &[]);
+    let status = ann.ask(&["status"]).unwrap();
+    let bob = start("bob", &["--seed", status["addresses"][0].as_str().unwrap()]);
+    let ids = [ann.id(), bob.id()];
+    let meet = |[ann, bob]: [&Node; 2]| {
+        let is_member = |peer: &Value| peer["state"] == "alive";
+        until("a meeting", || {
+            let is_linked = is_connected(ann, &ids[1]) && is_connected(bob, &ids[0]);
+            (is_linked && bob.peers().iter().any(is_member)).then_some(())
+        });
+    };
+    meet([&ann, &bob]);
+    for mut node in [ann, bob] {
+        node.stop();
+    }
+    meet([&start("ann", &[]), &start("bob", &[])]);
 }

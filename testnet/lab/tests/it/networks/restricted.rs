@@ -89,3 +89,16 @@ fn a_first_node_in_a_cloud_serves_homes_though_it_has_hundreds_of_private_addres
     assert_eq!(cloud.ask(&["status"]).unwrap()["reachability"], "public");
     assert_ne!(homes[0].ask(&["status"]).unwrap()["reachability"], "public");
 }
+
+#[test]
+fn a_host_without_ipv6_and_without_a_name_server_runs_a_node() {
+    let Some(mut world) = world() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (host, ip) = world.public().unwrap();
+    // The kernel may have no IPv6 in the first place.
+    let flags = "/proc/sys/net/ipv6/conf/*/disable_ipv6";
+    sh(&host, &format!("for flag in {flags}; do [ ! -e $flag ] || echo 1 >$flag; done"));
+    sh(&host, "! grep -s nameserver /etc/resolv.conf");
+    let public = Node::start(&host, folder.path(), "public", None);
+    until("its address", || public.run(&["status"]).contains(&ip).then_some(()));
+}
