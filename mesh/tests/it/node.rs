@@ -28,8 +28,11 @@ async fn calls_end_after_shutdown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shutdown_goes_on_if_nobody_waits_for_it() {
     let node = builder("impatient").spawn().await.unwrap();
-    let first = node.shutdown();
-    assert!(tokio::time::timeout(Duration::ZERO, first).await.is_err());
+    // The shutdown can't finish while this handle exists.
+    let beside = node.beside();
+    assert_eq!(futures::FutureExt::now_or_never(node.shutdown()), None);
+    within("the shutdown to go on", beside.stopping()).await;
+    drop(beside);
     within("the same end", node.shutdown()).await;
     assert_eq!(node.members().await, Err(Closed));
 }
