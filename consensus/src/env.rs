@@ -9,10 +9,8 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Returns the wall clock time, in milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
 pub(crate) fn wall() -> u64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    aether_mesh::Clock::wall_millis()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the driver draws entropy")]

@@ -104,7 +104,7 @@ mod streams;
 #[cfg(feature = "net")]
 pub use self::{
     blobs::{BlobStore, Blobs, GetError},
-    common::handle::Closed,
+    common::{clock::Clock, handle::Closed},
     config::{
         AccessConfig, BlobsConfig, Config, InboxConfig, Limits, OutboxConfig, Preset, Roles,
         RosterConfig, ServicesConfig,

@@ -16,9 +16,9 @@ mod vote_log;
 
 use std::{sync::Arc, thread, time::Duration};
 
-use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature, Time};
+use aether_core::{Hash, Protocol as _, PublicKey, SecretKey, Signature};
 use aether_light::{Genesis, Strict, Verify};
-use aether_mesh::{AcceptError, Node};
+use aether_mesh::{AcceptError, Clock, Node};
 use aether_store::{Batch, CommitError, Durability, Store};
 use tokio::{
     runtime,
@@ -104,7 +104,7 @@ struct Driver<S: StateMachine> {
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     failed: Option<CommitError>,
-    started: Instant,
+    clock: Clock,
     next_tick: Instant,
 }
 
@@ -208,7 +208,7 @@ impl<S: StateMachine> Driver<S> {
             pacing: ProposalPacing::default(),
             wants_block: false,
             failed: None,
-            started: now,
+            clock: Clock::start(),
             next_tick: now + TICK,
         })
     }
@@ -293,11 +293,6 @@ impl<S: StateMachine> Driver<S> {
         self.finish_writing().await;
     }
 
-    fn clock(&self) -> Time {
-        let micros = now().duration_since(self.started).as_micros();
-        Time::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
-    }
-
     /// Returns the time used for command expiry, in milliseconds since 1970: the wall clock, or the
     /// latest block's time if clocks were set back.
     fn time(&self) -> u64 {
@@ -309,7 +304,7 @@ impl<S: StateMachine> Driver<S> {
             return self.next_tick;
         }
         let due = self.simplex.poll_timeout();
-        let due = due.map(|due| self.started + due.since(Time::ZERO));
+        let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
         let others = [self.proposals.due(), self.pacing.due()];
         [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
@@ -317,7 +312,7 @@ impl<S: StateMachine> Driver<S> {
 
     fn step(&mut self, input: Input) {
         if self.failed.is_none() {
-            let now = self.clock();
+            let now = self.clock.now();
             self.simplex.handle(now, input);
         }
     }

@@ -3,7 +3,6 @@
 use std::{
     fmt,
     sync::{Arc, Mutex, PoisonError},
-    time::SystemTime,
 };
 
 use super::{
@@ -19,7 +18,7 @@ use super::{
         view::View,
     },
 };
-use crate::log::proto::time::Wall;
+use crate::replication::wall;
 
 /// A branch of a document that stays private until it is [merged](Self::merge), for experiments or
 /// for writing unobserved.
@@ -145,10 +144,4 @@ impl fmt::Debug for Draft {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Draft").field("document", &self.document).finish_non_exhaustive()
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "a draft owns its clock")]
-fn wall() -> Wall {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Wall::from_millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -8,10 +8,11 @@ use std::{
     collections::VecDeque,
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use aether_core::Time;
+use aether_mesh::Clock;
 use aether_store::ReadError;
 use tokio::sync::{
     OwnedSemaphorePermit,
@@ -120,7 +121,7 @@ struct DocumentTask {
     events: Option<broadcast::Receiver<SpaceEvent>>,
     open_doc: Option<Box<OpenDocument>>,
     slots: ActorSlots,
-    started: Instant,
+    clock: Clock,
     /// The time of the last use.
     last_used: Time,
     /// Local changes not yet written. `appended` and `durable` count all and persisted ones.
@@ -148,7 +149,6 @@ fn load_cost(len: usize) -> u32 {
 }
 
 impl DocumentTask {
-    #[expect(clippy::disallowed_methods, reason = "the task owns its clock")]
     fn new(
         space: Space,
         collection: Collection,
@@ -163,7 +163,7 @@ impl DocumentTask {
             patches,
             open_doc: None,
             slots: ActorSlots::default(),
-            started: Instant::now(),
+            clock: Clock::start(),
             last_used: Time::ZERO,
             unwritten: VecDeque::new(),
             writing: None,
@@ -178,20 +178,14 @@ impl DocumentTask {
         }
     }
 
-    fn now(&self) -> Time {
-        let since = self.started.elapsed();
-        Time::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
-    }
-
     async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         loop {
             let due = self.open_doc.as_ref().and_then(|open_doc| open_doc.poll_timeout());
             let idle = self.last_used + IDLE_TIMEOUT;
-            let mut until = due.unwrap_or(idle).min(idle.max(self.now()));
+            let mut until = due.unwrap_or(idle).min(idle.max(self.clock.now()));
             if let Some(ready) = self.ready_at() {
                 until = until.min(ready);
             }
-            let wait = until.since(self.now());
             let is_open = self.open_doc.is_some();
             tokio::select! {
                 command = inbox.recv() => match command {
@@ -210,7 +204,7 @@ impl DocumentTask {
                 written = written(&mut self.writing), if self.writing.is_some() => {
                     self.on_written(written);
                 }
-                () = tokio::time::sleep(wait), if is_open => self.on_timeout().await,
+                () = self.clock.sleep_until(Some(until)), if is_open => self.on_timeout().await,
             }
             self.advance().await;
             if self.events.is_none() {
@@ -222,7 +216,7 @@ impl DocumentTask {
     }
 
     async fn on_command(&mut self, command: Command) {
-        self.last_used = self.now();
+        self.last_used = self.clock.now();
         match command {
             Command::Run(run) => match self.open().await {
                 Ok(()) => self.with_document(move |open_doc| run(Ok(open_doc))).await,
@@ -280,7 +274,7 @@ impl DocumentTask {
         let (space, collection) = (self.space.clone(), self.collection);
         let (template, slots) = (self.template.clone(), self.slots.clone());
         let context = DocumentContext { space, collection, template, writer, slots };
-        let (now, wall) = (self.now(), wall());
+        let (now, wall) = (self.clock.now(), wall());
         let read = move || {
             Ok::<_, ReadError>((
                 store::file(context.space.storage(), &context.collection)?,
@@ -309,7 +303,7 @@ impl DocumentTask {
         }
         self.open_doc = Some(Box::new(open_doc));
         self.feed = Some(writer.feed);
-        self.ready_by = Some(self.now() + MAX_READY_DELAY);
+        self.ready_by = Some(self.clock.now() + MAX_READY_DELAY);
         Ok(())
     }
 
@@ -345,7 +339,7 @@ impl DocumentTask {
     /// Runs a closure on the open document, on a blocking thread.
     async fn with_document(&mut self, action: impl FnOnce(&mut OpenDocument) + Send + 'static) {
         let Some(mut open_doc) = self.open_doc.take() else { return };
-        open_doc.tick(self.now(), wall());
+        open_doc.tick(self.clock.now(), wall());
         let run = move || {
             // A panicking user closure leaves the document unchanged.
             let _ = catch_unwind(AssertUnwindSafe(|| action(&mut open_doc)));
@@ -375,7 +369,7 @@ impl DocumentTask {
         if is_rebuilt {
             return self.recount().await;
         }
-        let now = self.now();
+        let now = self.clock.now();
         self.read(move |open_doc| open_doc.catch_up(now)).await;
     }
 
@@ -413,16 +407,16 @@ impl DocumentTask {
     }
 
     async fn on_timeout(&mut self) {
-        if self.ready_at().is_some_and(|ready| self.now() >= ready) {
+        if self.ready_at().is_some_and(|ready| self.clock.now() >= ready) {
             self.make_ready().await;
         }
         self.with_document(OpenDocument::on_timeout).await;
         let is_idle =
-            self.now() >= self.last_used + IDLE_TIMEOUT && self.patches.receiver_count() == 0;
+            self.clock.now() >= self.last_used + IDLE_TIMEOUT && self.patches.receiver_count() == 0;
         if is_idle && self.is_all_durable() {
             self.close().await;
-        } else if self.now() >= self.last_used + IDLE_TIMEOUT {
-            self.last_used = self.now();
+        } else if self.clock.now() >= self.last_used + IDLE_TIMEOUT {
+            self.last_used = self.clock.now();
         }
     }
 

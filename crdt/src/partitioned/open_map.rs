@@ -5,11 +5,11 @@ use std::{
     fmt,
     future::Future,
     sync::{Arc, Mutex, PoisonError, RwLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use aether_core::{Domain, Protocol as _, PublicKey, Time};
-use aether_mesh::{Client, ServeError, ServiceHandle, identity};
+use aether_mesh::{Client, Clock, ServeError, ServiceHandle, identity};
 use ciborium::Value;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -60,7 +60,7 @@ pub(super) struct Shared {
     copies: RwLock<BTreeMap<u16, Space>>,
     /// Notifies the map's task of copies opened for hints.
     pub(super) hints: mpsc::Sender<u16>,
-    started: Instant,
+    pub(super) clock: Clock,
 }
 
 /// A map that is open on this node. Dropping it stops its service and its task.
@@ -102,7 +102,7 @@ impl OpenMap {
             state: watch::Sender::default(),
             copies: RwLock::default(),
             hints,
-            started: start_time(),
+            clock: Clock::start(),
         });
         let serving = serve(&shared, &name).await?;
         let run = task::run(Arc::clone(&shared), hint_rx);
@@ -139,8 +139,7 @@ fn service_name(control: &SpaceId) -> String {
 
 impl Shared {
     pub(super) fn now(&self) -> Time {
-        let since = self.started.elapsed();
-        Time::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+        self.clock.now()
     }
 
     pub(super) fn state(&self) -> MapState {
@@ -264,7 +263,7 @@ impl Shared {
                     Output::Short(response) => return Err(response.len()),
                 }
             }
-            let wait = gather.poll_timeout().unwrap_or(Time::MAX).since(self.now());
+            let wake = gather.poll_timeout();
             let input = tokio::select! {
                 Some((peer, response)) = in_flight.next(), if !in_flight.is_empty() => {
                     match response.and_then(&mut accept) {
@@ -272,7 +271,7 @@ impl Shared {
                         None => Input::Declined(peer),
                     }
                 }
-                () = tokio::time::sleep(wait) => Input::Timeout,
+                () = self.clock.sleep_until(wake) => Input::Timeout,
             };
             gather.handle(self.now(), input);
         }
@@ -283,9 +282,4 @@ impl Shared {
         let bounded = tokio::time::timeout(Duration::from_secs(10), future);
         self.control.runtime().spawn(async move { drop(bounded.await) });
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "a driver owns the clock")]
-fn start_time() -> Instant {
-    Instant::now()
 }

@@ -45,10 +45,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut hints: mpsc::Receiver<u16>) {
         PartitionedMapTask { shared, rebalancer, jobs: JoinSet::new(), is_started: false };
     task.reload().await;
     loop {
-        let shared = &task.shared;
-        let now = shared.now();
-        let wait = task.rebalancer.poll_timeout().map(|at| at.since(now));
-        let wait = wait.unwrap_or(Duration::from_secs(3600));
+        let wake = task.rebalancer.poll_timeout();
         tokio::select! {
             Some(input) = task.jobs.join_next(), if !task.jobs.is_empty() => {
                 if let Ok(Some(input)) = input {
@@ -64,7 +61,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut hints: mpsc::Receiver<u16>) {
                 while events.try_recv().is_ok() {}
                 task.reload().await;
             }
-            () = tokio::time::sleep(wait) => task.handle(Input::Timeout).await,
+            () = task.shared.clock.sleep_until(wake) => task.handle(Input::Timeout).await,
         }
     }
 }

@@ -2,13 +2,10 @@
 //!
 //! A process runs one task per space: two would publish conflicting values for the same node.
 
-use std::{
-    fmt,
-    time::{Duration, Instant},
-};
+use std::{fmt, time::Duration};
 
-use aether_core::{Domain, Protocol as _, PublicKey, Time};
-use aether_mesh::{Event, Message, Subscription, Topic, identity};
+use aether_core::{Domain, Protocol as _, PublicKey};
+use aether_mesh::{Clock, Event, Message, Subscription, Topic, identity};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
@@ -132,25 +129,20 @@ struct PresenceTask {
     topic: Topic<Frame>,
     events: broadcast::Sender<ValueEvent>,
     has_listeners: bool,
-    started: Instant,
+    clock: Clock,
 }
 
 impl PresenceTask {
-    #[expect(clippy::disallowed_methods, reason = "the task owns its clock and draws its seed")]
+    #[expect(clippy::disallowed_methods, reason = "the task draws its seed")]
     fn new(space: Space, topic: Topic<Frame>, events: broadcast::Sender<ValueEvent>) -> Self {
         let presence = Presence::new(Config::default(), rand::random());
-        Self { presence, space, topic, events, has_listeners: false, started: Instant::now() }
-    }
-
-    fn now(&self) -> Time {
-        let since = self.started.elapsed();
-        Time::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+        Self { presence, space, topic, events, has_listeners: false, clock: Clock::start() }
     }
 
     async fn run(mut self, mut inbox: mpsc::Receiver<Command>, mut messages: Subscription<Frame>) {
         let mut space_events = self.space.subscribe();
         while !self.space.is_left() {
-            let wait = self.presence.poll_timeout().unwrap_or(Time::MAX).since(self.now());
+            let wake = self.presence.poll_timeout();
             let listener = self.topic.wait_for_neighbours(1);
             let input = tokio::select! {
                 command = inbox.recv() => match command {
@@ -171,7 +163,7 @@ impl PresenceTask {
                     Err(broadcast::error::RecvError::Closed) => break,
                     _ => None,
                 },
-                () = tokio::time::sleep(wait) => Some(Input::Timeout),
+                () = self.clock.sleep_until(wake) => Some(Input::Timeout),
             };
             if let Some(input) = input {
                 self.handle(input);
@@ -217,7 +209,7 @@ impl PresenceTask {
     }
 
     fn handle(&mut self, input: Input) {
-        self.presence.handle(self.now(), input);
+        self.presence.handle(self.clock.now(), input);
         while let Some(output) = self.presence.poll_output() {
             match output {
                 Output::Say(bytes) if self.topic.neighbours() > 0 => {
@@ -228,7 +220,7 @@ impl PresenceTask {
                 }
                 Output::Say(_) => {
                     self.has_listeners = false;
-                    self.presence.handle(self.now(), Input::Reaches(false));
+                    self.presence.handle(self.clock.now(), Input::Reaches(false));
                 }
                 Output::Changed { author, name, value } => {
                     // There may be no subscribers.

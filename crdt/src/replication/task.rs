@@ -20,11 +20,11 @@ mod warnings;
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::pin,
-    time::{Duration, Instant, SystemTime},
+    time::Duration,
 };
 
 use aether_core::{Protocol as _, PublicKey, SecretKey, Time};
-use aether_mesh::PeerId;
+use aether_mesh::{Clock, PeerId};
 use aether_store::{Batch, CommitError, Durability, Log, Store, Ticket};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
@@ -115,7 +115,7 @@ pub(crate) struct Driver {
     has_saved_tips: bool,
     tips: BTreeMap<(SpaceId, PublicKey), EntryId>,
     key: SecretKey,
-    started: Instant,
+    clock: Clock,
     clock_read_at: Time,
     spaces: BTreeMap<SpaceId, OpenSpace>,
     removals: SpaceRemovals,
@@ -138,8 +138,7 @@ pub(crate) struct Driver {
 
 impl Driver {
     fn now(&self) -> Time {
-        let since = self.started.elapsed();
-        Time::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+        self.clock.now()
     }
 
     /// Runs until all handles are dropped or the node stops, and all requested writes are synced.
@@ -173,7 +172,6 @@ impl Driver {
                 }
                 until = until.min(self.now() + DISK_CHECK_INTERVAL);
             }
-            let wait = until.since(self.now());
             let has_capacity = self.pending.bytes < MAX_PENDING_BYTES;
             let accepts_requests = is_open && has_capacity && self.queued_edits < MAX_QUEUED_EDITS;
             tokio::select! {
@@ -204,7 +202,7 @@ impl Driver {
                     }
                 }
                 () = &mut stopping, if self.stopped.is_none() => self.stop(),
-                () = tokio::time::sleep(wait) => self.on_timeout(),
+                () = self.clock.sleep_until(Some(until)) => self.on_timeout(),
             }
             retry_at = self.commit();
         }
@@ -477,15 +475,8 @@ async fn committed(committing: &mut Option<(Commit, Ticket)>) -> Result<(), Comm
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
-fn start_time() -> Instant {
-    Instant::now()
-}
-
-#[expect(clippy::disallowed_methods, reason = "the driver owns the clock")]
 pub(crate) fn wall() -> Wall {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Wall::from_millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    Wall::from_millis(Clock::wall_millis())
 }
 
 /// Returns an open space, unless it is frozen or being removed.

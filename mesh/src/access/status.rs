@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::proto::{Role, Wall};
-use crate::common::clock::wall_millis;
+use crate::common::clock::Clock;
 
 /// Returns the current system time.
 pub fn wall_now() -> Wall {
-    Wall::from_secs(wall_millis() / 1000)
+    Wall::from_secs(Clock::wall_millis() / 1000)
 }
 
 /// The role and expiry of a connected peer's membership.

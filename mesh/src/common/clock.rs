@@ -10,25 +10,35 @@ use std::{
 use aether_core::Time;
 use tokio::time::Sleep;
 
-/// The monotonic clock that supplies protocol time, with one origin per node.
+/// The clock of a driver: it tells a [`Protocol`](aether_core::Protocol) the time, and waits for
+/// its timeouts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     origin: Instant,
 }
 
 impl Clock {
+    /// Starts a monotonic clock at [`Time::ZERO`].
     #[expect(clippy::disallowed_methods, reason = "the drivers own the clock")]
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self { origin: Instant::now() }
     }
 
-    pub(crate) fn now(&self) -> Time {
+    /// Returns the time since the start.
+    pub fn now(&self) -> Time {
         let micros = u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX);
         Time::from_micros(micros)
     }
 
+    /// Returns the wall clock in milliseconds since the Unix epoch, or 0 if it is set before that.
+    #[expect(clippy::disallowed_methods, reason = "the drivers own the clock")]
+    pub fn wall_millis() -> u64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// Converts protocol time to an instant.
-    pub(crate) fn instant(&self, time: Time) -> Instant {
+    pub fn instant(&self, time: Time) -> Instant {
         self.origin + Duration::from_micros(time.as_micros())
     }
 
@@ -39,7 +49,7 @@ impl Clock {
     }
 
     /// Sleeps until `time`, or forever if it is `None`.
-    pub(crate) async fn sleep_until(&self, time: Option<Time>) {
+    pub async fn sleep_until(&self, time: Option<Time>) {
         match time {
             None => std::future::pending().await,
             Some(time) => {
@@ -88,13 +98,6 @@ impl Alarm {
             *set = time;
         }
     }
-}
-
-/// Returns milliseconds since the Unix epoch, or 0 if the clock is set before it.
-#[expect(clippy::disallowed_methods, reason = "the drivers own the clock")]
-pub(crate) fn wall_millis() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

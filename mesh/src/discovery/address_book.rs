@@ -10,7 +10,7 @@ use aether_core::wire::{from_cbor, to_cbor};
 use aether_store::{Batch, Durability, Keyspace, Store};
 use libp2p::{Multiaddr, PeerId};
 
-use crate::common::clock::wall_millis;
+use crate::common::clock::Clock;
 
 const MAX_PEERS: usize = 1024;
 const MAX_ADDRESSES: usize = 4;
@@ -91,7 +91,7 @@ impl AddressBook {
 }
 
 fn now() -> u64 {
-    wall_millis() / 1000
+    Clock::wall_millis() / 1000
 }
 
 fn encode(addresses: &[Multiaddr], at: u64) -> Vec<u8> {

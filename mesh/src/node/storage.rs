@@ -13,7 +13,7 @@ use aether_store::{Batch, Durability, Options, Store, files};
 use super::SpawnError;
 use crate::{
     blobs::{self, BlobStore},
-    common::clock::wall_millis,
+    common::clock::Clock,
     config::Config,
     pubsub,
 };
@@ -82,7 +82,7 @@ fn open_store(config: &Config) -> Result<(Store, u64), SpawnError> {
     let store = store.map_err(|error| failed(error.into()))?;
     let opened = store.log("lives").map_err(|error| failed(error.into()))?;
     let last = opened.records.last().and_then(|record| Reader::new(record).u64().ok());
-    let incarnation = wall_millis().max(last.map_or(0, |last| last.saturating_add(1)));
+    let incarnation = Clock::wall_millis().max(last.map_or(0, |last| last.saturating_add(1)));
     let mut batch = Batch::new();
     batch.rewrite(&opened.log, vec![incarnation.to_be_bytes().to_vec()]).use_reserve();
     store.commit(batch, Durability::Synced).wait().map_err(|error| failed(error.into()))?;

@@ -32,10 +32,7 @@ use super::{
     },
 };
 use crate::{
-    common::{
-        clock::{Clock, wall_millis},
-        proto::gossip::TopicId,
-    },
+    common::{clock::Clock, proto::gossip::TopicId},
     driver::{self, Command, DriverContext},
     link::proto::Frame,
     metrics::{Metrics, Reason, raise},
@@ -303,7 +300,7 @@ impl TopicsDriver {
         };
         self.open.insert(id, open);
         self.drive_outbox(outbox::Input::Open { topic: id });
-        self.drive_inbox(inbox::Input::Subscribe { topic: id, wall: wall_millis() });
+        self.drive_inbox(inbox::Input::Subscribe { topic: id, wall: Clock::wall_millis() });
         self.commands.push(Command::Join { topic: id });
         Ok(shared)
     }
@@ -349,14 +346,14 @@ impl TopicsDriver {
     fn on_event(&mut self, event: TopicsEvent) {
         match event {
             TopicsEvent::Gossip { topic, id, from, bytes } => {
-                let wall = wall_millis();
+                let wall = Clock::wall_millis();
                 self.drive_inbox(inbox::Input::Gossip { topic, id, from, bytes, wall });
             }
             TopicsEvent::Frame { from, frame } => match frame {
                 Frame::Tips(tips) => self.drive_inbox(inbox::Input::Tips { from, tips }),
                 Frame::Want(want) => self.drive_inbox(inbox::Input::Want { from, want }),
                 Frame::Have(have) => {
-                    self.drive_inbox(inbox::Input::Have { from, have, wall: wall_millis() });
+                    self.drive_inbox(inbox::Input::Have { from, have, wall: Clock::wall_millis() });
                 }
                 Frame::Roster(_) | Frame::Services(_) | Frame::Access(_) | Frame::Blobs(_) => {}
             },
@@ -489,7 +486,7 @@ impl TopicsDriver {
         while let Some(output) = self.outbox.poll_output() {
             let outbox::Output::Seal { topic, number, first, count, payload } = output;
             let header =
-                Header { incarnation: self.incarnation, number, first, time: wall_millis() };
+                Header { incarnation: self.incarnation, number, first, time: Clock::wall_millis() };
             let envelope = Envelope::seal(&self.key, &self.mesh, &topic, header, &payload);
             if let Some(open) = self.open.get_mut(&topic) {
                 let count = usize::try_from(count).unwrap_or(usize::MAX);

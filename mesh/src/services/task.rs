@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{
     common::{
-        clock::wall_millis,
+        clock::Clock,
         proto::{budget::Fault, frame_kind},
     },
     driver::{self, Command, DriverContext, Gossip, InternalTopic, ProviderKey, Publisher},
@@ -461,7 +461,7 @@ impl ServicesDriver {
 
     /// Feeds the directory and executes its outputs. Returns any refusal of a local instance.
     fn drive(&mut self, event: Event) -> Option<Refusal> {
-        let input = directory::Input { wall: wall_millis(), event };
+        let input = directory::Input { wall: Clock::wall_millis(), event };
         self.directory.handle(self.common.clock.now(), input);
         let mut refusal = None;
         while let Some(output) = self.directory.poll_output() {

@@ -13,7 +13,7 @@ use super::{
     list::{SpaceList, SpaceRecord, SpaceState},
     partitions,
     removal::SpaceRemovals,
-    saved_tips, start_time, wall,
+    saved_tips, wall,
 };
 use crate::{
     log::proto::{
@@ -91,7 +91,7 @@ impl Driver {
             has_saved_tips: !records.is_empty(),
             tips,
             key,
-            started: start_time(),
+            clock: aether_mesh::Clock::start(),
             clock_read_at: Time::ZERO,
             spaces: BTreeMap::new(),
             removals: SpaceRemovals::new(listed.unswept),

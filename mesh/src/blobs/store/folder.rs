@@ -32,7 +32,7 @@ use aether_core::BlobId;
 use aether_store::files;
 
 use super::error::{FileError, OpenError};
-use crate::common::clock::wall_millis;
+use crate::common::clock::Clock;
 
 const FORMAT: &str = "FORMAT";
 const LOCK: &str = "lock";
@@ -251,7 +251,7 @@ impl Drop for TrashedFile {
 
 /// Updates the modification time, which determines the eviction order after a restart.
 pub(super) fn touch(file: &File) {
-    let now = UNIX_EPOCH + Duration::from_millis(wall_millis());
+    let now = UNIX_EPOCH + Duration::from_millis(Clock::wall_millis());
     if let Err(error) = file.set_modified(now) {
         tracing::debug!(%error, "the use of a blob isn't remembered over a restart");
     }

@@ -9,7 +9,7 @@ use aether_core::PublicKey;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::{common::clock::wall_millis, metrics::Metrics, pubsub::proto::envelope::Envelope};
+use crate::{common::clock::Clock, metrics::Metrics, pubsub::proto::envelope::Envelope};
 
 /// Maximum bytes of local messages echoed in one batch.
 const MAX_BATCH: usize = 32 * 1024;
@@ -150,7 +150,7 @@ impl EchoBuffer {
             [message] => message.clone(),
             messages => messages.concat().into(),
         };
-        let (count, time) = (messages.len() as u64, wall_millis());
+        let (count, time) = (messages.len() as u64, Clock::wall_millis());
         let batch = Batch { payload, size, author, incarnation, first, count, time };
         subscribers.retain(|reader| {
             !reader.echo.wants(client.as_ref()) || reader.deliver(&batch, 0, metrics)
