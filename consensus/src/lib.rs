@@ -77,6 +77,7 @@
 //! | `execution` | the state machine, pending commands, applying blocks |
 //! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
 //! | `group` | the handle, its task, the vote log and links to other members |
+//! | `raft` | groups whose members only crash: protocol, storage, links, handle |
 //! | `conformance` | the determinism check |
 //! | `proto` | the public paths of the pure protocols |
 
@@ -85,6 +86,7 @@ mod execution;
 mod founding;
 mod light;
 pub mod proto;
+pub mod raft;
 mod simplex;
 mod snapshots;
 

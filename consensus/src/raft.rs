@@ -1,0 +1,3 @@
+//! Groups whose members may crash, but do not lie: Raft.
+
+pub mod proto;

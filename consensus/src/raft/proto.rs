@@ -1,0 +1,43 @@
+//! Raft (Ongaro and Ousterhout, 2014), for members that may crash but do not lie.
+//!
+//! [`Raft`] is one replica. Section numbers refer to Ongaro's dissertation, *Consensus: Bridging
+//! Theory and Practice* (2014).
+//!
+//! | extension | section | here |
+//! |---|---|---|
+//! | pre-vote, leader stickiness, check-quorum | 9.6, 4.2.3, 6.2 | `replica/election` |
+//! | leadership transfer | 3.10 | `replica/election` |
+//! | pipelining, writing in parallel with replication | 10.2 | `replica/replication` |
+//! | learners, one membership change at a time | 4.1, 4.2.1 | `replica/reconfiguration` |
+//! | ReadIndex | 6.4 | `replica/reads` |
+//! | snapshots, which followers pull | 5 | `replica/persistence` |
+//!
+//! # Durability
+//!
+//! A replica outputs [`Write`]s, then [`Output::Sync`], and is later told [`Input::Synced`]. Until
+//! then it withholds the messages that promise those writes (votes, requests for votes and
+//! acknowledgements of entries), and does not count itself towards a quorum for them. All other
+//! messages leave at once, so a slow disk causes no election.
+//!
+//! # Lost logs
+//!
+//! Raft assumes that a replica never forgets. One that has lost its log, or was restored from a
+//! backup, must therefore return as *another* replica: the same node with a new
+//! [incarnation](ReplicaId::incarnation), as in Kafka's KIP-853. It is then no voter, and the
+//! leader replaces its former self through ordinary membership changes. [`Lineage`] detects a
+//! restored backup.
+
+mod lineage;
+mod log;
+mod membership;
+mod message;
+mod progress;
+mod replica;
+
+pub use self::{
+    lineage::{Lineage, Mark},
+    log::{Base, Entry, Log, LogId, Payload},
+    membership::{MAX_MEMBERS, Membership, ReplicaId},
+    message::{Body, Change, Message},
+    replica::{Config, HardState, Input, Output, Raft, Replication, Role, Stored, Write},
+};

@@ -1,0 +1,109 @@
+//! Detection of a disk that has lost synced writes, with the help of peers.
+//!
+//! A restored backup looks like any intact disk. A node therefore counts its synced commits, and
+//! stamps what it sends with a [`Mark`] of its position. Peers store the latest mark that they saw
+//! and show it back when they connect, before any Raft message is exchanged. A mark that the node's
+//! [`Lineage`] does not cover proves that it has forgotten something.
+//!
+//! The loss is found by the first peer that has heard from the node since the backup was made.
+//! Until then the node counts as faulty. No scheme can do better with a majority: if the only
+//! witness is down, the other member cannot know.
+
+use std::collections::VecDeque;
+
+use aether_core::wire::{Reader, WireError, Writer};
+
+/// The number of past runs remembered. Marks of older runs are believed.
+const MAX_RUNS: usize = 256;
+
+/// A position in the history of one disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Mark {
+    /// The number of the run: how often the node had started.
+    pub run: u64,
+    /// A random number, which tells apart the runs that continue the same backup.
+    pub nonce: u64,
+    /// The number of commits that the run had synced.
+    pub synced: u64,
+}
+
+impl Mark {
+    /// Encodes the three numbers, in eight bytes each.
+    pub fn write(&self, writer: &mut Writer) {
+        writer.u64(self.run).u64(self.nonce).u64(self.synced);
+    }
+
+    /// Decodes a mark.
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self { run: reader.u64()?, nonce: reader.u64()?, synced: reader.u64()? })
+    }
+}
+
+/// The final marks of a disk's past runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage(VecDeque<Mark>);
+
+impl Lineage {
+    /// Records the final mark of the previous run, if any, and returns the first of the next.
+    pub fn start(&mut self, previous: Option<Mark>, nonce: u64) -> Mark {
+        self.0.extend(previous);
+        if self.0.len() > MAX_RUNS {
+            self.0.pop_front();
+        }
+        Mark { run: previous.map_or(1, |mark| mark.run.saturating_add(1)), nonce, synced: 0 }
+    }
+
+    /// Whether the disk, now at `current`, still has everything that it had at `seen`.
+    pub fn covers(&self, current: &Mark, seen: &Mark) -> bool {
+        let is_forgotten = self.0.front().is_some_and(|oldest| seen.run < oldest.run);
+        let mut runs = self.0.iter().chain([current]);
+        is_forgotten || runs.any(|run| run.nonce == seen.nonce && run.synced >= seen.synced)
+    }
+
+    /// Encodes the marks, oldest first.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut writer = Writer::default();
+        self.0.iter().for_each(|mark| mark.write(&mut writer));
+        writer.finish()
+    }
+
+    /// Decodes a lineage.
+    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        let marks = bytes.chunks(24).map(|mark| Mark::read(&mut Reader::new(mark)));
+        marks.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_does_not_cover_what_happened_after_it() {
+        let mut disk = Lineage::default();
+        let first = disk.start(None, 11);
+        let (at_backup, later) = (Mark { synced: 5, ..first }, Mark { synced: 6, ..first });
+        let mut backup = disk.clone();
+        let second = disk.start(Some(later), 22);
+        assert!([at_backup, later, second].iter().all(|seen| disk.covers(&second, seen)));
+
+        // However much the restored node writes, and however often it restarts.
+        let mut current = backup.start(Some(at_backup), 33);
+        for nonce in 34..40 {
+            current.synced = 1000;
+            assert!(backup.covers(&current, &at_backup));
+            assert!(!backup.covers(&current, &later) && !backup.covers(&current, &second));
+            current = backup.start(Some(current), nonce);
+        }
+        assert_eq!(Lineage::decode(&backup.encode()), Ok(backup));
+    }
+
+    #[test]
+    fn a_peer_that_was_away_for_many_runs_is_believed() {
+        let mut disk = Lineage::default();
+        let first = disk.start(None, 0);
+        let current = (1..1000).fold(first, |last, nonce| disk.start(Some(last), nonce));
+        assert!(disk.covers(&current, &first));
+        assert_eq!(disk.0.len(), MAX_RUNS);
+    }
+}

@@ -1,0 +1,74 @@
+//! A leader's knowledge of one follower, and flow control.
+
+use std::collections::VecDeque;
+
+use aether_core::Time;
+
+/// The maximum unacknowledged appends per follower.
+const MAX_APPENDS: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Progress {
+    /// The index through which the follower has this leader's log on disk.
+    pub(super) matched: u64,
+    /// The value of `matched` at the last heartbeat.
+    pub(super) matched_before: u64,
+    /// The next index to send.
+    pub(super) next: u64,
+    /// Whether the point at which the logs agree is still unknown. No entries are sent meanwhile.
+    pub(super) is_probing: bool,
+    /// The last index and the weight of each unacknowledged append.
+    inflight: VecDeque<(u64, u64)>,
+    /// The highest commit index sent.
+    pub(super) commit_sent: u64,
+    /// The latest heartbeat round acknowledged.
+    pub(super) round: u64,
+    /// The time of the last reply in this term.
+    pub(super) heard: Option<Time>,
+}
+
+impl Progress {
+    pub(super) const fn new(next: u64) -> Self {
+        Self {
+            matched: 0,
+            matched_before: 0,
+            next,
+            is_probing: true,
+            inflight: VecDeque::new(),
+            commit_sent: 0,
+            round: 0,
+            heard: None,
+        }
+    }
+
+    /// Whether another append may be sent.
+    pub(super) fn has_window(&self, max_bytes: u64) -> bool {
+        let bytes: u64 = self.inflight.iter().map(|(_, bytes)| bytes).sum();
+        !self.is_probing && self.inflight.len() < MAX_APPENDS && bytes < max_bytes
+    }
+
+    pub(super) fn on_sent(&mut self, last: u64, bytes: u64) {
+        self.inflight.push_back((last, bytes));
+        self.next = last + 1;
+    }
+
+    pub(super) fn on_appended(&mut self, index: u64) {
+        self.matched = self.matched.max(index);
+        self.inflight.retain(|(last, _)| *last > index);
+        if self.is_probing {
+            (self.is_probing, self.next) = (false, self.matched + 1);
+        }
+        self.next = self.next.max(self.matched + 1);
+    }
+
+    /// Whether a rejection of the entry at `prev` is news, rather than a late or repeated one.
+    pub(super) const fn is_rejected_by(&self, prev: u64) -> bool {
+        if self.is_probing { prev + 1 == self.next } else { prev > self.matched }
+    }
+
+    /// Stops sending entries until the follower confirms that it has the one at `prev`.
+    pub(super) fn probe(&mut self, prev: u64) {
+        (self.is_probing, self.next) = (true, prev.max(self.matched) + 1);
+        self.inflight.clear();
+    }
+}

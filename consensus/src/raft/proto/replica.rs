@@ -1,0 +1,266 @@
+//! A replica: its state, and the dispatch of inputs.
+
+mod election;
+mod persistence;
+mod reads;
+mod reconfiguration;
+mod replication;
+mod types;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use aether_core::{Protocol, Time};
+
+pub use self::types::{Config, HardState, Input, Output, Replication, Role, Stored, Write};
+use self::{persistence::Disk, reads::PendingRead};
+use super::{
+    log::{Log, Payload},
+    membership::ReplicaId,
+    message::{Body, Message},
+    progress::Progress,
+};
+
+/// One replica of a Raft group.
+///
+/// Several inputs may be handled before the outputs are polled. They then share appends, heartbeat
+/// rounds and one sync.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Raft {
+    me: ReplicaId,
+    config: Config,
+    hard: HardState,
+    log: Log,
+    commit: u64,
+    state: State,
+    disk: Disk,
+    now: Time,
+    wall: u64,
+    /// The time of the next heartbeat as a leader, and of the next election otherwise.
+    deadline: Time,
+    /// The state of the generator for election timeouts.
+    seed: u64,
+    /// Whether an input was handled since the last flush.
+    is_dirty: bool,
+    outputs: VecDeque<Output>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum State {
+    /// The leader is known together with the time of its last message.
+    Follower {
+        leader: Option<(ReplicaId, Time)>,
+    },
+    PreCandidate {
+        votes: BTreeSet<ReplicaId>,
+    },
+    Candidate {
+        votes: BTreeSet<ReplicaId>,
+    },
+    Leader(Box<Leader>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Leader {
+    since: Time,
+    /// The index of this term's blank entry.
+    first: u64,
+    followers: BTreeMap<ReplicaId, Progress>,
+    /// The latest heartbeat round.
+    round: u64,
+    /// The commit index at the last heartbeat. A learner that has reached it has caught up.
+    commit_before: u64,
+    reads: VecDeque<PendingRead>,
+    /// The voter that is to take over, and when to give up on it.
+    transfer: Option<(ReplicaId, Time)>,
+    /// The member that the uncommitted membership removes.
+    departing: Option<ReplicaId>,
+}
+
+impl Raft {
+    /// Starts a replica as a follower, from what its disk holds.
+    pub fn new(me: ReplicaId, config: Config, stored: Stored, seed: u64, now: Time) -> Self {
+        let Stored { hard, log, applied } = stored;
+        let mut raft = Self {
+            me,
+            config,
+            hard,
+            commit: applied.max(log.base().last.index),
+            disk: Disk::new(log.last().index),
+            log,
+            state: State::Follower { leader: None },
+            now,
+            wall: 0,
+            deadline: now,
+            seed,
+            is_dirty: false,
+            outputs: VecDeque::new(),
+        };
+        if !raft.log.membership().has_quorum(|id| *id == me) {
+            raft.reset_election_timer();
+        }
+        raft
+    }
+
+    /// Returns this replica's id.
+    pub const fn id(&self) -> ReplicaId {
+        self.me
+    }
+
+    /// Returns the current term.
+    pub const fn term(&self) -> u64 {
+        self.hard.term
+    }
+
+    /// Returns the index of the last entry known to be committed.
+    pub const fn commit(&self) -> u64 {
+        self.commit
+    }
+
+    /// Returns the log, including entries that are not synced yet.
+    pub const fn log(&self) -> &Log {
+        &self.log
+    }
+
+    /// Returns the current role.
+    pub const fn role(&self) -> Role {
+        match self.state {
+            State::Follower { .. } => Role::Follower,
+            State::PreCandidate { .. } => Role::PreCandidate,
+            State::Candidate { .. } => Role::Candidate,
+            State::Leader(_) => Role::Leader,
+        }
+    }
+
+    /// Returns the leader of the current term, unless it is unknown or has gone silent.
+    pub fn leader(&self) -> Option<ReplicaId> {
+        match &self.state {
+            State::Leader(_) => Some(self.me),
+            State::Follower { leader } => leader.map(|(id, _)| id),
+            State::PreCandidate { .. } | State::Candidate { .. } => None,
+        }
+    }
+
+    /// Returns what this replica knows of each other member, if it is the leader.
+    pub fn replication(&self) -> Vec<Replication> {
+        let State::Leader(leader) = &self.state else { return Vec::new() };
+        let report = |(id, progress): (&ReplicaId, &Progress)| Replication {
+            id: *id,
+            matched: progress.matched,
+            is_active: self.is_active(id),
+        };
+        leader.followers.iter().map(report).collect()
+    }
+
+    fn on_message(&mut self, from: ReplicaId, Message { term, body }: Message) {
+        match body {
+            // Requests and their answers are valid whatever the term.
+            Body::Propose { data } => self.append_proposal(data),
+            Body::ReadIndex { id } => self.on_read_index(from, id),
+            Body::ReadReply { id, index } => self.outputs.push_back(Output::Read { id, index }),
+            Body::Change(change) => self.on_change(change),
+            Body::Join { replica, member_at } => self.on_join(from, replica, member_at),
+            Body::Removed => self.outputs.push_back(Output::Removed),
+            Body::PreVote { .. } | Body::Vote { is_transfer: false, .. }
+                if term >= self.hard.term && self.has_live_leader() => {}
+            Body::Stale if term <= self.hard.term => {}
+            _ if term < self.hard.term => self.send(from, Body::Stale),
+            body => {
+                self.observe_term(term);
+                self.on_current(from, body);
+            }
+        }
+    }
+
+    /// Handles a message of the current term.
+    fn on_current(&mut self, from: ReplicaId, body: Body) {
+        match body {
+            Body::PreVote { last } => self.on_pre_vote(from, last),
+            Body::PreVoteGranted => self.on_pre_vote_granted(from),
+            Body::Vote { last, .. } => self.on_vote(from, last),
+            Body::VoteGranted => self.on_vote_granted(from),
+            Body::Appended { index } => self.on_appended(from, index),
+            Body::Rejected { prev, hint } => self.on_rejected(from, prev, hint),
+            Body::HeartbeatAck { round } => self.on_heartbeat_ack(from, round),
+            Body::Append { prev, entries, commit } if self.follow(from) => {
+                self.on_append(from, prev, entries, commit);
+            }
+            Body::Compacted { base } if self.follow(from) => self.on_compacted(from, base),
+            Body::Heartbeat { commit, round } if self.follow(from) => {
+                self.on_heartbeat(from, commit, round);
+            }
+            Body::TimeoutNow if self.follow(from) && self.may_campaign() => self.campaign(true),
+            _ => {}
+        }
+    }
+
+    /// Handles a local request as the leader would, or forwards it. Without a leader it is dropped.
+    fn request(&mut self, body: Body) {
+        match self.leader() {
+            Some(leader) if leader == self.me => {
+                self.on_message(leader, Message { term: self.hard.term, body });
+            }
+            Some(leader) => self.send(leader, body),
+            None => {}
+        }
+    }
+
+    /// Appends a proposal, unless the leadership is moving or too much is outstanding.
+    fn append_proposal(&mut self, data: Arc<[u8]>) {
+        let State::Leader(leader) = &self.state else { return };
+        let outstanding = self.log.bytes_after(self.commit.min(self.disk.durable));
+        if leader.transfer.is_none() && outstanding < self.config.max_uncommitted {
+            self.append_own(Payload::Data(data));
+        }
+    }
+
+    fn send(&mut self, to: ReplicaId, body: Body) {
+        let message = Message { term: self.hard.term, body };
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Does what several inputs can share.
+    fn flush(&mut self) {
+        self.advance_commit();
+        self.serve_reads();
+        self.replicate();
+        self.request_sync();
+    }
+}
+
+impl Protocol for Raft {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: Input) {
+        (self.now, self.is_dirty) = (now, true);
+        match input {
+            Input::Message { from, .. } if from == self.me => {}
+            Input::Message { from, message } => self.on_message(from, message),
+            Input::Propose(data) => self.request(Body::Propose { data }),
+            Input::Read(id) => self.request(Body::ReadIndex { id }),
+            Input::Change(change) => self.request(Body::Change(change)),
+            Input::StepDown => self.transfer_to_best(),
+            Input::Synced(serial) => self.on_synced(serial),
+            Input::Snapshot { term, base } => self.on_snapshot(term, base),
+            Input::Compact => self.compact(),
+            Input::Wall(wall) => self.wall = wall,
+            Input::Timeout if now < self.deadline => {}
+            Input::Timeout if self.role() == Role::Leader => self.on_heartbeat_timeout(),
+            Input::Timeout => self.on_election_timeout(),
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        if self.outputs.is_empty() && std::mem::take(&mut self.is_dirty) {
+            self.flush();
+        }
+        self.outputs.pop_front()
+    }
+
+    fn poll_timeout(&self) -> Option<Time> {
+        Some(self.deadline)
+    }
+}

@@ -1,0 +1,193 @@
+//! Terms, elections and leadership transfer.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+use super::{HardState, Leader, Raft, State};
+use crate::raft::proto::{
+    log::{LogId, Payload},
+    membership::ReplicaId,
+    message::Body,
+};
+
+impl Raft {
+    /// Draws a new timeout for every wait: two replicas with the same fixed one could tie forever.
+    pub(super) fn reset_election_timer(&mut self) {
+        // Knuth's MMIX generator, whose high bits are good enough for this.
+        self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005);
+        self.seed = self.seed.wrapping_add(1_442_695_040_888_963_407);
+        let span = u64::try_from(self.config.election.as_micros()).unwrap_or(u64::MAX);
+        let jitter = Duration::from_micros((self.seed >> 32).checked_rem(span).unwrap_or(0));
+        self.deadline = self.now + self.config.election + jitter;
+    }
+
+    /// Enters a later term as a follower.
+    pub(super) fn observe_term(&mut self, term: u64) {
+        if term > self.hard.term {
+            self.write_hard_state(HardState { term, vote: None });
+            self.step_down();
+        }
+    }
+
+    pub(super) fn step_down(&mut self) {
+        // Others keep their timer, or a candidate that cannot win would delay one that can.
+        if matches!(self.state, State::Leader(_)) {
+            self.reset_election_timer();
+        }
+        self.state = State::Follower { leader: None };
+    }
+
+    /// Accepts the sender of a message as the leader of this term. Returns `false` if this replica
+    /// leads itself, which only a faulty sender can cause.
+    pub(super) fn follow(&mut self, leader: ReplicaId) -> bool {
+        if matches!(self.state, State::Leader(_)) {
+            return false;
+        }
+        self.state = State::Follower { leader: Some((leader, self.now)) };
+        self.reset_election_timer();
+        true
+    }
+
+    /// Whether requests for votes are ignored, so that a replica that was cut off or removed cannot
+    /// depose a working leader.
+    pub(super) fn has_live_leader(&self) -> bool {
+        match self.state {
+            State::Leader(_) => true,
+            State::Follower { leader: Some((_, heard)) } => self.now < heard + self.config.election,
+            _ => false,
+        }
+    }
+
+    /// Whether this replica may stand. One whose removal is uncommitted may have the only log that
+    /// can win (section 4.2.2).
+    pub(super) fn may_campaign(&self) -> bool {
+        let is_voter = |index| self.log.membership_at(index).1.voters.contains(&self.me);
+        is_voter(u64::MAX) || is_voter(self.commit)
+    }
+
+    pub(super) fn on_election_timeout(&mut self) {
+        self.reset_election_timer();
+        self.state = State::Follower { leader: None };
+        self.announce();
+        // A replica whose disk is stuck could raise the term, but never lead.
+        if self.may_campaign() && !self.disk.is_stalled(self.now, self.config.election) {
+            self.state = State::PreCandidate { votes: BTreeSet::new() };
+            for voter in self.other_voters() {
+                self.send(voter, Body::PreVote { last: self.log.last() });
+            }
+            self.on_pre_vote_granted(self.me);
+        }
+    }
+
+    fn other_voters(&self) -> Vec<ReplicaId> {
+        self.log.membership().voters.iter().copied().filter(|id| *id != self.me).collect()
+    }
+
+    pub(super) fn on_pre_vote(&mut self, from: ReplicaId, last: LogId) {
+        if last >= self.log.last() {
+            self.send(from, Body::PreVoteGranted);
+        }
+    }
+
+    pub(super) fn on_pre_vote_granted(&mut self, from: ReplicaId) {
+        let State::PreCandidate { votes } = &mut self.state else { return };
+        votes.insert(from);
+        if self.log.membership().has_quorum(|id| votes.contains(id)) {
+            self.campaign(false);
+        }
+    }
+
+    pub(super) fn campaign(&mut self, is_transfer: bool) {
+        self.write_hard_state(HardState { term: self.hard.term + 1, vote: Some(self.me) });
+        self.state = State::Candidate { votes: BTreeSet::new() };
+        self.reset_election_timer();
+        for voter in self.other_voters() {
+            self.send_when_synced(voter, Body::Vote { last: self.log.last(), is_transfer });
+        }
+        self.send_when_synced(self.me, Body::VoteGranted);
+    }
+
+    /// Considers a candidate. Learners vote too, as they may not know yet that they were promoted.
+    pub(super) fn on_vote(&mut self, from: ReplicaId, last: LogId) {
+        let is_free = self.hard.vote.is_none_or(|vote| vote == from);
+        if is_free && last >= self.log.last() {
+            self.write_hard_state(HardState { term: self.hard.term, vote: Some(from) });
+            self.reset_election_timer();
+            self.send_when_synced(from, Body::VoteGranted);
+        }
+    }
+
+    pub(super) fn on_vote_granted(&mut self, from: ReplicaId) {
+        let State::Candidate { votes } = &mut self.state else { return };
+        votes.insert(from);
+        if self.log.membership().has_quorum(|id| votes.contains(id)) {
+            self.become_leader();
+        }
+    }
+
+    fn become_leader(&mut self) {
+        self.state = State::Leader(Box::new(Leader {
+            since: self.now,
+            first: self.log.last().index + 1,
+            followers: BTreeMap::new(),
+            round: 0,
+            commit_before: self.log.last().index,
+            reads: VecDeque::new(),
+            transfer: None,
+            departing: None,
+        }));
+        self.track_members();
+        self.append_own(Payload::Blank);
+        self.schedule_heartbeat();
+    }
+
+    /// Steps down without a quorum, and hands over if the disk is stuck. Returns whether this
+    /// replica still leads.
+    pub(super) fn check_leadership(&mut self) -> bool {
+        let State::Leader(leader) = &mut self.state else { return false };
+        let (now, patience) = (self.now, 2 * self.config.election);
+        leader.transfer.take_if(|(_, deadline)| now >= *deadline);
+        let heard = |id: &ReplicaId| leader.followers.get(id).and_then(|it| it.heard);
+        let is_near = |id: &ReplicaId| now <= heard(id).unwrap_or(leader.since) + patience;
+        if !self.log.membership().has_quorum(|id| *id == self.me || is_near(id)) {
+            self.step_down();
+            return false;
+        }
+        if self.disk.is_stalled(now, self.config.election) {
+            self.transfer_to_best();
+        }
+        true
+    }
+
+    /// Hands the leadership to the active voter with the longest log, if that is complete.
+    pub(super) fn transfer_to_best(&mut self) {
+        let State::Leader(leader) = &self.state else { return };
+        let voters = self.other_voters().into_iter().filter(|id| self.has_caught_up(id));
+        let best = voters.max_by_key(|id| leader.followers.get(id).map(|it| it.matched));
+        if let Some(best) = best {
+            self.transfer(best);
+        }
+    }
+
+    /// Stops taking proposals until `to` has taken over, or an election timeout has passed.
+    pub(super) fn transfer(&mut self, to: ReplicaId) {
+        let is_fit = self.other_voters().contains(&to) && self.is_active(&to);
+        let State::Leader(leader) = &mut self.state else { return };
+        if is_fit && leader.transfer.is_none() {
+            leader.transfer = Some((to, self.now + self.config.election));
+        }
+        self.continue_transfer(to);
+    }
+
+    /// Tells a follower to take over, if it is the chosen one and has the whole log.
+    pub(super) fn continue_transfer(&mut self, to: ReplicaId) {
+        let State::Leader(leader) = &self.state else { return };
+        let matched = leader.followers.get(&to).map(|it| it.matched);
+        let is_chosen = leader.transfer.is_some_and(|(chosen, _)| chosen == to);
+        if is_chosen && matched == Some(self.log.last().index) {
+            self.send(to, Body::TimeoutNow);
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Linearizable reads without a log entry: ReadIndex (section 6.4). No clock is trusted.
+
+use super::{Output, Raft, State};
+use crate::raft::proto::{membership::ReplicaId, message::Body};
+
+/// The maximum reads awaiting confirmation. Each stands for all that one member has batched.
+const MAX_READS: usize = 4096;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct PendingRead {
+    from: ReplicaId,
+    id: u64,
+    /// The first heartbeat round that starts after the read arrived.
+    round: u64,
+}
+
+impl Raft {
+    pub(super) fn on_read_index(&mut self, from: ReplicaId, id: u64) {
+        if let State::Leader(leader) = &mut self.state
+            && leader.reads.len() < MAX_READS
+        {
+            leader.reads.push_back(PendingRead { from, id, round: leader.round + 1 });
+        }
+    }
+
+    /// Answers the reads for which a majority has confirmed this leader.
+    pub(super) fn serve_reads(&mut self) {
+        let State::Leader(leader) = &self.state else { return };
+        let Some(newest) = leader.reads.back() else { return };
+        if newest.round > leader.round {
+            self.start_round(false);
+        }
+        let State::Leader(leader) = &mut self.state else { return };
+        // Until it has committed an entry of its own, a leader may not know all that is committed.
+        if self.commit < leader.first {
+            return;
+        }
+        let round = |id: &ReplicaId| leader.followers.get(id).map_or(leader.round, |it| it.round);
+        let confirmed = self.log.membership().quorum_value(round);
+        let count = leader.reads.partition_point(|read| read.round <= confirmed);
+        let reads: Vec<PendingRead> = leader.reads.drain(..count).collect();
+        for PendingRead { from, id, .. } in reads {
+            let index = self.commit;
+            if from == self.me {
+                self.outputs.push_back(Output::Read { id, index });
+            } else {
+                self.send(from, Body::ReadReply { id, index });
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Membership changes: one voter at a time, so that old and new majorities always overlap.
+//!
+//! The leader decides on each step. A replica joins as a learner, and is promoted once it has
+//! caught up if the group has fewer voters than its target.
+
+use std::sync::Arc;
+
+use super::{Output, Raft, State, replication::probe};
+use crate::raft::proto::{
+    log::Payload,
+    membership::{MAX_MEMBERS, Membership, ReplicaId},
+    message::{Body, Change},
+    progress::Progress,
+};
+
+impl Raft {
+    /// Asks the other members whether this replica, which hears no leader, is still one of them.
+    pub(super) fn announce(&mut self) {
+        let is_member = self.log.membership_at(self.commit).1.contains(&self.me);
+        let member_at = if is_member { self.commit } else { 0 };
+        let membership = Arc::clone(self.log.membership());
+        let me = self.me;
+        for to in membership.members().filter(|id| id.node != me.node) {
+            self.send(*to, Body::Join { replica: me, member_at });
+        }
+    }
+
+    pub(super) fn on_join(&mut self, from: ReplicaId, replica: ReplicaId, member_at: u64) {
+        if !matches!(self.state, State::Leader(_)) {
+            // Forward it once only.
+            if from == replica {
+                self.request(Body::Join { replica, member_at });
+            }
+            return;
+        }
+        let mut next = Membership::clone(self.log.membership());
+        if next.contains(&replica) || !self.may_change() {
+            return;
+        }
+        if member_at == 0 && next.members().count() < MAX_MEMBERS {
+            next.learners.insert(replica);
+            self.change_to(next);
+        } else if (1..=self.commit).contains(&member_at) {
+            self.send(replica, Body::Removed);
+        }
+    }
+
+    pub(super) fn on_change(&mut self, change: Change) {
+        match change {
+            Change::Transfer(to) => self.transfer(to),
+            Change::Remove(id) => self.remove(id),
+        }
+    }
+
+    /// Takes the next step towards removing a member.
+    fn remove(&mut self, id: ReplicaId) {
+        let membership = Arc::clone(self.log.membership());
+        if !self.may_change() || !membership.contains(&id) {
+            return;
+        }
+        // The successor of a working voter comes first, so that the group is never short of one.
+        let is_needed = membership.voters.len() <= usize::from(membership.target);
+        if membership.voters.contains(&id) && self.is_active(&id) && is_needed && self.promote() {
+            return;
+        }
+        if id == self.me {
+            return self.transfer_to_best();
+        }
+        self.change_to(membership.without(&id));
+    }
+
+    /// Removes a former incarnation of a member, or else fills a vacancy.
+    pub(super) fn maintain_membership(&mut self) {
+        let membership = Arc::clone(self.log.membership());
+        let is_superseded = |old: &&ReplicaId| {
+            let mut same_node = membership.members().filter(|id| id.node == old.node);
+            !self.is_active(old) && same_node.any(|id| self.is_active(id))
+        };
+        if let Some(old) = membership.members().find(is_superseded) {
+            self.change_to(membership.without(old));
+        } else if membership.voters.len() < usize::from(membership.target) {
+            self.promote();
+        }
+    }
+
+    /// Promotes a learner that has caught up. Returns whether there was one.
+    fn promote(&mut self) -> bool {
+        let membership = self.log.membership();
+        let Some(id) = membership.learners.iter().find(|id| self.has_caught_up(id)) else {
+            return false;
+        };
+        let mut next = membership.without(id);
+        next.voters.insert(*id);
+        self.change_to(next);
+        true
+    }
+
+    /// Whether a change may start. The last must be committed, and so must an entry of this term:
+    /// otherwise an earlier leader's uncommitted change could still come back, with a majority that
+    /// does not overlap this one's (Ongaro, raft-dev, 10 July 2015).
+    fn may_change(&self) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let is_settled = self.log.membership_at(u64::MAX).0 <= self.commit;
+        is_settled && self.commit >= leader.first && leader.transfer.is_none()
+    }
+
+    /// Appends a membership, unless that is not allowed now or would halt the group.
+    fn change_to(&mut self, next: Membership) {
+        if !self.may_change() || !next.has_quorum(|id| self.is_active(id)) {
+            return;
+        }
+        let departing = self.log.membership().members().copied().find(|id| !next.contains(id));
+        if let State::Leader(leader) = &mut self.state {
+            leader.departing = departing;
+        }
+        self.append_own(Payload::Membership(Arc::new(next)));
+        self.track_members();
+    }
+
+    /// Tells a removed member, and steps down if no longer a voter, once the change is committed.
+    pub(super) fn finish_change(&mut self) {
+        let (since, membership) = self.log.membership_at(u64::MAX);
+        let State::Leader(leader) = &mut self.state else { return };
+        if since > self.commit {
+            return;
+        }
+        let is_voter = membership.voters.contains(&self.me);
+        if let Some(departed) = leader.departing.take() {
+            self.send(departed, Body::Removed);
+        }
+        if !is_voter {
+            self.replicate();
+            self.step_down();
+            self.outputs.push_back(Output::Removed);
+        }
+    }
+
+    /// Makes the leader's followers those of the latest membership, and probes new ones.
+    pub(super) fn track_members(&mut self) {
+        let State::Leader(leader) = &mut self.state else { return };
+        let membership = self.log.membership();
+        leader.followers.retain(|id, _| membership.contains(id));
+        let mut probes = Vec::new();
+        for id in membership.members().filter(|id| **id != self.me) {
+            leader.followers.entry(*id).or_insert_with(|| {
+                let progress = Progress::new(self.log.last().index + 1);
+                probes.push((*id, probe(&self.log, &progress, self.commit)));
+                progress
+            });
+        }
+        probes.into_iter().for_each(|(id, body)| self.send(id, body));
+    }
+
+    /// Whether a member is this leader, or has replied to it within an election timeout.
+    pub(super) fn is_active(&self, id: &ReplicaId) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let heard = leader.followers.get(id).and_then(|progress| progress.heard);
+        *id == self.me || heard.is_some_and(|heard| self.now <= heard + self.config.election)
+    }
+
+    /// Whether an active follower has all that was committed at the last heartbeat.
+    pub(super) fn has_caught_up(&self, id: &ReplicaId) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let matched = leader.followers.get(id).map_or(0, |progress| progress.matched);
+        self.is_active(id) && matched >= leader.commit_before
+    }
+}

@@ -1,0 +1,204 @@
+//! A replica's settings, inputs and outputs.
+
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+
+use crate::raft::proto::{
+    log::{Base, Entry, Log, Payload},
+    membership::{Membership, ReplicaId},
+    message::{Change, Message},
+};
+
+/// Timing and bounds. The members of a group should have the same timing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Config {
+    /// The interval between a leader's heartbeats. Default: 100 ms.
+    pub heartbeat: Duration,
+    /// The silence after which a leader is presumed dead. Each replica waits a random time between
+    /// once and twice this. Must exceed a round trip plus two syncs. Default: 1 s.
+    pub election: Duration,
+    /// The bytes of entries at which an append is full. Default: 512 KiB.
+    pub max_append: u64,
+    /// The unacknowledged bytes per follower at which the leader pauses. Default: 4 MiB.
+    pub max_inflight: u64,
+    /// The uncommitted or unsynced bytes at which the leader drops proposals. Default: 32 MiB.
+    pub max_uncommitted: u64,
+    /// The bytes of applied entries retained, so that a member that was away needs no snapshot.
+    /// Default: 4 MiB.
+    pub retain: u64,
+    /// The bytes retained at most for a member that is catching up. If the log grows by more while
+    /// it fetches a snapshot, it needs another. Default: 256 MiB.
+    pub max_retain: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            heartbeat: Duration::from_millis(100),
+            election: Duration::from_secs(1),
+            max_append: 512 << 10,
+            max_inflight: 4 << 20,
+            max_uncommitted: 32 << 20,
+            retain: 4 << 20,
+            max_retain: 256 << 20,
+        }
+    }
+}
+
+/// The state that a replica persists besides its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct HardState {
+    /// The latest term seen.
+    pub term: u64,
+    /// The candidate voted for in that term.
+    pub vote: Option<ReplicaId>,
+}
+
+/// The contents of a replica's disk. The default is that of a replica that is yet to join.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Stored {
+    /// The term and vote.
+    pub hard: HardState,
+    /// The log.
+    pub log: Log,
+    /// The index of the last entry that the state machine has applied. It must be in the log.
+    pub applied: u64,
+}
+
+impl Stored {
+    /// Makes `me` the only member of a *new* group that continues this log, and returns the writes
+    /// that must be synced before the replica starts. The old group's replicas must not be able to
+    /// reach it.
+    pub fn found(&mut self, me: ReplicaId, target: u8) -> [Write; 2] {
+        self.hard = HardState { term: self.hard.term + 1, vote: Some(me) };
+        let (voters, learners) = (BTreeSet::from([me]), BTreeSet::new());
+        let payload = Payload::Membership(Arc::new(Membership { voters, learners, target }));
+        let entry = Entry { term: self.hard.term, time: 0, payload };
+        self.log.push(entry.clone());
+        [Write::HardState(self.hard), Write::Append { index: self.log.last().index, entry }]
+    }
+}
+
+/// A replica's part in the current term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Role {
+    /// It follows a leader, or waits for one. Learners are always followers.
+    Follower,
+    /// It asks whether it could win an election.
+    PreCandidate,
+    /// It asks for votes.
+    Candidate,
+    /// It leads.
+    Leader,
+}
+
+/// A leader's report on another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replication {
+    /// The member.
+    pub id: ReplicaId,
+    /// The index through which it has the log on disk.
+    pub matched: u64,
+    /// Whether it has replied within an election timeout.
+    pub is_active: bool,
+}
+
+/// An event for a replica. Proposals, reads and changes may be dropped without notice, and must be
+/// repeated until their effect is seen.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Input {
+    /// A message that was addressed to this replica's incarnation.
+    Message {
+        /// The sender.
+        from: ReplicaId,
+        /// The message.
+        message: Message,
+    },
+    /// Data to append to the log. A proposal that is repeated may be appended twice.
+    Propose(Arc<[u8]>),
+    /// A request for [`Output::Read`]. The id must never be reused, even after a restart.
+    Read(u64),
+    /// An operator's request.
+    Change(Change),
+    /// A request that this replica hand over its leadership, if it has any.
+    StepDown,
+    /// The completion of the [`Output::Sync`] with this serial, and of all before it.
+    Synced(u64),
+    /// A snapshot of another replica's state machine, ready to be [installed](Write::Install).
+    Snapshot {
+        /// That replica's term, at or after the time of the snapshot.
+        term: u64,
+        /// The last entry in the snapshot, and the membership there.
+        base: Base,
+    },
+    /// A request to discard applied entries that are no longer worth keeping.
+    Compact,
+    /// The wall clock in milliseconds since 1970, with which a leader stamps new entries.
+    Wall(u64),
+    /// The passing of time.
+    Timeout,
+}
+
+/// An action for the driver. Writes and applied entries must reach the disk in this order: a crash
+/// may lose a suffix of them, but nothing in between.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Output {
+    /// Send a message, without waiting for the disk.
+    Send {
+        /// The recipient.
+        to: ReplicaId,
+        /// The message.
+        message: Message,
+    },
+    /// Change the disk, atomically.
+    Write(Write),
+    /// Sync all writes so far, then report [`Input::Synced`] with this serial.
+    Sync(u64),
+    /// Apply a committed entry.
+    Apply {
+        /// Its index: one more than the last applied or installed.
+        index: u64,
+        /// The entry.
+        entry: Entry,
+    },
+    /// Serve the read once `index` is applied.
+    Read {
+        /// The id given to [`Input::Read`].
+        id: u64,
+        /// An index that covers everything committed before the read began.
+        index: u64,
+    },
+    /// Fetch a snapshot from this replica, unless one is being fetched. Repeated while needed.
+    FetchSnapshot(ReplicaId),
+    /// Stop: this replica is no longer a member, and its data may be deleted.
+    Removed,
+}
+
+/// A change to a replica's disk.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Write {
+    /// Replace the term and vote.
+    HardState(HardState),
+    /// Add an entry at the end of the log.
+    Append {
+        /// Its index.
+        index: u64,
+        /// The entry.
+        entry: Entry,
+    },
+    /// Remove these entries from the end of the log.
+    Truncate(Range<u64>),
+    /// Replace the first entries by a new base.
+    Compact {
+        /// The new base.
+        base: Base,
+        /// The entries to remove.
+        remove: Range<u64>,
+    },
+    /// Replace the log by a new base, and the state machine by the snapshot just offered.
+    Install {
+        /// The new base.
+        base: Base,
+        /// The entries to remove.
+        remove: Range<u64>,
+    },
+}
