@@ -158,6 +158,19 @@ impl Node {
         Ok(Incoming::new(incoming, self.keep_alive()))
     }
 
+    /// Like [`accept_streams`](Self::accept_streams), but waits up to three seconds for the name to
+    /// become free: a subsystem whose last handle was just dropped may still be stopping.
+    pub async fn accept_streams_when_free(&self, name: &str) -> Result<Incoming, AcceptError> {
+        for _ in 0..150 {
+            match self.accept_streams(name).await {
+                Err(AcceptError::Taken { .. }) => {}
+                result => return result,
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        self.accept_streams(name).await
+    }
+
     /// Opens a stream to a peer that accepts this name. An unconnected peer is dialed if the roster
     /// or discovery knows its addresses.
     ///
@@ -177,9 +190,10 @@ impl Node {
     /// Peers learn of it promptly by gossip; nodes that join later query their neighbours. Every
     /// node may run an instance of a service, and all instances are equal.
     pub async fn serve(&self, name: &str, service: Service) -> Result<ServiceHandle, ServeError> {
-        let serve = |reply| services::Request::Serve { name: name.to_owned(), service, reply };
-        request(&self.inner.services, serve).await??;
-        Ok(ServiceHandle::new(name.to_owned(), self.inner.services.clone(), self.keep_alive()))
+        let (requests, runtime) = (self.inner.services.clone(), self.runtime().clone());
+        let handle = ServiceHandle::new(name.to_owned(), requests, runtime, self.keep_alive());
+        let serve = |reply| services::Request::Serve { handle, service, reply };
+        request(&self.inner.services, serve).await?
     }
 
     /// Returns a client for the named service, wherever it is served.

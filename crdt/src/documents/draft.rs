@@ -80,9 +80,11 @@ impl Draft {
     ) -> Result<T, DocumentError> {
         let branch = self.branch.clone();
         let run = move || action(&mut branch.lock().unwrap_or_else(PoisonError::into_inner).draft);
-        // Fails only if the closure panics or the runtime shuts down. A panicking edit is rolled
-        // back first.
-        tokio::task::spawn_blocking(run).await.map_err(|_| DocumentError::Closed)
+        // A panicking edit is rolled back first.
+        tokio::task::spawn_blocking(run).await.map_err(|error| match error.is_panic() {
+            true => DocumentError::Panicked,
+            false => DocumentError::Closed,
+        })
     }
 
     /// Edits the draft atomically: if the closure fails, nothing changes.

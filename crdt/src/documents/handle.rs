@@ -3,7 +3,10 @@
 //! Each document in use is owned by a [document task](task), which handles commands one at a time.
 //! Slow work runs on a blocking thread.
 
-use std::fmt;
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
 use aether_store::ReadError;
 use autosurgeon::{Hydrate, Reconcile};
@@ -74,6 +77,9 @@ pub enum DocumentError {
     /// The space was closed or deleted on this node.
     #[error("the space was closed on this node: open it again, or join it")]
     Left,
+    /// The caller's closure, or Automerge under it, panicked. Its edit was rolled back.
+    #[error("reading or editing the document panicked, and nothing was changed")]
+    Panicked,
     /// Reading from the store failed.
     #[error(transparent)]
     Store(ReadError),
@@ -377,11 +383,11 @@ impl Document {
     ) -> Result<T, DocumentError> {
         let (reply, answer) = oneshot::channel();
         let run = move |open_doc: Result<&mut OpenDocument, DocumentError>| {
+            let result = catch_unwind(AssertUnwindSafe(|| open_doc.map(action)));
             // The caller may have stopped waiting.
-            let _ = reply.send(open_doc.map(action));
+            let _ = reply.send(result.unwrap_or(Err(DocumentError::Panicked)));
         };
         self.send(command(Box::new(run))).await?;
-        // The reply is only dropped if the closure panics.
         answer.await.map_err(|_| DocumentError::Closed)?
     }
 }

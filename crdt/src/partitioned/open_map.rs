@@ -106,8 +106,7 @@ impl OpenMap {
         });
         let serving = serve(&shared, &name).await?;
         let run = task::run(Arc::clone(&shared), hint_rx);
-        #[expect(clippy::disallowed_methods, reason = "it ends with the map")]
-        let task = tokio::spawn(run).abort_handle();
+        let task = shared.driver.runtime.spawn(run).abort_handle();
         Ok(Self { shared, task, serving: Mutex::new(Some(serving)) })
     }
 

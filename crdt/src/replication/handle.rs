@@ -37,10 +37,11 @@ impl DriverHandle {
     /// Starts the driver's thread and its links.
     pub(crate) async fn spawn(node: &Node) -> Result<Arc<Self>, StartError> {
         let beside = node.beside();
-        let incoming = beside.accept_streams(STREAM).await.map_err(|error| match error {
-            aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
-            _ => StartError::Closed,
-        })?;
+        let incoming =
+            beside.accept_streams_when_free(STREAM).await.map_err(|error| match error {
+                aether_mesh::AcceptError::Taken { .. } => StartError::Taken,
+                _ => StartError::Closed,
+            })?;
         let (requests, request_rx) = mpsc::channel(REQUEST_QUEUE);
         let (events, event_rx) = mpsc::channel::<Event>(EVENT_QUEUE);
         let (faults, fault_rx) = mpsc::channel(16);
@@ -66,9 +67,9 @@ impl DriverHandle {
         thread.map_err(StartError::Thread)?;
         opened.await.map_err(|_| StartError::Closed)??;
         let links = Links::new(beside, events);
-        #[expect(clippy::disallowed_methods, reason = "it ends with the driver, and that with us")]
-        tokio::spawn(links.run(incoming, fault_rx));
-        let runtime = tokio::runtime::Handle::current();
+        let runtime = node.runtime().clone();
+        // The links end with the driver, and that with this handle.
+        runtime.spawn(links.run(incoming, fault_rx));
         let (node, presences) = (node.clone(), TaskSet::default());
         let loading = Arc::new(Semaphore::new(LOAD_BUDGET_MIB));
         Ok(Arc::new(Self { node, requests, runtime, presences, loading }))

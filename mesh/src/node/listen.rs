@@ -5,8 +5,10 @@
 
 use std::{
     collections::BTreeMap,
+    collections::BTreeSet,
     io,
     net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -20,6 +22,9 @@ use socket2::{Domain, Socket, Type};
 
 use super::SpawnError;
 use crate::net::behaviour::{Behaviour, BehaviourEvent};
+
+/// The time limits for a draining QUIC port: if it is only remembered, and if it is configured.
+const RELEASE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// Time that startup waits for the listeners to be ready.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -100,6 +105,26 @@ fn check_port_free(address: &Multiaddr) -> io::Result<()> {
     socket.bind(&address.into())
 }
 
+/// Returns the ports that nodes of this process have listened on.
+fn own_ports() -> MutexGuard<'static, BTreeSet<u16>> {
+    static PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    PORTS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits until a stopped node of this process has let go of a UDP port. QUIC keeps the socket until
+/// its last connection has drained, and offers no way to wait for that.
+async fn await_release(address: &Multiaddr, patience: Duration) {
+    let is_own = |part| matches!(part, Protocol::Udp(port) if own_ports().contains(&port));
+    let released = async {
+        while check_port_free(address).is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    if address.iter().any(is_own) {
+        let _ = tokio::time::timeout(patience, released).await;
+    }
+}
+
 /// Whether this host has IPv6.
 fn has_ip6() -> bool {
     UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
@@ -124,8 +149,12 @@ pub(super) async fn listen(
             tracing::info!(%address, "not listened on: this host has no IPv6");
             continue;
         }
-        let previous =
-            ports.with_last_port(address).filter(|previous| check_port_free(previous).is_ok());
+        let previous = ports.with_last_port(address);
+        match &previous {
+            Some(previous) => await_release(previous, RELEASE.0).await,
+            None => await_release(address, RELEASE.1).await,
+        }
+        let previous = previous.filter(|previous| check_port_free(previous).is_ok());
         let listener = match previous.and_then(|previous| swarm.listen_on(previous).ok()) {
             Some(listener) => listener,
             None => listen_on(swarm, address)?,
@@ -139,6 +168,7 @@ pub(super) async fn listen(
         }
         _ => None,
     });
+    own_ports().extend(bound.clone().map(|(_, port)| port));
     ports.save(bound);
     Ok(early)
 }

@@ -197,6 +197,12 @@ impl Node {
         Self { guard: None, inner: self.inner.clone(), _subsystem: Some(subsystem) }
     }
 
+    /// Returns the runtime that the node was spawned on. Tasks that must live as long as the node
+    /// belong there, since the caller's runtime may end sooner.
+    pub fn runtime(&self) -> &Handle {
+        &self.inner.shutdown.runtime
+    }
+
     /// Waits until the subsystems running [beside](Self::beside) the node must stop.
     pub async fn stopping(&self) {
         let mut stage = self.inner.shutdown.stage.subscribe();

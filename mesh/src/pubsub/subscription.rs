@@ -11,7 +11,7 @@ use std::{
 
 use aether_core::BlobId;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{future::BoxFuture, lock::Mutex};
 use libp2p::PeerId;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -108,7 +108,8 @@ struct Item {
 struct PendingPull {
     item: Item,
     reference: Reference,
-    pulled: BoxFuture<'static, Result<Bytes, PullError>>,
+    /// Never locked: the mutex only makes the subscription `Sync`.
+    pulled: Mutex<BoxFuture<'static, Result<Bytes, PullError>>>,
 }
 
 /// The next step in reading an envelope.
@@ -180,7 +181,7 @@ impl<T: DeserializeOwned> Subscription<T> {
         loop {
             if let Some(pulling) = &mut self.pulling {
                 let (item, reference) = (pulling.item, pulling.reference);
-                let pulled = (&mut pulling.pulled).await;
+                let pulled = pulling.pulled.get_mut().await;
                 self.pulling = None;
                 return Some(match pulled {
                     Ok(encoded) => decode(item, &encoded),
@@ -257,7 +258,7 @@ impl<T: DeserializeOwned> Subscription<T> {
             return Some(unpulled(item, reference, PullError::TooLarge { max }));
         };
         let pulled = async move { cache.pull(&blobs, reference, item.author).await };
-        self.pulling = Some(PendingPull { item, reference, pulled: Box::pin(pulled) });
+        self.pulling = Some(PendingPull { item, reference, pulled: Mutex::new(Box::pin(pulled)) });
         None
     }
 }

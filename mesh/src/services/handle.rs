@@ -1,6 +1,9 @@
 //! The handle to a running service.
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot},
+};
 
 use super::{Request, proto::directory::Refusal};
 use crate::common::handle::{Closed, KeepAlive};
@@ -13,14 +16,21 @@ use crate::common::handle::{Closed, KeepAlive};
 pub struct ServiceHandle {
     name: String,
     requests: mpsc::Sender<Request>,
-    is_disarmed: bool,
+    runtime: Handle,
+    pub(super) is_disarmed: bool,
     /// Keeps the node running while this handle exists.
     _node: KeepAlive,
 }
 
 impl ServiceHandle {
-    pub(crate) fn new(name: String, requests: mpsc::Sender<Request>, node: KeepAlive) -> Self {
-        Self { name, requests, is_disarmed: false, _node: node }
+    /// Creates a handle that does nothing on drop until the driver has started its service.
+    pub(crate) fn new(
+        name: String,
+        requests: mpsc::Sender<Request>,
+        runtime: Handle,
+        node: KeepAlive,
+    ) -> Self {
+        Self { name, requests, runtime, is_disarmed: true, _node: node }
     }
 
     /// Returns the service's name.
@@ -55,8 +65,9 @@ impl Drop for ServiceHandle {
     fn drop(&mut self) {
         if !self.is_disarmed {
             let request = Request::End { name: std::mem::take(&mut self.name) };
-            if let Err(mpsc::error::TrySendError::Full(_)) = self.requests.try_send(request) {
-                tracing::warn!("the service is offered until the node stops: its driver is busy");
+            if let Err(mpsc::error::TrySendError::Full(request)) = self.requests.try_send(request) {
+                let requests = self.requests.clone();
+                self.runtime.spawn(async move { requests.send(request).await.is_ok() });
             }
         }
     }

@@ -84,9 +84,9 @@ pub(crate) enum ServicesEvent {
 #[derive(Debug)]
 pub(crate) enum Request {
     Serve {
-        name: String,
+        handle: super::ServiceHandle,
         service: Service,
-        reply: oneshot::Sender<Result<(), ServeError>>,
+        reply: oneshot::Sender<Result<super::ServiceHandle, ServeError>>,
     },
     /// The handle was dropped. Like `Drain`, but without a reply.
     End {
@@ -243,8 +243,11 @@ impl ServicesDriver {
 
     fn on_request(&mut self, request: Request) {
         match request {
-            Request::Serve { name, service, reply } => {
-                let _ = reply.send(self.on_serve(name, service));
+            Request::Serve { mut handle, service, reply } => {
+                let started = self.on_serve(handle.name().to_owned(), service);
+                // If the caller has given up, dropping the handle ends the service again.
+                handle.is_disarmed = started.is_err();
+                let _ = reply.send(started.map(|()| handle));
             }
             Request::End { name } => self.drain(&name, None),
             Request::Drain { name, reply } => self.drain(&name, Some(reply)),

@@ -29,6 +29,15 @@ impl Stream {
 pub struct FrameWriter(SplitSink<Frames, Bytes>);
 
 impl FrameWriter {
+    /// Writes one frame, and flushes it.
+    ///
+    /// # Errors
+    ///
+    /// If the stream breaks or the frame is too long.
+    pub async fn send(&mut self, frame: Bytes) -> io::Result<()> {
+        self.0.send(frame).await
+    }
+
     /// Writes each item of `queue` as a frame, and closes this half when all senders are dropped.
     /// Items that are queued together share one flush.
     ///

@@ -51,7 +51,8 @@ pub(crate) enum State {
 pub enum OpenError {
     /// Another store has the folder open, in this process or another.
     #[error(
-        "{} is open already: stop the other process, or choose another data folder",
+        "{} is open already: stop the other process, or choose another data folder; if this \
+         program had it open, drop its last handles to that node",
         path.display()
     )]
     Locked {

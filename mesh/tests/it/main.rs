@@ -10,6 +10,7 @@ mod support;
 mod blobs;
 mod closed;
 mod discovery;
+mod embedding;
 mod hostile;
 mod large;
 mod names;
