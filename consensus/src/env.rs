@@ -19,3 +19,7 @@ pub(crate) fn random_nonce() -> [u8; 16] {
     rand::rng().fill_bytes(&mut bytes);
     bytes
 }
+
+pub(crate) fn random_number() -> u64 {
+    u64::from_be_bytes(*random_nonce().first_chunk().expect("a nonce has sixteen bytes"))
+}

@@ -91,7 +91,7 @@ pub enum SubmitError {
     },
     /// A panic has stopped the member. The command's outcome is unknown. A finalized command that
     /// panics does so on every member, and again on reopening, until the state machine is fixed.
-    #[error("the group stopped because its state machine or a query panicked: {message}")]
+    #[error("the group stopped because its state machine panicked: {message}")]
     Panicked {
         /// The panic message.
         message: String,
@@ -108,7 +108,16 @@ pub enum SubmitError {
     /// The member's store failed. The command's outcome is unknown.
     #[error("the group's store failed")]
     Store(#[from] CommitError),
+    /// This node is no longer a member of the Raft group. The command's outcome is unknown.
+    #[error("this node was removed from the group: join it again with a ticket")]
+    Removed,
     /// The member has stopped. The command's outcome is unknown.
     #[error("the group was left")]
     Closed,
+}
+
+/// Returns the text of a caught panic.
+pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref().copied()).unwrap_or("no message")
 }

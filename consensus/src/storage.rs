@@ -2,6 +2,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod rows;
+pub(crate) mod source;
 
 /// Returns the abbreviated group id used in the store and on the wire.
 pub(crate) fn short_id(group: &aether_light::GroupId) -> String {

@@ -43,7 +43,8 @@ use crate::{
             APP, CHECKPOINTS, Chain, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PAGES, PREIMAGES, ROWS,
             SESSIONS, StoredBlock, row,
         },
-        rows::{Changes, Rows},
+        rows::Rows,
+        source::{Changes, RowSource as _},
     },
 };
 

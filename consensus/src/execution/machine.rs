@@ -7,7 +7,10 @@ use aether_light::{Evidence, GroupId, Validators};
 use aether_store::ReadError;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::storage::rows::{Changes, Rows, overlay, with_prefix};
+use crate::storage::source::{Changes, RowIter, RowSource, Span};
+
+/// The maximum length of a row's key in a Simplex group, which its snapshot format sets.
+const MAX_KEY: usize = 1024;
 
 /// The application that a group replicates.
 ///
@@ -35,7 +38,8 @@ use crate::storage::rows::{Changes, Rows, overlay, with_prefix};
 /// }
 /// ```
 pub trait StateMachine: Send + 'static {
-    /// A command that members submit. Encoded as CBOR, at most 64 KiB.
+    /// A command that members submit. Encoded as CBOR: at most 64 KiB under Simplex, and 8 MiB
+    /// under Raft.
     type Command: Serialize + DeserializeOwned + Send + 'static;
     /// The result returned to a command's submitter. It is never sent: each member computes its
     /// own.
@@ -111,7 +115,8 @@ pub trait StateMachine: Send + 'static {
 /// A hook that [prepares](StateMachine::prepare) commands for execution.
 pub type Prepare<C> = Arc<dyn Fn(&[C]) + Send + Sync>;
 
-/// Information about the block being applied.
+/// Information about the block being applied. Under Raft, a block is a log entry: its height is the
+/// index, its epoch the term, its time the leader's, and its proposer the member that submitted it.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The block height, starting at 1.
@@ -131,13 +136,13 @@ pub struct Context<'a> {
 /// returned or written.
 #[derive(Debug)]
 pub struct View<'a> {
-    rows: &'a Rows,
+    rows: &'a dyn RowSource,
     height: u64,
     failed: std::cell::RefCell<Option<ReadError>>,
 }
 
 impl<'a> View<'a> {
-    pub(crate) const fn new(rows: &'a Rows, height: u64) -> Self {
+    pub(crate) const fn new(rows: &'a dyn RowSource, height: u64) -> Self {
         Self { rows, height, failed: std::cell::RefCell::new(None) }
     }
 
@@ -158,17 +163,29 @@ impl<'a> View<'a> {
 
     /// Collects all rows with this key prefix into memory, in ascending order.
     pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        self.ok_or_record(self.rows.scan(prefix)).unwrap_or_default()
+        self.until_error(self.rows.iter(Span::prefix(prefix, &mut Vec::new()))).collect()
     }
 
     /// Returns the first `most` rows of a range, in ascending order.
     pub fn first(&self, range: Range<&[u8]>, most: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.ok_or_record(self.rows.range(range, most, false)).unwrap_or_default()
+        self.range(range).take(most).collect()
     }
 
     /// Returns the last `most` rows of a range, in descending order.
     pub fn last(&self, range: Range<&[u8]>, most: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.ok_or_record(self.rows.range(range, most, true)).unwrap_or_default()
+        self.until_error(self.rows.iter(Span::new(range).reversed())).take(most).collect()
+    }
+
+    /// Iterates over the rows of a range in ascending order, reading them as needed.
+    pub fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<'_> {
+        self.until_error(self.rows.iter(Span::new(range)))
+    }
+
+    fn until_error<'s>(
+        &'s self,
+        rows: RowIter<'s>,
+    ) -> Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 's> {
+        Box::new(rows.map_while(|row| self.ok_or_record(row)))
     }
 
     fn ok_or_record<T>(&self, read: Result<T, ReadError>) -> Option<T> {
@@ -200,17 +217,18 @@ pub struct State<'a> {
     changes: Changes,
     validators: &'a Validators,
     elected: Option<Validators>,
+    pub(crate) max_key: usize,
 }
 
 impl<'a> State<'a> {
     pub(crate) const fn new(
         group: GroupId,
-        rows: &'a Rows,
+        rows: &'a dyn RowSource,
         height: u64,
         validators: &'a Validators,
     ) -> Self {
         let view = View::new(rows, height);
-        Self { group, view, changes: Changes::new(), validators, elected: None }
+        Self { group, view, changes: Changes::new(), validators, elected: None, max_key: MAX_KEY }
     }
 
     /// Returns the group's id, which signed commands should cover to prevent replay elsewhere.
@@ -230,6 +248,8 @@ impl<'a> State<'a> {
     ///
     /// Make sure that a quorum of the new set is running: otherwise the group halts, and no other
     /// node can continue it. A new validator must have the group open.
+    ///
+    /// Has no effect in a [Raft group](crate::raft::RaftGroup), whose members its operator sets.
     pub fn set_validators(&mut self, validators: Validators) {
         self.elected = Some(validators);
     }
@@ -249,17 +269,25 @@ impl<'a> State<'a> {
 
     /// Collects all rows with this key prefix into memory, in ascending order.
     pub fn scan(&self, prefix: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let mut found = self.view.scan(prefix);
-        overlay(&mut found, with_prefix(&self.changes, prefix));
-        found
+        self.view.until_error(self.iter(Span::prefix(prefix, &mut Vec::new()))).collect()
     }
 
-    /// Sets a row. A key has at most 1,024 bytes.
+    /// Iterates over the rows of a range in ascending order, reading them as needed.
+    pub fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<'_> {
+        self.view.until_error(self.iter(Span::new(range)))
+    }
+
+    fn iter(&self, span: Span<'_>) -> RowIter<'_> {
+        span.overlay(self.view.rows.iter(span), self.changes.range::<[u8], _>(span.bounds()))
+    }
+
+    /// Sets a row. A key has at most 1,024 bytes under Simplex, and 60,000 under Raft.
     ///
     /// # Panics
     /// If the key is longer. This is an application bug, and affects all members alike.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
-        assert!(key.len() <= 1024, "a row's key has at most 1,024 bytes, not {}", key.len());
+        let (len, max) = (key.len(), self.max_key);
+        assert!(len <= max, "a row's key has at most {max} bytes, not {len}");
         self.changes.insert(key.to_vec(), Some(value));
     }
 

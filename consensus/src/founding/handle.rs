@@ -46,8 +46,8 @@ impl Memberships {
             None => {
                 let table = Arc::new(Table::open(node)?);
                 *slot = Arc::downgrade(&table);
-                #[expect(clippy::disallowed_methods, reason = "the node's shutdown waits for it")]
-                tokio::spawn(table.clone().run());
+                // The node's shutdown waits for it.
+                node.runtime().spawn(table.clone().run());
                 table
             }
         };

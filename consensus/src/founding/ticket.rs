@@ -58,30 +58,13 @@ impl Ticket {
     /// Creates a ticket with this node's addresses and those of a few other nodes, so that it still
     /// leads into the mesh when this node is gone.
     pub(crate) async fn issue(node: &Node, target: TicketTarget) -> Result<Self, Closed> {
-        let mut seeds = node.addresses().await?;
-        let others = node.members().await?.into_iter();
-        let others =
-            others.filter_map(|it| it.addresses.into_iter().next()?.with_p2p(it.peer).ok());
-        seeds.extend(others.take(MAX_OTHER_SEEDS));
-        Ok(Self::new(target, seeds))
+        Ok(Self::new(target, seeds_of(node).await?))
     }
 
     /// Parses a ticket from its text form, ignoring case.
     pub fn decode(text: &str) -> Result<Self, TicketError> {
-        let text = text.trim().to_ascii_lowercase();
-        let text = text.strip_prefix(PREFIX).ok_or(TicketError::BadPrefix)?;
-        let upper = text.to_ascii_uppercase();
-        let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Malformed)?;
-        let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Malformed)?;
-        if CHECKSUM.hash(front).as_bytes().first_chunk() != Some(check) {
-            return Err(TicketError::Malformed);
-        }
-        let mut reader = Reader::new(front);
-        match reader.u8() {
-            Ok(1) => read(&mut reader).ok_or(TicketError::Malformed),
-            Ok(version) => Err(TicketError::Version { version }),
-            Err(_) => Err(TicketError::Malformed),
-        }
+        let bytes = unseal(PREFIX, text)?;
+        read(&mut Reader::new(&bytes)).ok_or(TicketError::Malformed)
     }
 }
 
@@ -101,34 +84,69 @@ fn read(reader: &mut Reader<'_>) -> Option<Ticket> {
         2 => TicketTarget::Genesis(Genesis::decode(bytes).ok()?),
         _ => return None,
     };
-    let count = usize::from(reader.u8().ok()?);
-    let mut seeds = Vec::new();
-    for _ in 0..count.min(MAX_SEEDS) {
-        seeds.push(std::str::from_utf8(reader.bytes16(1024).ok()?).ok()?.parse().ok()?);
-    }
-    Some(Ticket { target, seeds })
+    Some(Ticket { target, seeds: read_seeds(reader)? })
 }
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut writer = Writer::default();
-        writer.u8(1);
         match &self.target {
             TicketTarget::Draft(draft) => writer.u8(1).bytes16(&draft.encode()),
             TicketTarget::Genesis(genesis) => {
                 writer.u8(2).bytes16(&genesis.encode().map_err(|_| fmt::Error)?)
             }
         };
-        let seeds: Vec<String> = self.seeds.iter().map(ToString::to_string).collect();
-        let seeds: Vec<&String> = seeds.iter().filter(|seed| seed.len() <= 1024).collect();
-        writer.u8(u8::try_from(seeds.len()).unwrap_or_default());
-        for seed in seeds {
-            writer.bytes16(seed.as_bytes());
-        }
-        let mut bytes = writer.finish();
-        let check = CHECKSUM.hash(&bytes);
-        bytes.extend_from_slice(&check.as_bytes()[..4]);
-        write!(f, "{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+        write_seeds(&mut writer, &self.seeds);
+        f.write_str(&seal(PREFIX, &writer.finish()))
+    }
+}
+
+/// Returns this node's addresses and those of a few other nodes.
+pub(crate) async fn seeds_of(node: &Node) -> Result<Vec<Multiaddr>, Closed> {
+    let mut seeds = node.addresses().await?;
+    let others = node.members().await?.into_iter();
+    let others = others.filter_map(|it| it.addresses.into_iter().next()?.with_p2p(it.peer).ok());
+    seeds.extend(others.take(MAX_OTHER_SEEDS));
+    seeds.truncate(MAX_SEEDS);
+    Ok(seeds)
+}
+
+pub(crate) fn write_seeds(writer: &mut Writer, seeds: &[Multiaddr]) {
+    let seeds = seeds.iter().map(ToString::to_string).filter(|seed| seed.len() <= 1024);
+    let seeds: Vec<String> = seeds.collect();
+    writer.u8(u8::try_from(seeds.len()).unwrap_or_default());
+    for seed in seeds {
+        writer.bytes16(seed.as_bytes());
+    }
+}
+
+pub(crate) fn read_seeds(reader: &mut Reader<'_>) -> Option<Vec<Multiaddr>> {
+    let count = usize::from(reader.u8().ok()?);
+    let seed = |_| std::str::from_utf8(reader.bytes16(1024).ok()?).ok()?.parse().ok();
+    (0..count.min(MAX_SEEDS)).map(seed).collect()
+}
+
+/// Returns a ticket's text: the prefix, then the version, the fields and the checksum in base32.
+pub(crate) fn seal(prefix: &str, fields: &[u8]) -> String {
+    let mut bytes = [&[1], fields].concat();
+    let check = CHECKSUM.hash(&bytes);
+    bytes.extend_from_slice(&check.as_bytes()[..4]);
+    format!("{prefix}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+}
+
+/// Returns the fields in a ticket's text, ignoring case.
+pub(crate) fn unseal(prefix: &str, text: &str) -> Result<Vec<u8>, TicketError> {
+    let text = text.trim().to_ascii_lowercase();
+    let upper = text.strip_prefix(prefix).ok_or(TicketError::BadPrefix)?.to_ascii_uppercase();
+    let bytes = BASE32_NOPAD.decode(upper.as_bytes()).map_err(|_| TicketError::Malformed)?;
+    let (front, check) = bytes.split_last_chunk::<4>().ok_or(TicketError::Malformed)?;
+    if CHECKSUM.hash(front).as_bytes().first_chunk() != Some(check) {
+        return Err(TicketError::Malformed);
+    }
+    match front {
+        [1, fields @ ..] => Ok(fields.to_vec()),
+        [version, ..] => Err(TicketError::Version { version: *version }),
+        [] => Err(TicketError::Malformed),
     }
 }
 

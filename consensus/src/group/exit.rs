@@ -11,7 +11,7 @@ use std::{
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::error::SubmitError;
+use crate::error::{SubmitError, panic_message};
 
 /// The handles' side.
 #[derive(Debug)]
@@ -67,8 +67,7 @@ impl Supervisor {
             }
         };
         let Err(panic) = result else { return };
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref().copied()).unwrap_or("no message");
+        let text = panic_message(&*panic);
         tracing::error!(panic = text, "a group stopped after a panic");
         self.exit.panic.get_or_init(|| text.to_owned());
     }

@@ -1,6 +1,9 @@
 //! The public handle to a group.
 
-use std::sync::Arc;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use aether_core::SecretKey;
 use aether_light::{Genesis, GroupId, Handover, Proof, RowProof};
@@ -14,7 +17,7 @@ use super::{
     task::{self, requests::Request},
 };
 use crate::{
-    error::{OpenError, SubmitError},
+    error::{OpenError, SubmitError, panic_message},
     execution::machine::{Applied, StateMachine, View},
     simplex::proto::item::MAX_COMMAND,
 };
@@ -182,7 +185,12 @@ impl<S: StateMachine> Group<S> {
         let (reply, answer) = oneshot::channel();
         let run = Box::new(move |asked: Result<(&S, &View<'_>), SubmitError>| {
             let answer = asked.and_then(|(machine, view)| {
-                let answer = ask(machine, view);
+                // A query changes nothing, so its panic need not stop the member.
+                let answer =
+                    catch_unwind(AssertUnwindSafe(|| ask(machine, view))).map_err(|panic| {
+                        let reason = format!("the query panicked: {}", panic_message(&*panic));
+                        SubmitError::Read { reason }
+                    })?;
                 view.failure().map_or(Ok(answer), |reason| Err(SubmitError::Read { reason }))
             });
             // The caller may have dropped the receiver.

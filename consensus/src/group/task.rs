@@ -117,7 +117,7 @@ pub(crate) async fn start<S: StateMachine>(
     requests: mpsc::Receiver<Request<S>>,
 ) -> Result<Arc<Exit>, OpenError> {
     let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
-    let incoming = node.accept_streams(&name).await.map_err(|error| match error {
+    let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
         _ => OpenError::Closed,
     })?;
@@ -126,7 +126,7 @@ pub(crate) async fn start<S: StateMachine>(
     let wanted = LinkTargets { validators: genesis.validators.clone(), is_alone: false };
     let (wants, wanted) = watch::channel(wanted);
     let prepare = preparer(&machine);
-    let (own, group, main) = (node.clone(), genesis.clone(), runtime::Handle::current());
+    let (own, group, main) = (node.clone(), genesis.clone(), node.runtime().clone());
     let ended = CancellationToken::new();
     let guard = ended.clone().drop_guard();
     let (exit, supervisor) = Exit::new();
@@ -148,9 +148,8 @@ pub(crate) async fn start<S: StateMachine>(
     let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
     thread.map_err(OpenError::Thread)?;
     opened.await.map_err(|_| OpenError::Closed)??;
-    let links = links::Links::new(node, name, wanted, links::EventSink { events, prepare });
-    #[expect(clippy::disallowed_methods, reason = "it ends with the driver, by the token")]
-    tokio::spawn(links.run(incoming, ended));
+    let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
+    node.runtime().spawn(links.run(incoming, ended));
     Ok(exit)
 }
 

@@ -11,7 +11,10 @@ use aether_light::sparse::{Entry, SparseProof, place};
 use aether_store::ReadError;
 
 use super::proto::{self, TreeError, TreeUpdate};
-use crate::storage::rows::{Changes, Rows};
+use crate::storage::{
+    rows::Rows,
+    source::{Changes, RowSource as _},
+};
 
 /// The values that a block overwrote: rows that existed, and pages whether they existed or not.
 struct Undo {

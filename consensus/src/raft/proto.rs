@@ -34,6 +34,8 @@ mod message;
 mod progress;
 mod replica;
 
+#[cfg(feature = "net")]
+pub(crate) use self::log::{read_bytes, write_bytes};
 pub use self::{
     lineage::{Lineage, Mark},
     log::{Base, Entry, Log, LogId, Payload},

@@ -1,15 +1,11 @@
 //! State rows, with a write-back buffer and a read cache.
 
-use std::{
-    collections::BTreeMap,
-    ops::{Bound, Range},
-};
+use std::collections::BTreeMap;
 
 use aether_store::{Batch, Keyspace, ReadError};
 use quick_cache::{Weighter, sync::Cache};
 
-/// Changed rows: the new value, or `None` for a removed row.
-pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+use super::source::{Changes, RowIter, RowSource, Span};
 
 /// The application's rows on disk, overlaid with the changes not yet written.
 #[derive(Debug)]
@@ -80,8 +76,10 @@ impl Rows {
     fn row(&self, key: &[u8]) -> Vec<u8> {
         [&self.prefix[..], key].concat()
     }
+}
 
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+impl RowSource for Rows {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         if let Some(value) = self.cache.get(key) {
             return Ok(value);
         }
@@ -93,66 +91,10 @@ impl Rows {
         Ok(value)
     }
 
-    pub(crate) fn scan(&self, prefix: &[u8]) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, ReadError> {
-        let mut found = BTreeMap::new();
-        for row in self.keyspace.prefix(&self.row(prefix)) {
-            let (key, value) = row?;
-            found.insert(key[self.prefix.len()..].to_vec(), value.to_vec());
-        }
-        let dirty = with_prefix(&self.dirty, prefix);
-        overlay(&mut found, dirty.map(|(key, (_, value))| (key, value)));
-        Ok(found)
-    }
-
-    /// Returns up to `most` rows of a range: the first, ascending, or the last, descending.
-    pub(crate) fn range(
-        &self,
-        range: Range<&[u8]>,
-        most: usize,
-        is_last: bool,
-    ) -> Result<RowList, ReadError> {
-        let Range { start, end } = range;
-        if start >= end {
-            return Ok(RowList::new());
-        }
-        let bounds = (Bound::Included(start.to_vec()), Bound::Excluded(end.to_vec()));
-        let dirty = || self.dirty.range(bounds.clone()).map(|(key, (_, value))| (key, value));
-        // Read one extra row for each unwritten removal.
-        let enough = most + dirty().filter(|(_, value)| value.is_none()).count();
-        let rows = self.keyspace.range(self.row(start)..self.row(end));
-        let rows: Vec<_> = match is_last {
-            true => rows.rev().take(enough).collect::<Result<_, _>>()?,
-            false => rows.take(enough).collect::<Result<_, _>>()?,
-        };
-        let own = |key: &[u8]| key[self.prefix.len()..].to_vec();
-        let mut found: BTreeMap<Vec<u8>, Vec<u8>> =
-            rows.into_iter().map(|(key, value)| (own(&key), value.to_vec())).collect();
-        overlay(&mut found, dirty());
-        let found = found.into_iter();
-        Ok(if is_last { found.rev().take(most).collect() } else { found.take(most).collect() })
-    }
-}
-
-/// An ordered list of rows.
-type RowList = Vec<(Vec<u8>, Vec<u8>)>;
-
-pub(crate) fn with_prefix<'a, V>(
-    rows: &'a BTreeMap<Vec<u8>, V>,
-    prefix: &'a [u8],
-) -> impl Iterator<Item = (&'a Vec<u8>, &'a V)> {
-    let from = (Bound::Included(prefix.to_vec()), Bound::Unbounded);
-    rows.range(from).take_while(move |(key, _)| key.starts_with(prefix))
-}
-
-pub(crate) fn overlay<'a>(
-    found: &mut BTreeMap<Vec<u8>, Vec<u8>>,
-    changes: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)>,
-) {
-    for (key, value) in changes {
-        match value {
-            Some(value) => found.insert(key.clone(), value.clone()),
-            None => found.remove(key),
-        };
+    fn iter(&self, span: Span<'_>) -> RowIter<'_> {
+        let stored = span.of_scan(self.keyspace.range(span.under(&self.prefix)), self.prefix.len());
+        let dirty = self.dirty.range::<[u8], _>(span.bounds());
+        span.overlay(stored, dirty.map(|(key, (_, value))| (key, value)))
     }
 }
 
@@ -163,6 +105,8 @@ mod tests {
 
     use super::*;
     use crate::execution::machine::View;
+
+    type RowList = Vec<(Vec<u8>, Vec<u8>)>;
 
     proptest! {
         #[test]
@@ -227,7 +171,12 @@ mod tests {
                 let value = |is_there: bool| is_there.then(|| vec![1]);
                 let changes = changes.into_iter().map(|(key, is)| (vec![key], value(is)));
                 let changes: Changes = changes.collect();
-                overlay(&mut all, changes.iter());
+                for (key, value) in changes.clone() {
+                    match value {
+                        Some(value) => all.insert(key, value),
+                        None => all.remove(&key),
+                    };
+                }
                 rows.push(height, changes);
             }
             let (from, to) = ([start], [end]);

@@ -57,7 +57,7 @@ impl Mesh {
         mesh
     }
 
-    fn data(&self, index: usize) -> PathBuf {
+    pub(crate) fn data(&self, index: usize) -> PathBuf {
         self.folder.path().join(index.to_string())
     }
 
@@ -319,6 +319,8 @@ async fn a_panic_of_the_state_machine_is_reported() {
     let mesh = Mesh::new("panic", 1).await;
     let group = Group::open(mesh.node(0), &mesh.genesis(1), Panicking, Options::default()).await;
     let group = group.unwrap();
+    let query = group.query_local(|_, _| panic!("a mere query")).await;
+    assert!(matches!(query, Err(SubmitError::Read { reason }) if reason.contains("a mere query")));
     let first = soon("an answer", group.submit(&13)).await.unwrap_err();
     for error in [first, soon("an answer", group.status()).await.unwrap_err()] {
         let SubmitError::Panicked { message } = error else { panic!("{error:?}") };

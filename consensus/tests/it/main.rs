@@ -8,5 +8,6 @@ mod founding;
 mod groups;
 mod histories;
 mod proofs;
+mod raft;
 mod released;
 mod snapshots;

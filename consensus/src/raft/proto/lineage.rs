@@ -53,6 +53,13 @@ impl Lineage {
         Mark { run: previous.map_or(1, |mark| mark.run.saturating_add(1)), nonce, synced: 0 }
     }
 
+    /// Starts over after a loss was handled, and returns a mark above all that peers may have seen.
+    pub fn forgive(&mut self, current: &Mark, seen: &Mark, nonce: u64) -> Mark {
+        let run = current.run.max(seen.run).saturating_add(1 << 16);
+        self.0 = VecDeque::from([Mark { run, nonce, synced: 0 }]);
+        self.0[0]
+    }
+
     /// Whether the disk, now at `current`, still has everything that it had at `seen`.
     pub fn covers(&self, current: &Mark, seen: &Mark) -> bool {
         let is_forgotten = self.0.front().is_some_and(|oldest| seen.run < oldest.run);
@@ -95,6 +102,8 @@ mod tests {
             assert!(!backup.covers(&current, &later) && !backup.covers(&current, &second));
             current = backup.start(Some(current), nonce);
         }
+        let current = backup.forgive(&current, &later, 44);
+        assert!(backup.covers(&current, &later) && backup.covers(&current, &second));
         assert_eq!(Lineage::decode(&backup.encode()), Ok(backup));
     }
 

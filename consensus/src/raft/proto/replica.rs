@@ -104,6 +104,12 @@ impl Raft {
         raft
     }
 
+    /// Continues as a new replica with the same log, after the disk was found to have lost writes.
+    pub fn reincarnate(&mut self, incarnation: u64) {
+        self.me.incarnation = incarnation;
+        self.step_down();
+    }
+
     /// Returns this replica's id.
     pub const fn id(&self) -> ReplicaId {
         self.me

@@ -1,0 +1,250 @@
+//! Applying committed entries to the state machine.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use aether_core::{Domain, Hash};
+use aether_light::{GroupId, Validator, Validators};
+use aether_store::Batch;
+
+use super::{
+    error::OpenError,
+    proposals::{AnyReply, CommandBatch, Proposals, Reply},
+    proto::{Entry, LogId, Membership, Payload},
+    published::{Layer, Layered},
+    storage::{APPLICATION, Head, SESSIONS, Slot, Storage, encode, row_key},
+};
+use crate::{
+    error::{SubmitError, panic_message},
+    execution::{
+        machine::{Applied, Context, State, StateMachine, View},
+        proto::{Sessions, Skipped},
+    },
+    storage::source::Span,
+};
+
+const ENTRY: Domain = Domain::new("aether 2026-12 raft entry id v1");
+/// The maximum length of a row's key, below the store's.
+const MAX_KEY: usize = 60_000;
+/// The number of unwritten layers beyond which the newest is extended, at the cost of a copy.
+const MAX_LAYERS: usize = 16;
+
+/// A state machine whose types are erased, so that one thread can run groups of all kinds.
+pub(super) trait Machine: Send + Sync {
+    fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String>;
+
+    fn begin(&self, context: &Context<'_>, state: &mut State<'_>);
+
+    /// Returns `None` if the command can't be decoded.
+    fn apply(&self, context: &Context<'_>, bytes: &[u8], state: &mut State<'_>)
+    -> Option<AnyReply>;
+}
+
+impl<S: StateMachine + Sync> Machine for S {
+    fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
+        StateMachine::knows(self, context, state)
+    }
+
+    fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {
+        StateMachine::begin(self, context, state);
+    }
+
+    fn apply(
+        &self,
+        context: &Context<'_>,
+        bytes: &[u8],
+        state: &mut State<'_>,
+    ) -> Option<AnyReply> {
+        let command = ciborium::from_reader(bytes).ok()?;
+        Some(Box::new(StateMachine::apply(self, context, command, state)))
+    }
+}
+
+impl fmt::Debug for dyn Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StateMachine")
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Executor {
+    group: GroupId,
+    machine: Arc<dyn Machine>,
+    pub(super) head: Head,
+    /// The voters, as the state machine sees them.
+    validators: Option<Validators>,
+    sessions: Sessions,
+    /// The changes that the store may lack, oldest first.
+    pub(super) layers: VecDeque<Arc<Layer>>,
+    /// The number of those layers that are in the commit under way.
+    committing: usize,
+    /// Whether `head` has changed since it was last added to a commit.
+    is_unwritten: bool,
+    /// The results to send once the state is published.
+    pub(super) results: Vec<(Reply, Result<Applied<AnyReply>, SubmitError>)>,
+}
+
+fn validators(membership: &Membership) -> Option<Validators> {
+    let keys: BTreeSet<_> = membership.voters.iter().map(|id| id.node).collect();
+    Validators::unchecked(keys.into_iter().map(|key| Validator { key, stake: 1 }).collect()).ok()
+}
+
+fn unreadable(error: impl ToString) -> SubmitError {
+    SubmitError::Read { reason: error.to_string() }
+}
+
+impl Executor {
+    /// Opens the state that `head` describes, all of which must be in the store.
+    pub(super) fn open(
+        storage: &Storage,
+        group: GroupId,
+        machine: Arc<dyn Machine>,
+        head: Head,
+    ) -> Result<Self, OpenError> {
+        let (mut sessions, rows) = (Sessions::default(), Layered::new(storage, head.table, vec![]));
+        for row in rows.iter_space(SESSIONS, Span::prefix(&[], &mut Vec::new())) {
+            let (key, value) = row?;
+            sessions.restore(key.try_into().map_err(|_| OpenError::Corrupt)?, &value)?;
+        }
+        Ok(Self {
+            group,
+            machine,
+            validators: validators(&head.applied.membership),
+            head,
+            sessions,
+            layers: VecDeque::new(),
+            committing: 0,
+            is_unwritten: false,
+            results: Vec::new(),
+        })
+    }
+
+    /// Switches to a fetched table. The next commit makes that durable.
+    pub(super) fn install(&mut self, storage: &Storage, head: Head) -> Result<(), SubmitError> {
+        let next =
+            Self::open(storage, self.group, self.machine.clone(), head).map_err(unreadable)?;
+        *self = Self { is_unwritten: true, results: std::mem::take(&mut self.results), ..next };
+        Ok(())
+    }
+
+    /// Applies a committed entry.
+    ///
+    /// # Errors
+    /// The replica must stop. Its rows and head are as before the entry.
+    pub(super) fn apply(
+        &mut self,
+        storage: &Storage,
+        (index, entry): (u64, &Entry),
+        proposals: &mut Proposals,
+    ) -> Result<(), SubmitError> {
+        let (id, time) = (LogId { term: entry.term, index }, entry.time.max(self.head.time));
+        match &entry.payload {
+            Payload::Blank => {}
+            Payload::Membership(membership) => {
+                self.validators = validators(membership);
+                self.head.applied.membership = Arc::clone(membership);
+            }
+            Payload::Data(data) => {
+                let batch = CommandBatch::decode(data)
+                    .map_err(|_| unreadable("the log has an entry of a later release: upgrade"))?;
+                match self.sessions.check(&batch.id, batch.expires, time) {
+                    Ok(()) => self.apply_batch(storage, (id, time), &batch, proposals)?,
+                    Err(Skipped::Expired) => proposals.requeue(&batch),
+                    Err(_) => {}
+                }
+            }
+        }
+        (self.head.applied.last, self.head.time, self.is_unwritten) = (id, time, true);
+        Ok(())
+    }
+
+    fn apply_batch(
+        &mut self,
+        storage: &Storage,
+        (id, time): (LogId, u64),
+        batch: &CommandBatch<'_>,
+        proposals: &mut Proposals,
+    ) -> Result<(), SubmitError> {
+        let validators = self.validators.as_ref().ok_or_else(|| unreadable("it has no voters"))?;
+        let context =
+            Context { height: id.index, epoch: id.term, time, proposer: &batch.submitter };
+        let rows = Layered::new(storage, self.head.table, self.layers.iter().cloned().collect());
+        let run = || {
+            let known = self.machine.knows(&context, &View::new(&rows, id.index - 1));
+            known.map_err(|reason| SubmitError::Refused { reason })?;
+            let mut state = State::new(self.group, &rows, id.index - 1, validators);
+            state.max_key = MAX_KEY;
+            self.machine.begin(&context, &mut state);
+            let apply = |bytes: &&[u8]| self.machine.apply(&context, bytes, &mut state);
+            let replies: Vec<Option<AnyReply>> = batch.commands.iter().map(apply).collect();
+            Ok::<_, SubmitError>((state.finish().map_err(unreadable)?.0, replies))
+        };
+        let (changes, replies) = catch_unwind(AssertUnwindSafe(run))
+            .map_err(|panic| SubmitError::Panicked { message: panic_message(&*panic).into() })??;
+        drop(rows);
+
+        let mut layer = Layer { rows: changes, ..Layer::default() };
+        self.sessions.note(&batch.id, time);
+        layer.sessions.insert(batch.id.session.to_vec(), self.sessions.encode(&batch.id.session));
+        layer.sessions.extend(self.sessions.forget(time).iter().map(|it| (it.to_vec(), None)));
+        self.push(layer);
+
+        let callers = proposals.finish(&batch.id);
+        if !callers.is_empty() {
+            let block = self.entry_hash(id);
+            for ((place, reply), caller) in (0..).zip(replies).zip(callers) {
+                let reason = || "the state machine can't read the command".to_owned();
+                let reply = reply.ok_or_else(|| SubmitError::Refused { reason: reason() });
+                let applied = |reply| Applied { height: id.index, block, index: 0, place, reply };
+                self.results.push((caller, reply.map(applied)));
+            }
+        }
+        Ok(())
+    }
+
+    fn entry_hash(&self, id: LogId) -> Hash {
+        ENTRY.hash(&encode(|writer| id.write(writer.array(self.group.as_hash().as_bytes()))))
+    }
+
+    /// Adds a layer, or merges it into the newest if no reader has that yet.
+    fn push(&mut self, layer: Layer) {
+        let unwritten = self.layers.len() - self.committing;
+        match self.layers.back_mut().filter(|_| unwritten > 0) {
+            Some(top) if unwritten >= MAX_LAYERS || Arc::strong_count(top) == 1 => {
+                let top = Arc::make_mut(top);
+                top.rows.extend(layer.rows);
+                top.sessions.extend(layer.sessions);
+            }
+            _ => self.layers.push_back(Arc::new(layer)),
+        }
+    }
+
+    /// Adds the changes since the last commit to the next one.
+    pub(super) fn write(&mut self, storage: &Storage, slot: Slot, batch: &mut Batch) {
+        if !std::mem::take(&mut self.is_unwritten) {
+            return;
+        }
+        for layer in self.layers.range(self.committing..) {
+            for (space, changes) in [(APPLICATION, &layer.rows), (SESSIONS, &layer.sessions)] {
+                for (key, value) in changes {
+                    let key = row_key(self.head.table, space, key);
+                    match value {
+                        Some(value) => batch.put(&storage.rows, key, value),
+                        None => batch.remove(&storage.rows, key),
+                    };
+                }
+            }
+        }
+        self.committing = self.layers.len();
+        storage.put_head(batch, slot, &self.head);
+    }
+
+    /// Drops the layers that the finished commit has written. Returns whether there were any.
+    pub(super) fn on_committed(&mut self) -> bool {
+        self.layers.drain(..std::mem::take(&mut self.committing)).count() > 0
+    }
+}

@@ -1,0 +1,386 @@
+//! The public handle to a Raft group.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_core::PublicKey;
+use aether_light::GroupId;
+use aether_mesh::{Closed, Node, Running};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    error::OpenError,
+    host::{self, Admin, GroupRequest, Opened, Request, Target},
+    proto::{Change, Config, Input},
+    published::{Snapshot, Status},
+    storage::KEYSPACES,
+    ticket::{Invitation, MAX_CONTACTS, MAX_NAME, Ticket},
+};
+use crate::{
+    error::SubmitError,
+    execution::machine::{Applied, StateMachine, View},
+    founding::ticket::seeds_of,
+};
+
+/// The maximum length of an encoded command.
+pub const MAX_COMMAND: usize = 8 << 20;
+/// The maximum number of voters.
+const MAX_VOTERS: u8 = 9;
+/// The interval at which an operator's request is repeated.
+const REPEAT: Duration = Duration::from_millis(100);
+
+/// A member's options for a Raft group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The protocol's timing and bounds. Timers have a resolution of 50 ms.
+    pub raft: Config,
+    /// The time after which a call fails with [`SubmitError::Expired`]. Default: 30 seconds.
+    pub timeout: Duration,
+    /// The maximum bytes of commands that wait on this member. Default: 64 MiB.
+    pub max_waiting: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { raft: Config::default(), timeout: Duration::from_secs(30), max_waiting: 64 << 20 }
+    }
+}
+
+/// A handle to a member of a Raft group. Every member has the whole state and takes every kind of
+/// call. Cloning is cheap; when the last handle is dropped, the member stops until it is reopened.
+/// Handles keep the node running.
+///
+/// **Guarantee.** All members apply the same commands in the same order, each once. An acknowledged
+/// command is synced on a majority of the voters. The group makes progress while a majority of the
+/// voters can communicate, and loses nothing otherwise.
+///
+/// **Members.** A group starts with its founder as the only voter, and works at once. Nodes join as
+/// learners, and are promoted as they catch up, until there are as many voters as the founder
+/// asked for.
+///
+/// **Cost.** A command takes one round trip and one sync at the leader, and one more round trip
+/// from elsewhere. State machines run on the thread that all Raft groups of the node share: one
+/// that takes a second for a command causes elections in all of them.
+#[derive(Debug)]
+pub struct RaftGroup<S> {
+    node: Running,
+    machine: Arc<S>,
+    requests: mpsc::Sender<Request>,
+    opened: Opened,
+    timeout: Duration,
+}
+
+impl<S> Clone for RaftGroup<S> {
+    fn clone(&self) -> Self {
+        Self {
+            node: self.node.clone(),
+            machine: Arc::clone(&self.machine),
+            requests: self.requests.clone(),
+            opened: self.opened.clone(),
+            timeout: self.timeout,
+        }
+    }
+}
+
+async fn admin<T>(
+    node: &Node,
+    request: impl FnOnce(oneshot::Sender<T>) -> Admin,
+) -> Result<T, OpenError> {
+    let ((reply, answer), host) = (oneshot::channel(), host::of(node).await?);
+    host.send(Request::Admin(Box::new(request(reply)))).await.map_err(|_| OpenError::Closed)?;
+    answer.await.map_err(|_| OpenError::Closed)
+}
+
+/// Returns the names of the Raft groups that a node has founded or joined.
+///
+/// # Errors
+/// The list can't be read, or the node has stopped.
+pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
+    if !node.store().keyspaces().iter().any(|name| name == KEYSPACES[0]) {
+        return Ok(Vec::new());
+    }
+    admin(node, Admin::List).await
+}
+
+/// Deletes a node's copy of a group without telling the group, which counts the node as down until
+/// it is [removed](RaftGroup::remove).
+///
+/// # Errors
+/// The node is in no such group, or has stopped.
+pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+    admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
+}
+
+impl<S: StateMachine + Sync> RaftGroup<S> {
+    /// Founds a group that is to have this many voters. If the node is in a group of that name,
+    /// reopens that instead, so a program can make the same call at every start.
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, the group is already open, or storage fails.
+    pub async fn found(
+        node: &Node,
+        name: &str,
+        voters: u8,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
+        if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
+            return Err(OpenError::Name { name: name.to_owned() });
+        }
+        if !(1..=MAX_VOTERS).contains(&voters) {
+            return Err(OpenError::Voters { voters });
+        }
+        Self::open(node, Target::Found(name.to_owned(), voters), machine, options).await
+    }
+
+    /// Joins the group of a ticket, or reopens it. Returns before the group has answered: commands
+    /// and linearizable queries wait until this member has caught up.
+    ///
+    /// # Errors
+    /// The ticket is for another mesh, the name is taken, or storage fails.
+    pub async fn join(
+        node: &Node,
+        ticket: &Ticket,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        if ticket.mesh != node.mesh() {
+            return Err(OpenError::Mesh);
+        }
+        for seed in &ticket.seeds {
+            node.dial(seed.clone()).await?;
+        }
+        Self::open(node, Target::Join(ticket.invitation.clone()), machine, options).await
+    }
+
+    /// Opens a group that this node founded or joined earlier.
+    ///
+    /// # Errors
+    /// The node is in no such group, the group is already open, or storage fails.
+    pub async fn reopen(
+        node: &Node,
+        name: &str,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        Self::open(node, Target::Reopen(name.to_owned()), machine, options).await
+    }
+
+    /// Founds a new group from this node's copy of one whose majority is lost for good. Other
+    /// handles of the old group fail, and its other members must [`forget`] it and join the new.
+    ///
+    /// **Acknowledged commands that had not reached this node are lost**, and unacknowledged ones
+    /// in its log take effect. If the old group's majority returns, both groups run on their own.
+    ///
+    /// # Errors
+    /// The node is in no such group, or storage fails.
+    pub async fn recover(
+        node: &Node,
+        name: &str,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        Self::open(node, Target::Recover(name.to_owned()), machine, options).await
+    }
+
+    async fn open(
+        node: &Node,
+        target: Target,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let machine = Arc::new(machine);
+        let erased = Arc::clone(&machine);
+        let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;
+        let (requests, timeout) = (host::of(node).await?, options.timeout);
+        Ok(Self { node: node.running(), machine, requests, opened, timeout })
+    }
+
+    /// Submits a command, and waits until it is committed and applied on this member.
+    ///
+    /// **Consistency.** Linearizable: the command takes effect once, at a single point between the
+    /// call and its return, through any change of leader. Unless an error states that the command
+    /// was not accepted, it may have taken effect or may still do so; likewise if the call is
+    /// cancelled.
+    ///
+    /// # Errors
+    /// The command was not accepted, or its outcome is unknown.
+    pub async fn submit(&self, command: &S::Command) -> Result<Applied<S::Reply>, SubmitError> {
+        let checked = self.query_local(|machine, view| machine.check(command, view))?;
+        checked.map_err(|reason| SubmitError::Refused { reason })?;
+        let mut bytes = Vec::new();
+        ciborium::into_writer(command, &mut bytes)
+            .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
+        if bytes.len() > MAX_COMMAND {
+            let reason = format!("a command has at most {MAX_COMMAND} bytes, not {}", bytes.len());
+            return Err(SubmitError::Refused { reason });
+        }
+        let applied = self.call(|reply| GroupRequest::Submit(bytes, reply)).await??;
+        let Applied { height, block, index, place, reply } = applied;
+        let reply = *reply.downcast().expect("the group runs this handle's state machine");
+        Ok(Applied { height, block, index, place, reply })
+    }
+
+    /// Queries a [linearizable snapshot](Self::snapshot) on the caller's thread.
+    ///
+    /// # Errors
+    /// No majority confirmed the leader in time, a row can't be read, or the member stopped.
+    pub async fn query<T>(&self, ask: impl FnOnce(&S, &View<'_>) -> T) -> Result<T, SubmitError> {
+        self.snapshot().await?.read(|view| ask(&self.machine, view))
+    }
+
+    /// Queries a [local snapshot](Self::local_snapshot) on the caller's thread.
+    ///
+    /// # Errors
+    /// A row can't be read, or the member stopped.
+    pub fn query_local<T>(&self, ask: impl FnOnce(&S, &View<'_>) -> T) -> Result<T, SubmitError> {
+        self.local_snapshot()?.read(|view| ask(&self.machine, view))
+    }
+}
+
+impl<S> RaftGroup<S> {
+    /// Returns the group's globally unique id. Unlike its ticket, it may be shown.
+    pub fn id(&self) -> GroupId {
+        self.opened.group.secret.id()
+    }
+
+    /// Returns the group's name.
+    pub fn name(&self) -> &str {
+        &self.opened.group.name
+    }
+
+    /// Returns a snapshot with everything that was committed before the call.
+    ///
+    /// **Consistency.** Linearizable. It costs one round trip from the leader to a majority, and
+    /// no write. Concurrent calls share that cost.
+    ///
+    /// # Errors
+    /// No majority confirmed the leader in time, or the member stopped.
+    pub async fn snapshot(&self) -> Result<Snapshot, SubmitError> {
+        self.call(GroupRequest::Read).await?;
+        self.local_snapshot()
+    }
+
+    /// Returns a snapshot of this member's current state.
+    ///
+    /// **Consistency.** Serializable: a prefix of the agreed order that includes this member's
+    /// acknowledged commands. It trails the leader by a message delay, or without bound if the
+    /// member is cut off. After a crash it may briefly be older than before.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub fn local_snapshot(&self) -> Result<Snapshot, SubmitError> {
+        Snapshot::new(&self.opened.storage, &self.opened.published.borrow())
+    }
+
+    /// Returns the group's status.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub fn status(&self) -> Result<Status, SubmitError> {
+        let published = self.opened.published.borrow();
+        published.stopped.clone().map_or_else(|| Ok(published.status.clone()), Err)
+    }
+
+    /// Waits, without a timeout, until the status satisfies a condition. To follow changes of the
+    /// state, wait for an index above that of the last snapshot. Cancel safe.
+    ///
+    /// # Errors
+    /// The member stopped.
+    pub async fn wait_for(
+        &self,
+        mut condition: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, SubmitError> {
+        let mut published = self.opened.published.clone();
+        let found = published.wait_for(|it| it.stopped.is_some() || condition(&it.status)).await;
+        let found = found.map_err(|_| SubmitError::Closed)?;
+        found.stopped.clone().map_or_else(|| Ok(found.status.clone()), Err)
+    }
+
+    /// Returns a ticket with which other nodes join through `node` or the current voters.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
+        let Status { me, membership, .. } = self.opened.published.borrow().status.clone();
+        let others = membership.members().map(|id| id.node).filter(|node| *node != me.node);
+        let contacts = [me.node].into_iter().chain(others).take(MAX_CONTACTS).collect();
+        let invitation = Invitation { contacts, ..Invitation::clone(&self.opened.group) };
+        Ok(Ticket { mesh: node.mesh(), invitation, seeds: seeds_of(node).await? })
+    }
+
+    /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
+    /// learner that has caught up takes its place. A removed node deletes its copy of the group.
+    ///
+    /// # Errors
+    /// The node is the last member, or too few voters are up to go on without it.
+    pub async fn remove(&self, node: &PublicKey) -> Result<(), SubmitError> {
+        self.snapshot().await?;
+        let find =
+            |status: &Status| status.membership.members().find(|it| it.node == *node).copied();
+        let status = self.status()?;
+        if status.membership.members().all(|id| id.node == *node) {
+            return Err(SubmitError::Refused { reason: "it is the last member".to_owned() });
+        }
+        match self.change(|status| find(status).map(Change::Remove)).await {
+            Err(SubmitError::Removed) if *node == status.me.node => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Hands the leadership to a voter, and waits until this member sees it lead.
+    ///
+    /// # Errors
+    /// The node is no voter, or did not take over in time.
+    pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), SubmitError> {
+        self.snapshot().await?;
+        let voter = self.status()?.membership.voters.iter().find(|id| id.node == *node).copied();
+        let voter =
+            voter.ok_or_else(|| SubmitError::Refused { reason: "it is no voter".into() })?;
+        self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
+    }
+
+    /// Repeats the change that the status calls for, until it calls for none.
+    async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
+        let repeat = async {
+            let mut status = self.status()?;
+            while let Some(change) = next(&status) {
+                self.send(GroupRequest::Input(Box::new(Input::Change(change)))).await?;
+                let is_step = |it: &Status| {
+                    (it.leader, &it.membership) != (status.leader, &status.membership)
+                };
+                let _ = tokio::time::timeout(REPEAT, self.wait_for(is_step)).await;
+                status = self.status()?;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(self.timeout, repeat).await.unwrap_or(Err(SubmitError::Expired))
+    }
+
+    /// Stops this member, for all its handles. On return the group can be reopened.
+    pub async fn shutdown(self) {
+        let _ = self.call(GroupRequest::Close).await;
+    }
+
+    fn stop_reason(&self) -> SubmitError {
+        self.status().err().unwrap_or(SubmitError::Closed)
+    }
+
+    async fn send(&self, request: GroupRequest) -> Result<(), SubmitError> {
+        let request = Request::Group(self.opened.slot, self.opened.run, request);
+        self.requests.send(request).await.map_err(|_| self.stop_reason())
+    }
+
+    /// Sends a request to the host, and waits for its reply.
+    async fn call<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> GroupRequest,
+    ) -> Result<T, SubmitError> {
+        let (reply, answer) = oneshot::channel();
+        let call = async {
+            self.send(request(reply)).await?;
+            answer.await.map_err(|_| self.stop_reason())
+        };
+        tokio::time::timeout(self.timeout, call).await.unwrap_or(Err(SubmitError::Expired))
+    }
+}

@@ -1,0 +1,481 @@
+//! The thread that runs all Raft groups of a node.
+//!
+//! It works in rounds: it hands the waiting messages and requests to their replicas, drives those,
+//! sends one frame per peer, and starts a commit unless one is under way. What arrives during a
+//! commit shares the next, whichever group it is for.
+
+mod opening;
+mod witness;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io, mem, thread,
+    time::Duration,
+};
+
+use aether_core::{Protocol as _, PublicKey, Time, wire::Reader};
+use aether_mesh::{Clock, Incoming, Node};
+use aether_store::{Batch, CommitError, Durability, Ticket};
+use futures::future::OptionFuture;
+use tokio::{
+    runtime,
+    sync::{Mutex, mpsc, oneshot},
+    task::JoinSet,
+    time::{MissedTickBehavior, interval},
+};
+
+pub(super) use self::opening::{Admin, Opened, Target};
+use self::{opening::Deferred, witness::Witness};
+use super::{
+    error::OpenError,
+    links::{self, Envelope, Event, Greeting, Links},
+    proposals::Reply,
+    proto::{Input, Mark, ReplicaId},
+    published::Snapshot,
+    reads::Waiter,
+    replica::{Io, Replica, ReplicaRun},
+    storage::{Head, Slot, Storage, Table},
+    ticket::{Invitation, Secret},
+    transfer,
+};
+use crate::{
+    env::{random_number, wall},
+    error::SubmitError,
+};
+
+/// The resolution of all timers.
+const TICK: Duration = Duration::from_millis(50);
+/// The interval at which voters that have written something show each other their marks.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a stopping node waits for others to take over its groups.
+const HANDOVER: Duration = Duration::from_millis(500);
+/// The time limit for the last commits.
+const LAST_COMMIT: Duration = Duration::from_secs(5);
+/// The capacity of the request channel, and the maximum requests in a round.
+const MAX_REQUESTS: usize = 4096;
+/// The capacity of the link event channel, and the maximum events in a round.
+const MAX_EVENTS: usize = 256;
+/// The maximum snapshots served at once.
+const MAX_SERVED: usize = 16;
+
+/// A request from a handle to the host.
+#[derive(Debug)]
+pub(super) enum Request {
+    /// A request to one opening of a group.
+    Group(Slot, ReplicaRun, GroupRequest),
+    Admin(Box<Admin>),
+}
+
+#[derive(Debug)]
+pub(super) enum GroupRequest {
+    Submit(Vec<u8>, Reply),
+    Read(Waiter),
+    Input(Box<Input>),
+    Close(opening::Notify),
+}
+
+/// The result of a background task.
+#[derive(Debug)]
+enum Done {
+    Fetched { slot: Slot, run: ReplicaRun, table: Table, result: io::Result<(u64, Head)> },
+    Purged,
+}
+
+/// The commit under way.
+#[derive(Debug)]
+struct Commit {
+    ticket: Ticket,
+    started: Time,
+    /// The disk's mark after it.
+    mark: Mark,
+    syncs: Vec<(Slot, ReplicaRun, u64)>,
+    garbage: Vec<Table>,
+    deferred: Vec<Deferred>,
+}
+
+#[derive(Debug)]
+struct Host {
+    node: Node,
+    clock: Clock,
+    io: Io,
+    witness: Witness,
+    /// All groups on the disk.
+    groups: BTreeMap<Slot, Invitation>,
+    /// The open groups.
+    replicas: BTreeMap<Slot, Replica>,
+    slots: BTreeMap<Secret, Slot>,
+    /// The replicas that have had input in this round.
+    dirty: BTreeSet<Slot>,
+    commit: Option<Commit>,
+    /// The work that waits for the next commit.
+    deferred: Vec<Deferred>,
+    /// Whether the next commit is due even if it needs no sync.
+    is_write_due: bool,
+    /// The error for new commands, while the disk is full or has failed.
+    refusal: Option<CommitError>,
+    tasks: JoinSet<Done>,
+    fetching: BTreeSet<ReplicaRun>,
+    next_mark: Time,
+}
+
+/// Returns the request channel of a node's host, which is started if needed and ends with the node.
+pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> {
+    let slot = node.metrics().shared(|_| Mutex::new(None::<mpsc::Sender<Request>>));
+    let mut slot = slot.lock().await;
+    if let Some(requests) = &*slot {
+        return Ok(requests.clone());
+    }
+    let node = node.beside();
+    let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
+    let streams = (accept(links::STREAM).await?, accept(transfer::STREAM).await?);
+    let ((sender, requests), (started, opened)) = (mpsc::channel(MAX_REQUESTS), oneshot::channel());
+    let run = move || {
+        let (link_events, events) = mpsc::channel(MAX_EVENTS);
+        let runtime = runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.map_err(OpenError::Thread);
+        match runtime.and_then(|runtime| Ok((runtime, Host::open(node.clone(), link_events)?))) {
+            Ok((runtime, host)) => {
+                let _ = started.send(Ok(()));
+                runtime.block_on(Box::pin(host.run(requests, events, streams)));
+            }
+            Err(error) => drop(started.send(Err(error))),
+        }
+    };
+    thread::Builder::new().name("aether-raft".to_owned()).spawn(run).map_err(OpenError::Thread)?;
+    // Stored first, in case the caller gives up while waiting.
+    *slot = Some(sender.clone());
+    let opened = opened.await.unwrap_or(Err(OpenError::Closed));
+    opened.map(|()| sender).inspect_err(|_| *slot = None)
+}
+
+impl Host {
+    fn open(node: Node, link_events: mpsc::Sender<Event>) -> Result<Self, OpenError> {
+        let storage = Storage::open(node.store())?;
+        let mut inventory = storage.inventory()?;
+        let (groups, garbage) = (mem::take(&mut inventory.groups), inventory.garbage.clone());
+        let mut batch = Batch::new();
+        let witness = Witness::start(inventory, &storage, &mut batch);
+        batch.use_reserve();
+        storage.store.commit(batch, Durability::Synced).wait()?;
+        let (links, batch) = (Links::new(node.clone(), link_events), Batch::new());
+        Ok(Self {
+            node,
+            clock: Clock::start(),
+            io: Io { storage, links, batch, syncs: Vec::new(), garbage, fetches: Vec::new() },
+            witness,
+            groups,
+            replicas: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            dirty: BTreeSet::new(),
+            commit: None,
+            deferred: Vec::new(),
+            is_write_due: false,
+            refusal: None,
+            tasks: JoinSet::new(),
+            fetching: BTreeSet::new(),
+            next_mark: Time::ZERO,
+        })
+    }
+
+    async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<Request>,
+        mut events: mpsc::Receiver<Event>,
+        (mut links, mut fetchers): (Incoming, Incoming),
+    ) {
+        let (node, mut stop_at) = (self.node.clone(), None);
+        let mut stopping = std::pin::pin!(node.stopping());
+        let (mut served, (ask_snapshot, mut asked)) = (JoinSet::new(), mpsc::channel(1));
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        while stop_at.is_none_or(|at| self.clock.now() < at && self.leads_others()) {
+            let mut is_tick = false;
+            let committed = OptionFuture::from(self.commit.as_mut().map(|it| &mut it.ticket));
+            tokio::select! {
+                biased;
+                Some(result) = committed => self.on_committed(result),
+                _ = ticks.tick() => is_tick = true,
+                () = &mut stopping, if stop_at.is_none() => {
+                    stop_at = Some(self.clock.now() + HANDOVER);
+                    self.for_all(|replica, now| replica.raft.handle(now, Input::StepDown));
+                }
+                Some(Ok(done)) = self.tasks.join_next() => self.on_done(done),
+                Some(stream) = links.next() => {
+                    self.io.links.accept(stream, |peer| self.witness.greeting(peer));
+                }
+                Some(stream) = fetchers.next() => {
+                    while served.try_join_next().is_some() {}
+                    if served.len() < MAX_SERVED {
+                        served.spawn(transfer::serve(stream, ask_snapshot.clone()));
+                    }
+                }
+                Some((group, reply)) = asked.recv() => self.serve_snapshot(&group, reply),
+                Some(event) = events.recv() => self.on_event(event),
+                Some(request) = requests.recv() => self.on_request(request),
+            }
+            // Links run on this thread. After a pause, they must deliver before a timer can fire.
+            if is_tick {
+                tokio::task::yield_now().await;
+            }
+            (0..MAX_EVENTS).map_while(|_| events.try_recv().ok()).for_each(|it| self.on_event(it));
+            let waiting = (0..MAX_REQUESTS).map_while(|_| requests.try_recv().ok());
+            waiting.for_each(|request| self.on_request(request));
+            if is_tick {
+                self.on_tick();
+            }
+            self.finish_round();
+        }
+        let _ = tokio::time::timeout(LAST_COMMIT, self.finish()).await;
+    }
+
+    /// Whether this node leads a group that another voter could take over.
+    fn leads_others(&self) -> bool {
+        self.replicas.values().any(|replica| {
+            let voters = &replica.raft.log().membership().voters;
+            replica.raft.replication().iter().any(|it| it.is_active && voters.contains(&it.id))
+        })
+    }
+
+    /// Stops all groups, and writes what they have left.
+    async fn finish(&mut self) {
+        while let Some(slot) = self.replicas.keys().next().copied() {
+            self.close(slot, SubmitError::Closed);
+        }
+        if let Some(commit) = self.commit.take() {
+            let _ = commit.ticket.await;
+        }
+        let batch = mem::take(&mut self.io.batch);
+        let _ = self.io.storage.store.commit(batch, Durability::Synced).await;
+    }
+
+    fn for_all(&mut self, mut act: impl FnMut(&mut Replica, Time)) {
+        let now = self.clock.now();
+        self.replicas.values_mut().for_each(|replica| act(replica, now));
+        self.dirty.extend(self.replicas.keys());
+    }
+
+    /// Returns a replica that is about to get input, unless that opening of it has ended.
+    fn replica(&mut self, slot: Slot, run: ReplicaRun) -> Option<&mut Replica> {
+        let replica = self.replicas.get_mut(&slot).filter(|replica| replica.run == run)?;
+        self.dirty.insert(slot);
+        Some(replica)
+    }
+
+    fn on_request(&mut self, request: Request) {
+        let (slot, run, request) = match request {
+            Request::Admin(admin) => return self.on_admin(*admin),
+            Request::Group(slot, run, request) => (slot, run, request),
+        };
+        let (now, refusal) = (self.clock.now(), self.refusal.clone());
+        let Some(replica) = self.replica(slot, run) else { return };
+        match (request, refusal) {
+            (GroupRequest::Submit(_, reply), Some(error)) => drop(reply.send(Err(error.into()))),
+            (GroupRequest::Submit(command, reply), None) => replica.submit(command, reply),
+            (GroupRequest::Read(waiter), _) => replica.reads.push(waiter),
+            (GroupRequest::Input(input), _) => replica.raft.handle(now, *input),
+            (GroupRequest::Close(done), _) => {
+                self.close(slot, SubmitError::Closed);
+                self.deferred.push(Deferred::Notify(done));
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Greeted { peer, greeting, proceed } => {
+                if self.check_greeting(&peer, &greeting) {
+                    self.io.links.on_greeting(&peer, greeting.nonce, true);
+                    let _ = proceed.send(());
+                }
+            }
+            Event::Frame { peer, greeting, bytes, .. } => {
+                self.io.links.on_greeting(&peer, greeting.nonce, false);
+                self.on_frame(peer, &greeting, Reader::new(&bytes));
+            }
+        }
+    }
+
+    fn on_frame(&mut self, peer: PublicKey, greeting: &Greeting, mut reader: Reader<'_>) {
+        let (now, mut mark) = (self.clock.now(), Mark::read(&mut reader).ok());
+        while let Ok(Envelope { group, from, to, message }) = Envelope::read(&mut reader) {
+            let Some(slot) = self.slots.get(&group).copied() else { continue };
+            // Only a peer that knows a group's secret is believed, or remembered.
+            if let Some(mark) = mark.take() {
+                if !self.check_greeting(&peer, greeting) {
+                    return;
+                }
+                self.witness.observe(peer, mark);
+            }
+            let Some(replica) = self.replicas.get_mut(&slot) else { continue };
+            if to == 0 || to == replica.raft.id().incarnation {
+                let from = ReplicaId { node: peer, incarnation: from };
+                replica.raft.handle(now, Input::Message { from, message });
+                self.dirty.insert(slot);
+            }
+        }
+    }
+
+    /// Checks that the disk has all that a peer has seen of it. If not, every replica on it becomes
+    /// a new one, and nothing that the old ones have queued is sent.
+    fn check_greeting(&mut self, peer: &PublicKey, greeting: &Greeting) -> bool {
+        let Some(seen) = greeting.seen.filter(|seen| !self.witness.covers(seen)) else {
+            return true;
+        };
+        tracing::warn!(
+            witness = %aether_mesh::identity::peer_id(peer),
+            "this node has lost writes, as after restoring a backup: it rejoins its Raft groups as \
+             a learner, and votes again once it has caught up"
+        );
+        self.finish_round();
+        self.io.links.reset();
+        self.witness.forgive(&seen, &self.io.storage, &mut self.io.batch);
+        self.deferred.push(Deferred::Notify(oneshot::channel().0));
+        for (slot, replica) in &mut self.replicas {
+            replica.raft.reincarnate(self.witness.incarnation(*slot));
+        }
+        false
+    }
+
+    fn serve_snapshot(&self, group: &Secret, reply: oneshot::Sender<Snapshot>) {
+        let replica = self.slots.get(group).and_then(|slot| self.replicas.get(slot));
+        let snapshot = |it: &Replica| Snapshot::new(&self.io.storage, &it.published.borrow()).ok();
+        if let Some(snapshot) = replica.and_then(snapshot) {
+            let _ = reply.send(snapshot);
+        }
+    }
+
+    fn on_done(&mut self, done: Done) {
+        let Done::Fetched { slot, run, table, result } = done else { return };
+        let now = self.clock.now();
+        self.fetching.remove(&run);
+        match (self.replica(slot, run), result) {
+            (Some(replica), Ok((term, head))) => replica.on_snapshot(now, term, head),
+            (_, result) => {
+                tracing::debug!(error = ?result.err(), "a snapshot was not fetched");
+                self.io.discard(table);
+            }
+        }
+    }
+
+    fn on_tick(&mut self) {
+        let now = self.clock.now();
+        let unused = self.replicas.iter().filter(|(_, replica)| replica.published.is_closed());
+        let unused: Vec<Slot> = unused.map(|(slot, _)| *slot).collect();
+        unused.into_iter().for_each(|slot| self.close(slot, SubmitError::Closed));
+        let is_mark_due = now >= self.next_mark && self.witness.take_unshown();
+        if is_mark_due {
+            self.next_mark = now + MARK_INTERVAL;
+        }
+        for (slot, replica) in &mut self.replicas {
+            replica.on_tick(now, &mut self.io.links);
+            if is_mark_due {
+                replica.show_mark(&mut self.io.links);
+            }
+            self.dirty.insert(*slot);
+        }
+        self.io.links.prune(now);
+        self.is_write_due = true;
+        if self.commit.as_ref().is_some_and(|commit| now > commit.started + 4 * TICK) {
+            self.refusal = self.io.storage.store.check_room(1).err();
+        }
+    }
+
+    fn finish_round(&mut self) {
+        let (now, wall) = (self.clock.now(), wall());
+        while let Some(slot) = self.dirty.pop_first() {
+            let Some(replica) = self.replicas.get_mut(&slot) else { continue };
+            if let Err(reason) = replica.drive(now, wall, &mut self.io) {
+                self.on_stopped(slot, reason);
+            }
+        }
+        self.io.links.flush(now, &self.witness.mark(), |peer| self.witness.greeting(peer));
+        for (slot, source) in mem::take(&mut self.io.fetches) {
+            self.fetch(slot, source);
+        }
+        if self.commit.is_none() {
+            self.start_commit(now);
+        }
+    }
+
+    fn fetch(&mut self, slot: Slot, source: PublicKey) {
+        let Some(replica) = self.replicas.get(&slot) else { return };
+        let (run, group, table) = (replica.run, replica.group.secret, random_number());
+        if self.fetching.insert(run) {
+            let (node, storage) = (self.node.clone(), self.io.storage.clone());
+            self.tasks.spawn(async move {
+                let result =
+                    Box::pin(transfer::fetch(&node, &storage, (source, group), table)).await;
+                if result.is_err() {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+                Done::Fetched { slot, run, table, result }
+            });
+        }
+    }
+
+    /// Commits the pending writes. State waits for a sync or a tick, as it can be rebuilt.
+    fn start_commit(&mut self, now: Time) {
+        let io = &mut self.io;
+        let needs_sync = !io.syncs.is_empty() || !self.deferred.is_empty();
+        if !mem::take(&mut self.is_write_due) && !needs_sync {
+            return;
+        }
+        for (slot, replica) in &mut self.replicas {
+            replica.executor.write(&io.storage, *slot, &mut io.batch);
+        }
+        let mark = self.witness.write(needs_sync, &io.storage, &mut io.batch);
+        if io.batch.is_empty() && io.garbage.is_empty() {
+            return;
+        }
+        let mut batch = mem::take(&mut io.batch);
+        batch.wait_for_room();
+        let durability = if needs_sync { Durability::Synced } else { Durability::Buffered };
+        let (syncs, garbage) = (mem::take(&mut io.syncs), mem::take(&mut io.garbage));
+        let (ticket, deferred) =
+            (io.storage.store.commit(batch, durability), mem::take(&mut self.deferred));
+        self.commit = Some(Commit { ticket, started: now, mark, syncs, garbage, deferred });
+    }
+
+    fn on_committed(&mut self, result: Result<(), CommitError>) {
+        let Some(Commit { mark, syncs, garbage, deferred, .. }) = self.commit.take() else {
+            return;
+        };
+        self.refusal = result.clone().err();
+        if let Err(error) = result {
+            while let Some(slot) = self.replicas.keys().next().copied() {
+                self.on_stopped(slot, error.clone().into());
+            }
+            // Nothing that follows a lost write may reach the disk.
+            (self.io.batch, self.io.syncs) = (Batch::new(), Vec::new());
+            return deferred.into_iter().for_each(|it| it.fail(&error));
+        }
+        self.witness.on_committed(mark);
+        for replica in self.replicas.values_mut() {
+            if replica.executor.on_committed() {
+                replica.publish();
+            }
+        }
+        let now = self.clock.now();
+        for (slot, run, serial) in syncs {
+            if let Some(replica) = self.replica(slot, run) {
+                replica.raft.handle(now, Input::Synced(serial));
+            }
+        }
+        garbage.into_iter().for_each(|table| self.purge(table));
+        deferred.into_iter().for_each(|it| self.resume(it));
+    }
+
+    /// Deletes a table in the background. After an error, the next start does.
+    fn purge(&mut self, table: Table) {
+        let storage = self.io.storage.clone();
+        self.tasks.spawn(async move {
+            let mut cursor = Some(Vec::new());
+            while let Some(after) = cursor {
+                let storage = storage.clone();
+                let purged = tokio::task::spawn_blocking(move || storage.purge(table, &after));
+                cursor = purged.await.ok().and_then(Result::ok).flatten();
+            }
+            Done::Purged
+        });
+    }
+}

@@ -1,0 +1,241 @@
+//! The host's list of groups: founding, joining, opening, closing and deleting them.
+//!
+//! A group is read from the store only after a commit has synced all that was written for it.
+
+use std::sync::Arc;
+
+use aether_store::CommitError;
+use tokio::sync::{oneshot, watch};
+
+use super::Host;
+use crate::{
+    env::{random_nonce, random_number},
+    error::SubmitError,
+    raft::{
+        error::OpenError,
+        executor::Machine,
+        handle::Options,
+        proto::{ReplicaId, Stored},
+        published::Published,
+        replica::{Replica, ReplicaRun},
+        storage::{Head, Slot, Storage},
+        ticket::{Invitation, Secret},
+    },
+};
+
+/// The group to open.
+#[derive(Debug)]
+pub(crate) enum Target {
+    /// The stored group of this name, or else a new one with this many voters.
+    Found(String, u8),
+    /// The stored group with this secret, or else a new replica of it.
+    Join(Invitation),
+    /// The stored group of this name.
+    Reopen(String),
+    /// A new group that continues the log of the stored one of this name.
+    Recover(String),
+}
+
+/// A request that concerns the list of groups.
+#[derive(Debug)]
+pub(crate) enum Admin {
+    Open(Target, Opener),
+    List(oneshot::Sender<Vec<String>>),
+    Forget(String, Notify),
+}
+
+pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
+type Opener = (Arc<dyn Machine>, Options, oneshot::Sender<Result<Opened, OpenError>>);
+
+/// What a handle needs of an open group.
+#[derive(Clone, Debug)]
+pub(crate) struct Opened {
+    pub(crate) slot: Slot,
+    pub(crate) run: ReplicaRun,
+    pub(crate) group: Arc<Invitation>,
+    pub(crate) storage: Storage,
+    pub(crate) published: watch::Receiver<Published>,
+}
+
+/// Work that waits until all earlier writes are synced.
+#[derive(Debug)]
+pub(super) enum Deferred {
+    Open(Slot, Opener),
+    Recover(Slot, Opener),
+    Delete(Slot, Notify),
+    Notify(Notify),
+}
+
+impl Deferred {
+    pub(super) fn fail(self, error: &CommitError) {
+        let error = error.clone().into();
+        match self {
+            Self::Open(_, (.., reply)) | Self::Recover(_, (.., reply)) => {
+                drop(reply.send(Err(error)))
+            }
+            Self::Delete(_, done) | Self::Notify(done) => drop(done.send(Err(error))),
+        }
+    }
+}
+
+impl Host {
+    fn find(&self, name: &str) -> Result<Slot, OpenError> {
+        let found = self.groups.iter().find(|(_, group)| group.name == name);
+        found.map(|(slot, _)| *slot).ok_or_else(|| OpenError::NotFound { name: name.to_owned() })
+    }
+
+    fn replica_id(&self, slot: Slot) -> ReplicaId {
+        let node = self.node.secret_key().public();
+        ReplicaId { node, incarnation: self.witness.incarnation(slot) }
+    }
+
+    pub(super) fn on_admin(&mut self, admin: Admin) {
+        match admin {
+            Admin::List(reply) => {
+                let _ = reply.send(self.groups.values().map(|it| it.name.clone()).collect());
+            }
+            Admin::Forget(name, reply) => match self.find(&name) {
+                Ok(slot) => self.delete(slot, reply),
+                Err(error) => drop(reply.send(Err(error))),
+            },
+            Admin::Open(target, opener) => match (self.prepare(&target), target) {
+                (Err(error), _) => drop(opener.2.send(Err(error))),
+                (Ok(slot), Target::Recover(_)) => {
+                    self.close(slot, SubmitError::Closed);
+                    self.deferred.push(Deferred::Recover(slot, opener));
+                }
+                (Ok(slot), _) => {
+                    if self.replicas.get(&slot).is_some_and(|it| it.published.is_closed()) {
+                        self.close(slot, SubmitError::Closed);
+                    }
+                    self.deferred.push(Deferred::Open(slot, opener));
+                }
+            },
+        }
+    }
+
+    /// Returns the slot of a target, after adding it to the list if it is new.
+    fn prepare(&mut self, target: &Target) -> Result<Slot, OpenError> {
+        if let Some(error) = &self.refusal {
+            return Err(error.clone().into());
+        }
+        match target {
+            Target::Reopen(name) | Target::Recover(name) => self.find(name),
+            Target::Found(name, voters) => self.find(name).or_else(|_| {
+                let (secret, name) = (Secret(random_nonce()), name.clone());
+                let slot = self.add(Invitation { secret, name, contacts: Vec::new() });
+                self.found(slot, Stored::default(), *voters);
+                Ok(slot)
+            }),
+            Target::Join(group) => match self.find(&group.name) {
+                Err(_) => Ok(self.add(group.clone())),
+                Ok(slot) if self.groups[&slot].secret == group.secret => {
+                    // A newer ticket may name members that are still there.
+                    self.put_group(slot, group.clone());
+                    self.replicas.entry(slot).and_modify(|it| it.group = group.clone());
+                    Ok(slot)
+                }
+                Ok(_) => Err(OpenError::Exists { name: group.name.clone() }),
+            },
+        }
+    }
+
+    fn add(&mut self, group: Invitation) -> Slot {
+        let (slot, head) = (random_number(), Head { table: random_number(), ..Head::default() });
+        self.io.storage.put_head(&mut self.io.batch, slot, &head);
+        self.put_group(slot, group);
+        slot
+    }
+
+    fn put_group(&mut self, slot: Slot, group: Invitation) {
+        self.io.storage.put_group(&mut self.io.batch, slot, &group);
+        self.groups.insert(slot, group);
+    }
+
+    fn found(&mut self, slot: Slot, mut stored: Stored, voters: u8) {
+        for write in stored.found(self.replica_id(slot), voters) {
+            self.io.storage.write(&mut self.io.batch, slot, &write);
+        }
+    }
+
+    pub(super) fn resume(&mut self, deferred: Deferred) {
+        match deferred {
+            Deferred::Notify(done) => drop(done.send(Ok(()))),
+            Deferred::Open(slot, (machine, options, reply)) => {
+                let _ = reply.send(self.start(slot, machine, options));
+            }
+            Deferred::Recover(slot, opener) => match self.recover(slot) {
+                Ok(()) => self.deferred.push(Deferred::Open(slot, opener)),
+                Err(error) => drop(opener.2.send(Err(error))),
+            },
+            Deferred::Delete(slot, done) => {
+                if let Ok(head) = self.io.storage.head(slot) {
+                    self.io.discard(head.table);
+                }
+                self.io.storage.remove_replica(&mut self.io.batch, slot);
+                self.deferred.push(Deferred::Notify(done));
+            }
+        }
+    }
+
+    /// Returns the entry of a group that is stored but not open.
+    fn closed_group(&self, slot: Slot) -> Result<Invitation, OpenError> {
+        if self.replicas.contains_key(&slot) {
+            return Err(OpenError::Taken);
+        }
+        self.groups.get(&slot).cloned().ok_or(OpenError::Closed)
+    }
+
+    /// Gives a group a new secret, which shuts out its other replicas, and this node as sole voter.
+    fn recover(&mut self, slot: Slot) -> Result<(), OpenError> {
+        let (group, (stored, _)) = (self.closed_group(slot)?, self.io.storage.load(slot)?);
+        let voters = stored.log.membership().target.max(1);
+        let secret = Secret(random_nonce());
+        self.put_group(slot, Invitation { secret, contacts: Vec::new(), ..group });
+        self.found(slot, stored, voters);
+        Ok(())
+    }
+
+    fn start(
+        &mut self,
+        slot: Slot,
+        machine: Arc<dyn Machine>,
+        options: Options,
+    ) -> Result<Opened, OpenError> {
+        let (group, storage) = (self.closed_group(slot)?, self.io.storage.clone());
+        let (identity, now) = ((slot, self.replica_id(slot), group.clone()), self.clock.now());
+        let mut replica = Replica::open(&storage, identity, (machine, options), now)?;
+        replica.on_tick(now, &mut self.io.links);
+        let (run, published) = (replica.run, replica.published.subscribe());
+        self.slots.insert(group.secret, slot);
+        self.replicas.insert(slot, replica);
+        self.dirty.insert(slot);
+        Ok(Opened { slot, run, group: Arc::new(group), storage, published })
+    }
+
+    pub(super) fn close(&mut self, slot: Slot, reason: SubmitError) {
+        if let Some(replica) = self.replicas.remove(&slot) {
+            self.slots.remove(&replica.group.secret);
+            replica.stop(reason, &mut self.io);
+        }
+    }
+
+    /// Closes a replica that cannot go on, and deletes it if the group has removed it.
+    pub(super) fn on_stopped(&mut self, slot: Slot, reason: SubmitError) {
+        let group = self.groups.get(&slot).map(|group| group.name.as_str());
+        if matches!(reason, SubmitError::Removed) {
+            tracing::info!(group, "this node was removed from the group, and deletes its copy");
+            self.delete(slot, oneshot::channel().0);
+        } else {
+            tracing::error!(group, error = %reason, "a group has stopped on this node");
+            self.close(slot, reason);
+        }
+    }
+
+    fn delete(&mut self, slot: Slot, done: Notify) {
+        self.close(slot, SubmitError::Removed);
+        self.groups.remove(&slot);
+        self.io.storage.unlist_group(&mut self.io.batch, slot);
+        self.deferred.push(Deferred::Delete(slot, done));
+    }
+}

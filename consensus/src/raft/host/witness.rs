@@ -1,0 +1,92 @@
+//! The marks of this disk and of its peers, by which a [`Lineage`] finds lost writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::PublicKey;
+use aether_store::Batch;
+
+use crate::{
+    env::random_number,
+    raft::{
+        links::Greeting,
+        proto::{Lineage, Mark},
+        storage::{Inventory, Slot, Storage},
+    },
+};
+
+#[derive(Debug)]
+pub(super) struct Witness {
+    salt: u64,
+    lineage: Lineage,
+    /// This disk's position, as far as it is synced.
+    mark: Mark,
+    /// Whether it has changed since all voters were last shown it.
+    is_unshown: bool,
+    seen: BTreeMap<PublicKey, Mark>,
+    /// The peers whose latest mark is not in a commit yet.
+    unwritten: BTreeSet<PublicKey>,
+}
+
+impl Witness {
+    /// Starts a run. The batch must be synced before anything is sent.
+    pub(super) fn start(inventory: Inventory, storage: &Storage, batch: &mut Batch) -> Self {
+        let Inventory { salt, mark: previous, mut lineage, seen, .. } = inventory;
+        let mark = lineage.start(previous, random_number());
+        storage.put_lineage(batch, &lineage);
+        storage.put_mark(batch, salt, &mark);
+        Self { salt, lineage, mark, is_unshown: true, seen, unwritten: BTreeSet::new() }
+    }
+
+    /// Returns the incarnation of the replica in a slot. It is never 0, and fits a signed integer.
+    pub(super) const fn incarnation(&self, slot: Slot) -> u64 {
+        (slot ^ self.salt) >> 1 | 1
+    }
+
+    pub(super) const fn mark(&self) -> Mark {
+        self.mark
+    }
+
+    pub(super) fn take_unshown(&mut self) -> bool {
+        std::mem::take(&mut self.is_unshown)
+    }
+
+    pub(super) fn greeting(&self, peer: &PublicKey) -> Greeting {
+        Greeting { nonce: self.mark.nonce, seen: self.seen.get(peer).copied() }
+    }
+
+    pub(super) fn observe(&mut self, peer: PublicKey, mark: Mark) {
+        if self.seen.insert(peer, mark) != Some(mark) {
+            self.unwritten.insert(peer);
+        }
+    }
+
+    pub(super) fn covers(&self, seen: &Mark) -> bool {
+        self.lineage.covers(&self.mark, seen)
+    }
+
+    /// Changes all incarnations, and starts a new lineage. If a crash loses the batch, the peers
+    /// that have seen the new mark prove that too.
+    pub(super) fn forgive(&mut self, seen: &Mark, storage: &Storage, batch: &mut Batch) {
+        self.salt = random_number();
+        self.mark = self.lineage.forgive(&self.mark, seen, random_number());
+        storage.put_lineage(batch, &self.lineage);
+    }
+
+    /// Adds the changed marks to a commit, and returns this disk's mark after it.
+    pub(super) fn write(&mut self, is_synced: bool, storage: &Storage, batch: &mut Batch) -> Mark {
+        for peer in std::mem::take(&mut self.unwritten) {
+            storage.put_seen(batch, &peer, &self.seen[&peer]);
+        }
+        let mark = Mark { synced: self.mark.synced + u64::from(is_synced), ..self.mark };
+        if is_synced {
+            storage.put_mark(batch, self.salt, &mark);
+        }
+        mark
+    }
+
+    pub(super) fn on_committed(&mut self, mark: Mark) {
+        if mark.nonce == self.mark.nonce && mark != self.mark {
+            (self.mark, self.is_unshown) = (mark, true);
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Links between nodes, shared by all their Raft groups: one stream in each direction.
+//!
+//! Both ends first send a greeting: their run's nonce (8), and the latest [`Mark`] that they have
+//! seen of the other, if any. Then only the opener sends. Each frame has its [`Mark`] and a series
+//! of envelopes: the group's secret (16), the incarnations of sender and recipient (8 each; 0 is
+//! any recipient), and a [`Message`].
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use aether_core::{
+    PublicKey, Time,
+    wire::{Reader, WireError, Writer},
+};
+use aether_mesh::{
+    FrameReader, Node, Stream,
+    identity::{peer_id, public_key},
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    task::{AbortHandle, JoinSet},
+};
+use tokio_util::bytes::Bytes;
+
+use super::{
+    proto::{Mark, Message},
+    storage::encode,
+    ticket::Secret,
+};
+
+/// The name of the streams.
+pub(super) const STREAM: &str = "raft/1";
+/// The maximum frame length: enough for a full append that ends with the longest command.
+pub(super) const MAX_FRAME: usize = 16 << 20;
+/// The size at which a frame is full.
+const FULL_FRAME: usize = 256 << 10;
+/// The maximum frames, and bytes, queued for a peer. Further ones are dropped.
+const MAX_UNSENT: (usize, usize) = (1024, 2 * MAX_FRAME);
+/// The delay before a link is opened again.
+const RECONNECT: Duration = Duration::from_millis(200);
+/// The time limit for opening a link. A connection to a node that has died may take longer to end.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which an unused link is closed.
+const IDLE: Duration = Duration::from_secs(600);
+
+/// A message with its address.
+#[derive(Debug)]
+pub(super) struct Envelope {
+    pub(super) group: Secret,
+    pub(super) from: u64,
+    pub(super) to: u64,
+    pub(super) message: Message,
+}
+
+impl Envelope {
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        let (group, from, to) = (Secret(reader.array()?), reader.u64()?, reader.u64()?);
+        Ok(Self { group, from, to, message: Message::read(reader)? })
+    }
+}
+
+/// The first frame of each end.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Greeting {
+    pub(super) nonce: u64,
+    pub(super) seen: Option<Mark>,
+}
+
+impl Greeting {
+    fn encode(&self) -> Bytes {
+        let write = |writer: &mut Writer| {
+            writer.u64(self.nonce);
+            self.seen.iter().for_each(|mark| mark.write(writer));
+        };
+        encode(write).into()
+    }
+
+    async fn receive(reader: &mut FrameReader) -> Option<Self> {
+        let bytes = reader.next().await.ok()??;
+        let mut reader = Reader::new(&bytes);
+        Some(Self { nonce: reader.u64().ok()?, seen: Mark::read(&mut reader).ok() })
+    }
+}
+
+/// An event from a link to the host.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// A peer has answered this node's link, which sends nothing until `proceed` is signalled.
+    Greeted { peer: PublicKey, greeting: Greeting, proceed: oneshot::Sender<()> },
+    /// A received frame. Dropping the permit frees its buffer capacity.
+    Frame { peer: PublicKey, greeting: Greeting, bytes: Bytes, _permit: OwnedSemaphorePermit },
+}
+
+/// The host's end of an outgoing link.
+#[derive(Debug)]
+struct Outbound {
+    frames: mpsc::Sender<Bytes>,
+    unsent: Arc<AtomicUsize>,
+    task: AbortHandle,
+    /// The run of the peer that answered.
+    nonce: Option<u64>,
+    opened: Time,
+    used: Time,
+}
+
+impl Drop for Outbound {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// The host's links.
+#[derive(Debug)]
+pub(super) struct Links {
+    node: Node,
+    events: mpsc::Sender<Event>,
+    tasks: JoinSet<Option<()>>,
+    inbound: BTreeMap<PublicKey, AbortHandle>,
+    outbound: BTreeMap<PublicKey, Outbound>,
+    /// The envelopes of this round, for each peer.
+    pending: BTreeMap<PublicKey, Vec<Vec<u8>>>,
+}
+
+impl Links {
+    pub(super) fn new(node: Node, events: mpsc::Sender<Event>) -> Self {
+        let (inbound, outbound, pending) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self { node, events, tasks: JoinSet::new(), inbound, outbound, pending }
+    }
+
+    /// Queues a message for the next flush.
+    pub(super) fn send(
+        &mut self,
+        peer: PublicKey,
+        Envelope { group, from, to, message }: Envelope,
+    ) {
+        let bytes = encode(|writer| message.write(writer.array(&group.0).u64(from).u64(to)));
+        self.pending.entry(peer).or_default().push(bytes);
+    }
+
+    /// Hands the queued messages to their links, which are opened as needed. What a link can't
+    /// take is dropped.
+    pub(super) fn flush(&mut self, now: Time, mark: &Mark, greet: impl Fn(&PublicKey) -> Greeting) {
+        for (peer, envelopes) in std::mem::take(&mut self.pending) {
+            let is_usable = |it: &Outbound| !it.frames.is_closed() || now < it.opened + RECONNECT;
+            if !self.outbound.get(&peer).is_some_and(is_usable) {
+                let link = self.open(peer, greet(&peer), now);
+                self.outbound.insert(peer, link);
+            }
+            let Some(link) = self.outbound.get_mut(&peer) else { continue };
+            link.used = now;
+            let mut envelopes = envelopes.into_iter().peekable();
+            while envelopes.peek().is_some() {
+                let mut frame = encode(|writer| mark.write(writer));
+                while let Some(envelope) = envelopes.next_if(|_| frame.len() < FULL_FRAME) {
+                    frame.extend_from_slice(&envelope);
+                }
+                let len = frame.len();
+                let has_room = link.unsent.fetch_add(len, Relaxed) <= MAX_UNSENT.1;
+                if !has_room || link.frames.try_send(frame.into()).is_err() {
+                    link.unsent.fetch_sub(len, Relaxed);
+                }
+            }
+        }
+    }
+
+    fn open(&mut self, peer: PublicKey, greeting: Greeting, now: Time) -> Outbound {
+        let (frames, queue) = mpsc::channel::<Bytes>(MAX_UNSENT.0);
+        let (node, events) = (self.node.clone(), self.events.clone());
+        let unsent = Arc::new(AtomicUsize::new(0));
+        let queued = Arc::clone(&unsent);
+        let task = self.tasks.spawn(async move {
+            let opening = async {
+                let stream = node.open_stream(peer_id(&peer), STREAM).await.ok()?;
+                let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+                writer.send(greeting.encode()).await.ok()?;
+                Some((Greeting::receive(&mut reader).await?, writer, reader))
+            };
+            let opened = tokio::time::timeout(OPEN_TIMEOUT, Box::pin(opening)).await;
+            let (greeting, writer, mut reader) = opened.ok()??;
+            let (proceed, checked) = oneshot::channel();
+            events.send(Event::Greeted { peer, greeting, proceed }).await.ok()?;
+            checked.await.ok()?;
+            let writing = writer.forward(queue, |frame| {
+                queued.fetch_sub(frame.len(), Relaxed);
+                frame
+            });
+            tokio::select! {
+                result = writing => result.ok(),
+                _ = reader.next() => None,
+            }
+        });
+        Outbound { frames, unsent, task, nonce: None, opened: now, used: now }
+    }
+
+    /// Takes a peer's link, in place of its earlier one.
+    pub(super) fn accept(&mut self, stream: Stream, greet: impl Fn(&PublicKey) -> Greeting) {
+        let Some(peer) = public_key(&stream.peer()) else { return };
+        let (own, events) = (greet(&peer), self.events.clone());
+        let task = self.tasks.spawn(async move {
+            let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
+            writer.send(own.encode()).await.ok()?;
+            let greeting = Greeting::receive(&mut reader).await?;
+            let capacity = Arc::new(Semaphore::new(2 * MAX_FRAME));
+            loop {
+                let bytes = reader.next().await.ok()??;
+                let len = u32::try_from(bytes.len()).ok()?;
+                let _permit = Arc::clone(&capacity).acquire_many_owned(len).await.ok()?;
+                events.send(Event::Frame { peer, greeting, bytes, _permit }).await.ok()?;
+            }
+        });
+        if let Some(earlier) = self.inbound.insert(peer, task) {
+            earlier.abort();
+        }
+    }
+
+    /// Notes a peer's run. A link to an earlier run is dead, though its connection may not know.
+    pub(super) fn on_greeting(&mut self, peer: &PublicKey, nonce: u64, is_outbound: bool) {
+        let Some(link) = self.outbound.get_mut(peer) else { return };
+        if is_outbound {
+            link.nonce = Some(nonce);
+        } else if link.nonce.is_some_and(|known| known != nonce) {
+            self.outbound.remove(peer);
+        }
+    }
+
+    /// Closes all links, and drops what they have not sent.
+    pub(super) fn reset(&mut self) {
+        self.tasks.abort_all();
+        self.outbound.clear();
+        self.pending.clear();
+    }
+
+    /// Forgets the links that have ended, and closes idle ones.
+    pub(super) fn prune(&mut self, now: Time) {
+        while self.tasks.try_join_next().is_some() {}
+        self.inbound.retain(|_, task| !task.is_finished());
+        self.outbound.retain(|_, link| now < link.used + IDLE);
+    }
+}

@@ -1,0 +1,191 @@
+//! Local commands, from their submission until they are applied.
+//!
+//! Commands that wait together travel as one [`CommandBatch`]. It is proposed again after a change
+//! of leader or a silence, and its number makes sure that it is applied once.
+
+use std::{
+    any::Any,
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use aether_core::{
+    PublicKey, Time,
+    wire::{Reader, WireError, Writer},
+};
+use tokio::sync::oneshot;
+
+use super::proto::{read_bytes, write_bytes};
+use crate::{
+    env::random_nonce,
+    error::SubmitError,
+    execution::{machine::Applied, proto::LASTING},
+    simplex::proto::item::CommandBatchId,
+};
+
+/// The maximum batches in flight. Further commands wait, and make the next batch larger.
+const MAX_INFLIGHT: usize = 2;
+/// The size at which a batch is full.
+const FULL_BATCH: usize = 512 << 10;
+/// The time after which an unanswered batch is proposed again. It doubles up to the second value.
+const RESEND: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(5));
+
+/// A reply of any state machine.
+pub(super) type AnyReply = Box<dyn Any + Send>;
+/// The reply channel of a command.
+pub(super) type Reply = oneshot::Sender<Result<Applied<AnyReply>, SubmitError>>;
+
+/// The data of a log entry: a version (1), the submitter (32), the id (16 + 8), the expiry (8), and
+/// the commands, each prefixed with its length.
+#[derive(Debug)]
+pub(super) struct CommandBatch<'a> {
+    pub(super) submitter: PublicKey,
+    pub(super) id: CommandBatchId,
+    pub(super) expires: u64,
+    pub(super) commands: Vec<&'a [u8]>,
+}
+
+impl<'a> CommandBatch<'a> {
+    const VERSION: u8 = 1;
+
+    fn encode(&self) -> Arc<[u8]> {
+        let len: usize = self.commands.iter().map(|command| command.len() + 4).sum();
+        let mut writer = Writer::with_capacity(65 + len);
+        writer.u8(Self::VERSION).array(self.submitter.as_bytes());
+        writer.array(&self.id.session).u64(self.id.number).u64(self.expires);
+        self.commands.iter().for_each(|command| write_bytes(&mut writer, command));
+        writer.finish().into()
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
+        let mut reader = Reader::new(bytes);
+        let version = reader.u8()?;
+        if version != Self::VERSION {
+            return Err(WireError::TooLong { len: version.into(), max: Self::VERSION.into() });
+        }
+        let submitter = PublicKey::from_bytes(reader.array()?);
+        let id = CommandBatchId { session: reader.array()?, number: reader.u64()? };
+        let (expires, mut commands) = (reader.u64()?, Vec::new());
+        while reader.clone().end().is_err() {
+            commands.push(read_bytes(&mut reader)?);
+        }
+        Ok(Self { submitter, id, expires, commands })
+    }
+}
+
+#[derive(Debug)]
+struct Inflight {
+    data: Arc<[u8]>,
+    replies: Vec<Reply>,
+    resend_at: Time,
+    backoff: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Proposals {
+    me: PublicKey,
+    /// The id of the last batch, and the log's time when it was made.
+    last: (CommandBatchId, u64),
+    queue: VecDeque<(Vec<u8>, Reply)>,
+    queued_bytes: usize,
+    inflight: BTreeMap<CommandBatchId, Inflight>,
+}
+
+fn new_session() -> CommandBatchId {
+    CommandBatchId { session: random_nonce(), number: 0 }
+}
+
+impl Proposals {
+    pub(super) fn new(me: PublicKey) -> Self {
+        let (queue, inflight) = (VecDeque::new(), BTreeMap::new());
+        Self { me, last: (new_session(), 0), queue, queued_bytes: 0, inflight }
+    }
+
+    pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply, max_bytes: usize) {
+        if self.queued_bytes + command.len() > max_bytes {
+            return drop(reply.send(Err(SubmitError::Busy)));
+        }
+        self.queued_bytes += command.len();
+        self.queue.push_back((command, reply));
+    }
+
+    /// Returns a new batch to propose. `time` is that of the last applied entry: it decides on the
+    /// expiry, so that this node's clock plays no part.
+    pub(super) fn next_batch(&mut self, now: Time, time: u64) -> Option<Arc<[u8]>> {
+        let (mut commands, mut replies, mut len) = (Vec::new(), Vec::new(), 0);
+        while self.inflight.len() < MAX_INFLIGHT
+            && len < FULL_BATCH
+            && let Some((command, reply)) = self.queue.pop_front()
+        {
+            self.queued_bytes -= command.len();
+            if !reply.is_closed() {
+                len += command.len() + 4;
+                commands.push(command);
+                replies.push(reply);
+            }
+        }
+        if commands.is_empty() {
+            return None;
+        }
+        // The group forgets an idle session, and would then wait for its first number again.
+        let is_idle = time.saturating_sub(self.last.1) > LASTING / 2;
+        let previous = if is_idle { new_session() } else { self.last.0 };
+        let id = CommandBatchId { number: previous.number + 1, ..previous };
+        self.last = (id, time);
+        let (expires, commands) =
+            (time.saturating_add(LASTING), commands.iter().map(Vec::as_slice));
+        let batch = CommandBatch { submitter: self.me, id, expires, commands: commands.collect() };
+        let (data, backoff) = (batch.encode(), RESEND.0);
+        let inflight = Inflight { data: data.clone(), replies, resend_at: now + backoff, backoff };
+        self.inflight.insert(id, inflight);
+        Some(data)
+    }
+
+    /// Returns the batches to propose again: all if the leader is new, else those that are overdue.
+    pub(super) fn resend(&mut self, now: Time, is_new_leader: bool) -> Vec<Arc<[u8]>> {
+        let due = self.inflight.values_mut().filter(|it| is_new_leader || it.resend_at <= now);
+        let resend = |batch: &mut Inflight| {
+            batch.backoff = if is_new_leader { RESEND.0 } else { RESEND.1.min(2 * batch.backoff) };
+            batch.resend_at = now + batch.backoff;
+            batch.data.clone()
+        };
+        due.map(resend).collect()
+    }
+
+    /// Returns the reply channels of a batch that is being applied, if it is from here.
+    pub(super) fn finish(&mut self, id: &CommandBatchId) -> Vec<Reply> {
+        self.inflight.remove(id).map(|batch| batch.replies).unwrap_or_default()
+    }
+
+    /// Queues the commands of an expired batch again, if it is from here. No copy of it can be
+    /// applied any more, as the log's time never decreases.
+    pub(super) fn requeue(&mut self, batch: &CommandBatch<'_>) {
+        for (command, reply) in batch.commands.iter().zip(self.finish(&batch.id)).rev() {
+            self.queued_bytes += command.len();
+            self.queue.push_front((command.to_vec(), reply));
+            self.last.0 = new_session();
+        }
+    }
+
+    /// Forgets the commands whose callers have given up.
+    pub(super) fn prune(&mut self) {
+        self.queue.retain(|(_, reply)| !reply.is_closed());
+        self.queued_bytes = self.queue.iter().map(|(command, _)| command.len()).sum();
+        let before = self.inflight.len();
+        self.inflight.retain(|_, batch| !batch.replies.iter().all(Reply::is_closed));
+        if self.inflight.len() < before {
+            // The abandoned number leaves a gap that would soon block the session.
+            self.last.0 = new_session();
+        }
+    }
+
+    /// Gives up on the batches in flight, after a snapshot has replaced the entries that may have
+    /// held them.
+    pub(super) fn abandon(&mut self) {
+        for reply in std::mem::take(&mut self.inflight).into_values().flat_map(|it| it.replies) {
+            let _ = reply.send(Err(SubmitError::Expired));
+            self.last.0 = new_session();
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What a replica shows to its handles: its status, and snapshots of its state.
+
+use std::sync::Arc;
+
+use aether_store::{Keyspace, ReadError};
+
+use super::{
+    proto::{Membership, ReplicaId},
+    storage::{APPLICATION, Head, Storage, Table, row_key},
+};
+use crate::{
+    error::SubmitError,
+    execution::machine::View,
+    storage::source::{Changes, RowIter, RowSource, Span},
+};
+
+/// The status of a Raft group, as seen by one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// This member.
+    pub me: ReplicaId,
+    /// Its current term, which never decreases.
+    pub term: u64,
+    /// The leader, unless it is unknown or has gone silent.
+    pub leader: Option<ReplicaId>,
+    /// The index of the last entry applied here.
+    pub applied: u64,
+    /// The members as of that entry. Empty until this member has caught up for the first time.
+    pub membership: Arc<Membership>,
+}
+
+impl Status {
+    /// Whether this member believes that it leads. It may have been deposed without knowing.
+    pub fn is_leader(&self) -> bool {
+        self.leader == Some(self.me)
+    }
+}
+
+/// The changes of one or more entries that may not have reached the store yet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Layer {
+    pub(super) rows: Changes,
+    pub(super) sessions: Changes,
+}
+
+/// A replica's latest state.
+///
+/// The store never holds more of a table than was published, and lacks only what is in `layers`.
+/// So a snapshot of the store that is taken while this is borrowed fits these layers.
+#[derive(Debug)]
+pub(super) struct Published {
+    pub(super) status: Status,
+    pub(super) head: Head,
+    /// Oldest first.
+    pub(super) layers: Vec<Arc<Layer>>,
+    /// The reason for which the replica has stopped.
+    pub(super) stopped: Option<SubmitError>,
+}
+
+/// A table in the store, overlaid with unwritten changes.
+#[derive(Clone, Debug)]
+pub(super) struct Layered {
+    stored: aether_store::Snapshot,
+    keyspace: Keyspace,
+    table: Table,
+    pub(super) layers: Vec<Arc<Layer>>,
+}
+
+impl Layered {
+    pub(super) fn new(storage: &Storage, table: Table, layers: Vec<Arc<Layer>>) -> Self {
+        Self { stored: storage.store.snapshot(), keyspace: storage.rows.clone(), table, layers }
+    }
+
+    /// Iterates over the application's rows or the sessions.
+    pub(super) fn iter_space(&self, space: u8, span: Span<'_>) -> RowIter<'_> {
+        let prefix = row_key(self.table, space, &[]);
+        let stored = self.stored.range(&self.keyspace, span.under(&prefix));
+        self.layers.iter().fold(span.of_scan(stored, prefix.len()), |below, layer| {
+            let changes = if space == APPLICATION { &layer.rows } else { &layer.sessions };
+            span.overlay(below, changes.range::<[u8], _>(span.bounds()))
+        })
+    }
+}
+
+impl RowSource for Layered {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
+        if let Some(value) = self.layers.iter().rev().find_map(|layer| layer.rows.get(key)) {
+            return Ok(value.clone());
+        }
+        let stored = self.stored.get(&self.keyspace, &row_key(self.table, APPLICATION, key))?;
+        Ok(stored.map(|value| value.to_vec()))
+    }
+
+    fn iter(&self, span: Span<'_>) -> RowIter<'_> {
+        self.iter_space(APPLICATION, span)
+    }
+}
+
+/// The state of a Raft group after one entry. Taking it is nearly free, and reading it delays no
+/// writer. Drop it soon: while it exists, the disk retains the rows overwritten since.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub(super) rows: Layered,
+    pub(super) head: Head,
+    pub(super) term: u64,
+}
+
+impl Snapshot {
+    pub(super) fn new(storage: &Storage, published: &Published) -> Result<Self, SubmitError> {
+        if let Some(reason) = &published.stopped {
+            return Err(reason.clone());
+        }
+        let rows = Layered::new(storage, published.head.table, published.layers.clone());
+        Ok(Self { rows, head: published.head.clone(), term: published.status.term })
+    }
+
+    /// Returns the index of the last entry in the snapshot.
+    pub const fn index(&self) -> u64 {
+        self.head.applied.last.index
+    }
+
+    /// Reads the snapshot on this thread, which blocks on the disk for uncached rows.
+    ///
+    /// # Errors
+    /// A row can't be read.
+    pub fn read<T>(&self, ask: impl FnOnce(&View<'_>) -> T) -> Result<T, SubmitError> {
+        let view = View::new(&self.rows, self.index());
+        let answer = ask(&view);
+        view.failure().map_or(Ok(answer), |reason| Err(SubmitError::Read { reason }))
+    }
+}

@@ -1,0 +1,259 @@
+//! One open group: its protocol, connected to its state machine, its callers and the shared I/O.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_core::{Protocol as _, PublicKey, Time};
+use aether_store::Batch;
+use tokio::sync::watch;
+
+use super::{
+    error::OpenError,
+    executor::{Executor, Machine},
+    handle::Options,
+    links::{Envelope, Links},
+    proposals::{Proposals, Reply},
+    proto::{Body, Input, Message, Output, Raft, ReplicaId, Write},
+    published::{Published, Status},
+    reads::Reads,
+    storage::{Head, Slot, Storage, Table},
+    ticket::Invitation,
+};
+use crate::{env::random_number, error::SubmitError};
+
+/// The interval at which a replica that is not yet a member asks to join.
+const JOIN_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The I/O that all groups share, and the work that they leave to the host.
+#[derive(Debug)]
+pub(super) struct Io {
+    pub(super) storage: Storage,
+    pub(super) links: Links,
+    /// The next commit.
+    pub(super) batch: Batch,
+    /// The syncs that it will complete.
+    pub(super) syncs: Vec<(Slot, ReplicaRun, u64)>,
+    /// The tables to delete after it.
+    pub(super) garbage: Vec<Table>,
+    /// The groups that want a snapshot, each from a node.
+    pub(super) fetches: Vec<(Slot, PublicKey)>,
+}
+
+impl Io {
+    pub(super) fn discard(&mut self, table: Table) {
+        self.storage.set_garbage(&mut self.batch, table, true);
+        self.garbage.push(table);
+    }
+}
+
+/// A random number that tells one opening of a group from the next.
+pub(super) type ReplicaRun = u64;
+
+#[derive(Debug)]
+pub(super) struct Replica {
+    slot: Slot,
+    pub(super) run: ReplicaRun,
+    pub(super) group: Invitation,
+    pub(super) raft: Raft,
+    pub(super) executor: Executor,
+    proposals: Proposals,
+    pub(super) reads: Reads,
+    pub(super) published: watch::Sender<Published>,
+    max_waiting: usize,
+    /// The term and leader to which local requests were last sent.
+    addressed: Option<(u64, ReplicaId)>,
+    /// A fetched snapshot that the protocol is deciding on.
+    fetched: Option<Head>,
+    next_join: Time,
+}
+
+impl Replica {
+    /// Opens a group from the store, which must have synced all its writes.
+    pub(super) fn open(
+        storage: &Storage,
+        (slot, me, group): (Slot, ReplicaId, Invitation),
+        (machine, options): (Arc<dyn Machine>, Options),
+        now: Time,
+    ) -> Result<Self, OpenError> {
+        let (stored, head) = storage.load(slot)?;
+        let raft = Raft::new(me, options.raft, stored, random_number(), now);
+        let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
+        let status = status(&raft, &head);
+        let published = Published { status, head, layers: Vec::new(), stopped: None };
+        Ok(Self {
+            slot,
+            run: random_number(),
+            group,
+            raft,
+            executor,
+            proposals: Proposals::new(me.node),
+            reads: Reads::new(random_number()),
+            published: watch::Sender::new(published),
+            max_waiting: options.max_waiting,
+            addressed: None,
+            fetched: None,
+            next_join: now,
+        })
+    }
+
+    pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply) {
+        self.proposals.submit(command, reply, self.max_waiting);
+    }
+
+    /// Offers a fetched snapshot to the protocol.
+    pub(super) fn on_snapshot(&mut self, now: Time, term: u64, head: Head) {
+        self.raft.handle(now, Input::Snapshot { term, base: head.applied.clone() });
+        self.fetched = Some(head);
+    }
+
+    /// Does what is due by the clock.
+    pub(super) fn on_tick(&mut self, now: Time, links: &mut Links) {
+        self.raft.handle(now, Input::Timeout);
+        self.raft.handle(now, Input::Compact);
+        self.proposals.prune();
+        self.reads.prune();
+        for data in self.proposals.resend(now, false) {
+            self.raft.handle(now, Input::Propose(data));
+        }
+        // The protocol knows whom to ask only once it has a log, and would wait for an election.
+        let (me, membership) = (self.raft.id(), self.raft.log().membership());
+        let is_known = self.raft.log().membership_at(self.raft.commit()).1.contains(&me);
+        if !is_known && self.raft.leader().is_none() && now >= self.next_join {
+            self.next_join = now + JOIN_INTERVAL;
+            let voters = membership.voters.iter().map(|id| &id.node);
+            for node in voters.chain(&self.group.contacts).filter(|node| **node != me.node) {
+                let message = Message { term: 0, body: Body::Join { replica: me, member_at: 0 } };
+                self.send(links, ReplicaId { node: *node, incarnation: 0 }, message);
+            }
+        }
+    }
+
+    /// Sends each voter a message without effect, for the sake of the mark on its frame.
+    pub(super) fn show_mark(&self, links: &mut Links) {
+        let (me, voters) = (self.raft.id(), &self.raft.log().membership().voters);
+        for to in voters.iter().filter(|id| voters.contains(&me) && id.node != me.node) {
+            self.send(links, *to, Message { term: 0, body: Body::Stale });
+        }
+    }
+
+    fn send(&self, links: &mut Links, to: ReplicaId, message: Message) {
+        let (group, from) = (self.group.secret, self.raft.id());
+        if to.node != from.node {
+            let envelope = Envelope { group, from: from.incarnation, to: to.incarnation, message };
+            links.send(to.node, envelope);
+        }
+    }
+
+    /// Passes local requests to the protocol and acts on its outputs, until nothing is left to do.
+    ///
+    /// # Errors
+    /// The replica must stop.
+    pub(super) fn drive(&mut self, now: Time, wall: u64, io: &mut Io) -> Result<(), SubmitError> {
+        self.raft.handle(now, Input::Wall(wall));
+        let mut result = Ok(());
+        loop {
+            self.pass_requests(now);
+            let mut is_idle = true;
+            while result.is_ok()
+                && let Some(output) = self.raft.poll_output()
+            {
+                (result, is_idle) = (self.on_output(output, io), false);
+            }
+            if is_idle || result.is_err() {
+                break;
+            }
+        }
+        if let Some(unused) = self.fetched.take() {
+            io.discard(unused.table);
+        }
+        self.publish();
+        self.reads.release(self.executor.head.applied.last.index);
+        for (caller, result) in self.executor.results.drain(..) {
+            let _ = caller.send(result);
+        }
+        result
+    }
+
+    fn pass_requests(&mut self, now: Time) {
+        let Some(leader) = self.raft.leader() else { return };
+        let current = Some((self.raft.term(), leader));
+        let is_new = std::mem::replace(&mut self.addressed, current) != current;
+        if is_new {
+            for data in self.proposals.resend(now, true) {
+                self.raft.handle(now, Input::Propose(data));
+            }
+        }
+        while let Some(data) = self.proposals.next_batch(now, self.executor.head.time) {
+            self.raft.handle(now, Input::Propose(data));
+        }
+        if let Some(id) = self.reads.next_request(now, is_new) {
+            self.raft.handle(now, Input::Read(id));
+        }
+    }
+
+    fn on_output(&mut self, output: Output, io: &mut Io) -> Result<(), SubmitError> {
+        match output {
+            Output::Send { to, message } => self.send(&mut io.links, to, message),
+            Output::Write(write) => {
+                if matches!(write, Write::Install { .. }) {
+                    self.install(io)?;
+                }
+                io.storage.write(&mut io.batch, self.slot, &write);
+            }
+            Output::Sync(serial) => io.syncs.push((self.slot, self.run, serial)),
+            Output::Apply { index, entry } => {
+                self.executor.apply(&io.storage, (index, &entry), &mut self.proposals)?;
+            }
+            Output::Read { id, index } => self.reads.on_index(id, index),
+            Output::FetchSnapshot(source) => io.fetches.push((self.slot, source.node)),
+            Output::Removed => return Err(SubmitError::Removed),
+        }
+        Ok(())
+    }
+
+    fn install(&mut self, io: &mut Io) -> Result<(), SubmitError> {
+        let head = self.fetched.take().expect("the protocol installs only what it was offered");
+        let (old, new) = (self.executor.head.table, head.table);
+        tracing::info!(
+            group = self.group.name,
+            index = head.applied.last.index,
+            "snapshot installed"
+        );
+        self.executor.install(&io.storage, head)?;
+        self.proposals.abandon();
+        io.storage.set_garbage(&mut io.batch, new, false);
+        io.discard(old);
+        Ok(())
+    }
+
+    /// Shows the current state to the handles, and wakes them if the status has changed.
+    pub(super) fn publish(&self) {
+        let (head, name) = (&self.executor.head, &self.group.name);
+        let status = status(&self.raft, head);
+        self.published.send_if_modified(|published| {
+            if status.leader != published.status.leader {
+                let leader = status.leader.map(|id| aether_mesh::identity::peer_id(&id.node));
+                tracing::debug!(group = name, term = status.term, ?leader, "leader changed");
+            }
+            published.head.clone_from(head);
+            published.layers.clear();
+            published.layers.extend(self.executor.layers.iter().cloned());
+            std::mem::replace(&mut published.status, status) != published.status
+        });
+    }
+
+    /// Fails all requests, and leaves the unwritten state to the next commit.
+    pub(super) fn stop(mut self, reason: SubmitError, io: &mut Io) {
+        self.published.send_modify(|published| published.stopped = Some(reason));
+        self.executor.write(&io.storage, self.slot, &mut io.batch);
+    }
+}
+
+fn status(raft: &Raft, head: &Head) -> Status {
+    Status {
+        me: raft.id(),
+        term: raft.term(),
+        leader: raft.leader(),
+        applied: head.applied.last.index,
+        membership: Arc::clone(&head.applied.membership),
+    }
+}

@@ -1,0 +1,272 @@
+//! The disk layout of all Raft groups on a node, version 1.
+//!
+//! Logs and state share the store's journal, so one sync serves every group, and a state is never
+//! ahead of its log. The keyspace `raft` holds, by the first byte of the key:
+//!
+//! | key | value |
+//! |---|---|
+//! | 0 | the version (1), the salt (8) and the disk's [`Mark`] |
+//! | 1 | the disk's [`Lineage`] |
+//! | 2, node | the latest mark seen of that peer |
+//! | 3, slot | a group's [`Invitation`] |
+//! | 4, slot, 0 | its term, and its vote if any |
+//! | 4, slot, 1 | its log's [`Base`] |
+//! | 4, slot, 2 | its state's [`Head`] |
+//! | 4, slot, 3, index | an [`Entry`] |
+//! | 5, table | nothing: the table is to be deleted |
+//!
+//! A *slot* is the random number under which this node stores a group; with the salt, it gives the
+//! replica's incarnation. The keyspace `raft-rows` holds *tables*, also under random numbers: a
+//! state machine's rows after a 0, and its sessions after a 1. A snapshot is fetched into a new
+//! table, and installed by naming that in the head. Fixed-size numbers are big endian.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use aether_core::{
+    PublicKey,
+    wire::{Reader, WireError, Writer},
+};
+use aether_store::{Batch, Durability, Keyspace, Slice, Store};
+
+use super::{
+    error::OpenError,
+    proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored, Write},
+    ticket::Invitation,
+};
+
+/// The keyspaces in which a node stores its Raft groups. They are of use only complete and together.
+pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
+const VERSION: u8 = 1;
+
+const DISK: u8 = 0;
+const LINEAGE: u8 = 1;
+const SEEN: u8 = 2;
+const GROUPS: u8 = 3;
+const REPLICAS: u8 = 4;
+const GARBAGE: u8 = 5;
+
+const HARD_STATE: u8 = 0;
+const BASE: u8 = 1;
+const HEAD: u8 = 2;
+const ENTRIES: u8 = 3;
+
+/// The first byte of the state machine's rows in a table.
+pub(super) const APPLICATION: u8 = 0;
+/// The first byte of the sessions in a table.
+pub(super) const SESSIONS: u8 = 1;
+
+/// The maximum rows that one commit deletes of a discarded table.
+const PURGE_ROWS: usize = 4096;
+
+/// The number under which a node stores a group.
+pub(super) type Slot = u64;
+/// The number of a table of rows.
+pub(super) type Table = u64;
+
+/// The position of a state machine in its log.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Head {
+    pub(super) table: Table,
+    /// The latest time of any applied entry.
+    pub(super) time: u64,
+    /// The last applied entry, and the membership there.
+    pub(super) applied: Base,
+}
+
+impl Head {
+    pub(super) fn write(&self, writer: &mut Writer) {
+        self.applied.write(writer.u64(self.table).u64(self.time));
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self { table: reader.u64()?, time: reader.u64()?, applied: Base::read(reader)? })
+    }
+}
+
+/// What a node stores about itself and its peers.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// The number that changes all incarnations at once.
+    pub(super) salt: u64,
+    pub(super) mark: Option<Mark>,
+    pub(super) lineage: Lineage,
+    pub(super) seen: BTreeMap<PublicKey, Mark>,
+    pub(super) groups: BTreeMap<Slot, Invitation>,
+    pub(super) garbage: Vec<Table>,
+}
+
+pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+    let mut writer = Writer::default();
+    write(&mut writer);
+    writer.finish()
+}
+
+fn numbered(kind: u8, number: u64, rest: &[u8]) -> Vec<u8> {
+    [&[kind][..], &number.to_be_bytes(), rest].concat()
+}
+
+fn entry_key(slot: Slot, index: u64) -> Vec<u8> {
+    [&numbered(REPLICAS, slot, &[ENTRIES])[..], &index.to_be_bytes()].concat()
+}
+
+/// Returns the key in `raft-rows` of a table's row.
+pub(super) fn row_key(table: Table, space: u8, key: &[u8]) -> Vec<u8> {
+    [&table.to_be_bytes()[..], &[space], key].concat()
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Storage {
+    pub(super) store: Store,
+    meta: Keyspace,
+    pub(super) rows: Keyspace,
+}
+
+impl Storage {
+    pub(super) fn open(store: &Store) -> Result<Self, OpenError> {
+        let (meta, rows) = (store.keyspace(KEYSPACES[0])?, store.keyspace(KEYSPACES[1])?);
+        Ok(Self { store: store.clone(), meta, rows })
+    }
+
+    pub(super) fn inventory(&self) -> Result<Inventory, OpenError> {
+        let mut inventory = Inventory::default();
+        for row in self.meta.range([DISK]..[REPLICAS]).chain(self.meta.prefix(&[GARBAGE])) {
+            let (key, bytes) = row?;
+            let (mut key, mut value) = (Reader::new(&key), Reader::new(&bytes));
+            match key.u8()? {
+                DISK => match value.u8()? {
+                    VERSION => {
+                        inventory.salt = value.u64()?;
+                        inventory.mark = Some(Mark::read(&mut value)?);
+                    }
+                    version => return Err(OpenError::Version { version }),
+                },
+                LINEAGE => inventory.lineage = Lineage::decode(&bytes)?,
+                SEEN => {
+                    let peer = PublicKey::from_bytes(key.array()?);
+                    inventory.seen.insert(peer, Mark::read(&mut value)?);
+                }
+                GROUPS => _ = inventory.groups.insert(key.u64()?, Invitation::read(&mut value)?),
+                _ => inventory.garbage.push(key.u64()?),
+            }
+        }
+        Ok(inventory)
+    }
+
+    pub(super) fn put_mark(&self, batch: &mut Batch, salt: u64, mark: &Mark) {
+        batch.put(&self.meta, [DISK], &encode(|writer| mark.write(writer.u8(VERSION).u64(salt))));
+    }
+
+    pub(super) fn put_lineage(&self, batch: &mut Batch, lineage: &Lineage) {
+        batch.put(&self.meta, [LINEAGE], &lineage.encode());
+    }
+
+    pub(super) fn put_seen(&self, batch: &mut Batch, peer: &PublicKey, mark: &Mark) {
+        let key = [&[SEEN][..], peer.as_bytes()].concat();
+        batch.put(&self.meta, key, &encode(|writer| mark.write(writer)));
+    }
+
+    pub(super) fn put_group(&self, batch: &mut Batch, slot: Slot, group: &Invitation) {
+        batch.put(&self.meta, numbered(GROUPS, slot, &[]), &encode(|writer| group.write(writer)));
+    }
+
+    pub(super) fn put_head(&self, batch: &mut Batch, slot: Slot, head: &Head) {
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[HEAD]), &encode(|it| head.write(it)));
+    }
+
+    pub(super) fn write(&self, batch: &mut Batch, slot: Slot, write: &Write) {
+        let key = |part| numbered(REPLICAS, slot, &[part]);
+        match write {
+            Write::HardState(HardState { term, vote }) => {
+                let mut writer = Writer::default();
+                writer.u64(*term);
+                vote.iter().for_each(|id| id.write(&mut writer));
+                batch.put(&self.meta, key(HARD_STATE), &writer.finish());
+            }
+            Write::Append { index, entry } => {
+                batch.put(&self.meta, entry_key(slot, *index), &encode(|it| entry.write(it)));
+            }
+            Write::Truncate(remove) => self.remove_entries(batch, slot, remove.clone()),
+            Write::Compact { base, remove } | Write::Install { base, remove } => {
+                batch.put(&self.meta, key(BASE), &encode(|writer| base.write(writer)));
+                self.remove_entries(batch, slot, remove.clone());
+            }
+        }
+    }
+
+    fn remove_entries(&self, batch: &mut Batch, slot: Slot, indexes: Range<u64>) {
+        indexes.for_each(|index| _ = batch.remove(&self.meta, entry_key(slot, index)));
+    }
+
+    fn get(&self, slot: Slot, part: u8) -> Result<Option<Slice>, OpenError> {
+        Ok(self.meta.get(&numbered(REPLICAS, slot, &[part]))?)
+    }
+
+    pub(super) fn head(&self, slot: Slot) -> Result<Head, OpenError> {
+        Ok(Head::read(&mut Reader::new(&self.get(slot, HEAD)?.ok_or(OpenError::Corrupt)?))?)
+    }
+
+    /// Reads a replica, and checks that its log has no gap and contains its state's last entry.
+    pub(super) fn load(&self, slot: Slot) -> Result<(Stored, Head), OpenError> {
+        let mut hard = HardState::default();
+        if let Some(bytes) = self.get(slot, HARD_STATE)? {
+            let mut reader = Reader::new(&bytes);
+            hard = HardState { term: reader.u64()?, vote: ReplicaId::read(&mut reader).ok() };
+        }
+        let base = self.get(slot, BASE)?.map(|bytes| Base::read(&mut Reader::new(&bytes)));
+        let base = base.transpose()?.unwrap_or_default();
+        let (first, mut entries) = (base.last.index + 1, Vec::new());
+        let rows = self.meta.range(entry_key(slot, first)..entry_key(slot, u64::MAX));
+        for (index, row) in (first..).zip(rows) {
+            let (key, bytes) = row?;
+            if !key.ends_with(&index.to_be_bytes()) {
+                return Err(OpenError::Corrupt);
+            }
+            entries.push(Entry::read(&mut Reader::new(&bytes))?);
+        }
+        let (log, head) = (Log::new(base, entries), self.head(slot)?);
+        let applied = head.applied.last;
+        if log.id(applied.index) != Some(applied) || log.last().term > hard.term {
+            return Err(OpenError::Corrupt);
+        }
+        Ok((Stored { hard, log, applied: applied.index }, head))
+    }
+
+    pub(super) fn unlist_group(&self, batch: &mut Batch, slot: Slot) {
+        batch.remove(&self.meta, numbered(GROUPS, slot, &[]));
+    }
+
+    /// Deletes a replica, except for its table. All its writes must have been committed.
+    pub(super) fn remove_replica(&self, batch: &mut Batch, slot: Slot) {
+        for (key, _) in self.meta.prefix(&numbered(REPLICAS, slot, &[])).flatten() {
+            batch.remove(&self.meta, &*key);
+        }
+    }
+
+    /// Sets whether a table is deleted at the next start.
+    pub(super) fn set_garbage(&self, batch: &mut Batch, table: Table, is_garbage: bool) {
+        let key = numbered(GARBAGE, table, &[]);
+        match is_garbage {
+            true => batch.put(&self.meta, key, &[]),
+            false => batch.remove(&self.meta, key),
+        };
+    }
+
+    /// Deletes some rows of a table after `cursor`. Returns the next cursor, unless the table is
+    /// gone. Blocks.
+    pub(super) fn purge(&self, table: Table, cursor: &[u8]) -> Result<Option<Vec<u8>>, OpenError> {
+        let (mut batch, mut last) = (Batch::new(), None);
+        let start = row_key(table, 0, &[]).max(cursor.to_vec());
+        // A corrupt row is skipped, and stays.
+        let rows = self.rows.range(start..row_key(table, u8::MAX, &[])).take(PURGE_ROWS);
+        for (key, _) in rows.flatten() {
+            batch.remove(&self.rows, &*key);
+            last = Some(key.to_vec());
+        }
+        if last.is_none() {
+            self.set_garbage(&mut batch, table, false);
+        }
+        batch.use_reserve();
+        self.store.commit(batch, Durability::Buffered).wait()?;
+        Ok(last)
+    }
+}
