@@ -17,9 +17,9 @@
 //! | role | may |
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
-//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, metrics |
-//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents and groups, submit transactions to ledgers, set the served site's source and purge it, set the node's presence in spaces, read tickets |
-//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; remove blobs; read and write files on the node's machine |
+//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, metrics |
+//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups and stores, submit transactions to ledgers, set the served site's source and purge it, set the node's presence in spaces, read tickets except those of stores |
+//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; remove blobs; read and write files on the node's machine |
 //!
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
 //! is revoked before it expires; expiry alone doesn't end it.
@@ -60,6 +60,7 @@ mod routes;
 mod serve;
 mod services;
 mod spaces;
+mod stores;
 mod topics;
 mod types;
 
@@ -98,11 +99,12 @@ pub use self::{
         DocumentEvent, DocumentOrigin, DocumentPatch, DocumentSplice, DocumentTurn,
         DocumentVersion, Finding, Group, GroupAgreed, GroupChange, GroupEntry, GroupEvent,
         GroupExpected, GroupLiar, GroupMember, GroupMembers, GroupMotion, GroupPage, GroupStatus,
-        GroupSum, GroupSupport, GroupSwap, GroupTicket, Groups, Health, Instance, Item, Ledger,
-        LedgerAccount, LedgerAccounts, LedgerBlock, LedgerBlocks, LedgerCall, LedgerChange,
-        LedgerContent, LedgerHolder, LedgerKind, LedgerPayment, LedgerPayments, LedgerStanding,
-        LedgerStatement, LedgerTransaction, Ledgers, Level, MapBatch, MapEntry, MapEvent, MapPage,
-        MemberChange, Mesh, NewGroup, NewLedger, NewPmap, NewSpace, NewStaking, NodeReply, Peer,
+        GroupSum, GroupSupport, GroupSwap, GroupTicket, Groups, Health, Instance, Item, KvMember,
+        KvQuota, KvRestore, KvStore, KvStores, KvTicket, Ledger, LedgerAccount, LedgerAccounts,
+        LedgerBlock, LedgerBlocks, LedgerCall, LedgerChange, LedgerContent, LedgerHolder,
+        LedgerKind, LedgerPayment, LedgerPayments, LedgerStanding, LedgerStatement,
+        LedgerTransaction, Ledgers, Level, MapBatch, MapEntry, MapEvent, MapPage, MemberChange,
+        Mesh, NewGroup, NewKvStore, NewLedger, NewPmap, NewSpace, NewStaking, NodeReply, Peer,
         PeerAccess, PeerPath, PeerState, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus,
         Pmaps, PresenceEvent, Present, Published, Revoked, Roll, RollMember, Services, Site,
         SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed, Space, SpaceAccess,
@@ -159,6 +161,9 @@ pub(crate) struct Components {
     pub(crate) node: Node,
     pub(crate) spaces: aether_crdt::Spaces,
     pub(crate) groups: crate::groups::Groups,
+    pub(crate) stores: crate::stores::Stores,
+    /// The store and the URL of each door.
+    pub(crate) doors: Vec<(String, String)>,
     pub(crate) site: Option<crate::site::SiteHost>,
 }
 
@@ -166,6 +171,8 @@ struct Inner {
     node: Node,
     spaces: aether_crdt::Spaces,
     groups: crate::groups::Groups,
+    stores: crate::stores::Stores,
+    doors: Vec<(String, String)>,
     site: Option<crate::site::SiteHost>,
     tokens: Arc<ApiTokens>,
     hosts: Vec<String>,
@@ -309,7 +316,7 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 
 /// Builds the router with all routes and middleware.
 pub(crate) fn router(
-    Components { node, spaces, groups, site }: Components,
+    Components { node, spaces, groups, stores, doors, site }: Components,
     tokens: Arc<ApiTokens>,
     settings: &Settings,
     shutdown: Shutdown,
@@ -323,6 +330,8 @@ pub(crate) fn router(
         node,
         spaces,
         groups,
+        stores,
+        doors,
         site,
         tokens,
         hosts: settings.hosts.clone(),

@@ -19,6 +19,7 @@ mod ledgers;
 mod meshes;
 mod pmaps;
 mod spaces;
+mod stores;
 
 use std::{io, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -40,6 +41,7 @@ pub(crate) use self::{
         Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
         MapWatchArgs, ScanArgs, Space,
     },
+    stores::{Kv, NewStoreArgs, StoreArgs},
 };
 use crate::{
     client::ClientError,
@@ -125,6 +127,9 @@ enum Command {
     /// Create and use groups: nodes that agree on an order of changes, even if some are malicious
     #[command(subcommand)]
     Group(Box<Group>),
+    /// Create and use key-value stores with one current truth, which etcd's clients can use too
+    #[command(subcommand)]
+    Kv(Box<Kv>),
     /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]
     Ledger(Box<Ledger>),
@@ -188,6 +193,9 @@ pub(crate) struct Run {
     /// Act as a rendezvous point, where nodes discover each other (roles.rendezvous)
     #[arg(long)]
     rendezvous: bool,
+    /// Serve etcd's API for a store: 127.0.0.1:2379, or STORE=ADDR; may be repeated (kv.etcd)
+    #[arg(long, value_name = "ADDR")]
+    etcd: Vec<String>,
     #[command(flatten)]
     interface: Interface,
     /// Log filter, such as info,aether_mesh=debug (log.filter)
@@ -216,8 +224,11 @@ impl Run {
         let texts = texts.into_iter().filter_map(|(flag, key, text)| {
             text.as_ref().map(|text| Override::flag(flag, key, text.clone()))
         });
-        let lists =
-            [("--listen", "network.listen", &self.listen), ("--seed", "network.seeds", &self.seed)];
+        let lists = [
+            ("--listen", "network.listen", &self.listen),
+            ("--seed", "network.seeds", &self.seed),
+            ("--etcd", "kv.etcd", &self.etcd),
+        ];
         let lists = lists.into_iter().filter(|(_, _, list)| !list.is_empty());
         let lists = lists.map(|(flag, key, list)| Override::flag(flag, key, list.clone()));
         let switches = [
@@ -464,26 +475,17 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Peers(remote) => runtime()?.block_on(commands::status::peers(&common, &remote)),
         Command::Doctor(args) => commands::doctor::doctor(runtime()?, &common, &args),
         Command::Topic(topic) => {
-            let runtime = runtime()?;
-            let result = runtime.block_on(commands::topic::topic(&common, topic));
-            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
-            runtime.shutdown_background();
-            result
+            run_reading_stdin(runtime()?, commands::topic::topic(&common, topic))
         }
         Command::Service(service) => {
             runtime()?.block_on(commands::service::service(&common, service))
         }
         Command::Blob(blob) => runtime()?.block_on(commands::blob::blob(&common, blob)),
         Command::Space(space) => runtime()?.block_on(commands::space::space(&common, space)),
-        Command::Map(map) => {
-            let runtime = runtime()?;
-            let result = runtime.block_on(commands::map::map(&common, *map));
-            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
-            runtime.shutdown_background();
-            result
-        }
+        Command::Map(map) => run_reading_stdin(runtime()?, commands::map::map(&common, *map)),
         Command::Pmap(pmap) => runtime()?.block_on(commands::pmap::pmap(&common, *pmap)),
         Command::Group(group) => runtime()?.block_on(commands::group::group(&common, *group)),
+        Command::Kv(kv) => runtime()?.block_on(commands::kv::kv(&common, *kv)),
         Command::Ledger(ledger) => match *ledger {
             Ledger::Dev(dev) => {
                 let api = dev.api.clone().map(|api| Override::flag("--api", "api.listen", api));
@@ -500,13 +502,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
             }
             Cdn::Client(args) => runtime()?.block_on(commands::cdn::cdn(&common, *args)),
         },
-        Command::Doc(doc) => {
-            let runtime = runtime()?;
-            let result = runtime.block_on(commands::doc::doc(&common, *doc));
-            // Don't wait for a thread that is blocked on stdin: it can't be cancelled.
-            runtime.shutdown_background();
-            result
-        }
+        Command::Doc(doc) => run_reading_stdin(runtime()?, commands::doc::doc(&common, *doc)),
         Command::Mesh(mesh) => runtime()?.block_on(commands::mesh::mesh(&common, *mesh)),
         Command::Api(api) => runtime()?.block_on(commands::api::api(&common, *api)),
         Command::Config(config) => commands::config::config(&common, &config),
@@ -517,6 +513,13 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
             Ok(io::Write::write_all(&mut io::stdout(), &text)?)
         }
     }
+}
+
+/// Runs a command without waiting for a thread that is blocked on stdin, which can't be cancelled.
+fn run_reading_stdin<T>(runtime: tokio::runtime::Runtime, command: impl Future<Output = T>) -> T {
+    let result = runtime.block_on(command);
+    runtime.shutdown_background();
+    result
 }
 
 /// Whether the output's reader is gone. A broken pipe to the node doesn't count.

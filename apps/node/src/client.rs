@@ -11,6 +11,7 @@ mod pmaps;
 mod presence;
 mod services;
 mod spaces;
+mod stores;
 
 use std::{
     error::Error,

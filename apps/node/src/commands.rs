@@ -9,6 +9,7 @@ pub(crate) mod doc;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod key;
+pub(crate) mod kv;
 pub(crate) mod ledger;
 pub(crate) mod map;
 pub(crate) mod mesh;

@@ -6,6 +6,7 @@
 
 mod api;
 mod keys;
+mod kv;
 mod layers;
 mod values;
 
@@ -21,10 +22,11 @@ use aether_mesh::{Builder, Config, Multiaddr};
 use figment::Figment;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{api::TlsFiles, values::parse_address};
+pub(crate) use self::{api::TlsFiles, kv::DEFAULT_STORE, values::parse_address};
 pub use self::{
     api::{Api, Auth, DEFAULT_API},
     keys::{KEYS, Key, default_file},
+    kv::Kv,
     layers::{Override, SettingsError},
 };
 
@@ -47,6 +49,8 @@ pub struct Settings {
     pub blobs: Blobs,
     /// Group storage.
     pub groups: Groups,
+    /// The doors of key-value stores.
+    pub kv: Kv,
     /// The site that the node serves.
     pub cdn: Cdn,
     /// Credentials for a closed mesh.
@@ -67,6 +71,7 @@ impl Default for Settings {
             roles: Roles::default(),
             blobs: Blobs::default(),
             groups: Groups::default(),
+            kv: Kv::default(),
             cdn: Cdn::default(),
             access: Access::default(),
             api: Api::default(),
@@ -308,6 +313,7 @@ impl Loaded {
     /// Rejects settings that the node would reject, while their origin is still known.
     fn check(&self) -> Result<(), SettingsError> {
         self.check_api()?;
+        self.check_kv()?;
         self.settings.config().check().map_err(|error| {
             // The error starts with a field name, which is a key of this section.
             let (field, message) = error.split_once(": ").unwrap_or(("", error.as_str()));

@@ -40,6 +40,7 @@ mod output;
 mod registry;
 mod site;
 mod sse;
+mod stores;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;

@@ -14,7 +14,7 @@ use super::{Api, Level};
 type Object = Map<String, Value>;
 
 /// The operation tags and their descriptions.
-const TAGS: [(&str, &str); 13] = [
+const TAGS: [(&str, &str); 14] = [
     ("access", "Membership of a closed mesh."),
     ("blobs", "Content-addressed storage."),
     ("cdn", "The sites that the node serves."),
@@ -27,6 +27,7 @@ const TAGS: [(&str, &str); 13] = [
     ("presence", "Ephemeral state that nodes share while they are online."),
     ("services", "Calls to other nodes."),
     ("spaces", "Spaces, and the maps in them."),
+    ("stores", "Key-value stores with one current truth."),
     ("topics", "Publish/subscribe messaging."),
 ];
 
@@ -138,7 +139,7 @@ fn failures(
     has_parameters: bool,
 ) -> impl Iterator<Item = (&'static str, &'static str)> {
     let names = |what: &[&str]| what.iter().any(|name| path.contains(name));
-    let is_named = names(&["{space}", "{map}", "{group}", "{ledger}"]);
+    let is_named = names(&["{space}", "{map}", "{group}", "{ledger}", "{store}"]);
     let is_api = path.starts_with("/v1/");
     [
         (has_body || has_parameters, "400", "The path, query or body is malformed."),

@@ -7,7 +7,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, cdn, documents,
     explorer, form, groups, health, ledgers, limiter, media, node, openapi, pmaps, presence,
-    services, spaces, topics,
+    services, spaces, stores, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
@@ -61,6 +61,10 @@ fn for_readers() -> OpenApiRouter<Api> {
         .routes(routes!(groups::watch))
         .routes(routes!(groups::prove))
         .routes(routes!(groups::snapshot))
+        .routes(routes!(stores::list))
+        .routes(routes!(stores::show))
+        .routes(routes!(stores::value))
+        .routes(routes!(stores::backup))
         .routes(routes!(ledgers::list))
         .routes(routes!(ledgers::show))
         .routes(routes!(ledgers::genesis))
@@ -128,6 +132,14 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(groups::join))
         .routes(routes!(groups::leave))
         .routes(routes!(groups::vote))
+        .routes(routes!(stores::create))
+        .routes(routes!(stores::restore))
+        .routes(routes!(stores::join))
+        .routes(routes!(stores::ticket))
+        .routes(routes!(stores::remove_member))
+        .routes(routes!(stores::leave))
+        .routes(routes!(stores::recover))
+        .routes(routes!(stores::set_quota))
         .merge(founding())
         .merge(imports())
         .routes(routes!(access::revoke))
@@ -153,6 +165,7 @@ fn edits() -> OpenApiRouter<Api> {
         .routes(routes!(spaces::write))
         .routes(routes!(pmaps::put, pmaps::remove))
         .routes(routes!(groups::put, groups::remove))
+        .routes(routes!(stores::put, stores::remove))
         .routes(routes!(groups::swap))
         .routes(routes!(groups::add))
         .routes(routes!(documents::splice))

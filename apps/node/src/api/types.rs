@@ -10,6 +10,7 @@ mod ledgers;
 mod pmaps;
 mod presence;
 mod spaces;
+mod stores;
 
 use aether_mesh::{Direction, Multiaddr, PeerId, Reachability};
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,7 @@ pub use self::{
         SpaceCompacted, SpaceImported, SpaceMember, SpaceMembers, SpaceRole, SpaceStatus,
         SpaceTicket, Spaces,
     },
+    stores::{KvMember, KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore},
 };
 pub(super) use self::{cdn::SiteMeant, ledgers::LedgerQuery};
 

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use aether_consensus::raft;
 use aether_crdt::{REPAIRED, Repaired, StartError, repair_spaces};
 use aether_mesh::{access::SecretKey, identity};
 use aether_store::{CopyStats, DamagedStore, Options, Store, files};
@@ -133,10 +134,32 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
+/// Copies the rows that need no rebuilding. Those of key-value stores are copied whole or not at
+/// all: a member with holes in its state would serve them as the truth.
+fn copy(wreck: &DamagedStore, new: &Path) -> anyhow::Result<(Store, Vec<CopyStats>)> {
+    let store = Store::open(new, Options::default())?;
+    let mut rows = wreck.copy(&store, &REPAIRED)?;
+    let is_raft = |stats: &CopyStats| raft::KEYSPACES.contains(&stats.name.as_str());
+    if !rows.iter().any(|it| is_raft(it) && (it.lost > 0 || wreck.journals() > 0)) {
+        return Ok((store, rows));
+    }
+    drop(store);
+    remove(new)?;
+    let store = Store::open(new, Options::default())?;
+    wreck.copy(&store, &[&REPAIRED[..], &raft::KEYSPACES].concat())?;
+    for stats in rows.iter_mut().filter(|it| is_raft(it)) {
+        stats.lost += std::mem::take(&mut stats.copied);
+    }
+    output::note(
+        "the copies of key-value stores are damaged, and left out: join them again with `aether kv \
+         join`, or restore a backup",
+    );
+    Ok((store, rows))
+}
+
 fn rebuild(wreck: &DamagedStore, new: &Path, key: &SecretKey) -> anyhow::Result<Report> {
     let failed = || format!("can't make the new store in {}", new.display());
-    let store = Store::open(new, Options::default()).with_context(failed)?;
-    let rows = wreck.copy(&store, &REPAIRED).with_context(failed)?;
+    let (store, rows) = copy(wreck, new).with_context(failed)?;
     let bar = bar();
     let spaces = repair_spaces(wreck.store(), &store, key, |progress| {
         if progress.done % 256 == 0 {

@@ -30,6 +30,7 @@ use crate::{
     config::{Auth, Loaded, Log, LogFormat, Settings, default_data},
     groups::Groups,
     output, site,
+    stores::{Doors, Stores},
     system::Signals,
 };
 
@@ -82,8 +83,10 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let options = Options { archives: settings.groups.archive, ..Options::default() };
     let groups =
         Groups::open(&node, options).await.context("can't open the groups").map_err(hint)?;
+    let stores = Stores::open(&node).await.context("can't open the stores").map_err(hint)?;
+    let doors = Doors::open(&stores, &settings.kv).await?;
     let site = site::start(&node, &spaces, &settings.cdn).await?;
-    let served = site.as_ref().map(|site| site.url.clone());
+    let (served, urls) = (site.as_ref().map(|site| site.url.clone()), doors.urls.clone());
     let key = identity::load(&settings.data.join(KEY))?;
     let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
         .context("it isn't known which tokens of the interface are revoked")?;
@@ -92,7 +95,14 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let (stop, stopping) = Shutdown::new();
     #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let founding = tokio::spawn(groups.clone().run(stopping.clone()));
-    let shared = Components { node: node.clone(), spaces, groups: groups.clone(), site };
+    let shared = Components {
+        node: node.clone(),
+        spaces,
+        groups: groups.clone(),
+        stores,
+        doors: urls,
+        site,
+    };
     let router = api::router(shared, interface.clone(), &settings.api, stopping.clone());
     #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let server = tokio::spawn(api::serve(listener, router, tls, stopping));
@@ -102,7 +112,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let mut api_file = ApiFileWriter::write(file, settings.data.clone(), key, certificate)?;
     match dev {
         Some(dev) => dev.start(&node, &groups, api_file.file()).await?,
-        None => print_banner(&node, settings, api_file.file(), served.as_deref()).await?,
+        None => print_banner(&node, settings, api_file.file(), served.as_deref(), &doors).await?,
     }
 
     tokio::select! {
@@ -111,6 +121,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     }
     tracing::info!("stopping");
     let _ = stop.send(true);
+    drop(doors);
     let stopped = async {
         let _ = tokio::join!(server, founding);
         groups.shutdown().await;
@@ -235,6 +246,7 @@ async fn print_banner(
     settings: &Settings,
     file: &ApiFile,
     site: Option<&str>,
+    doors: &Doors,
 ) -> anyhow::Result<()> {
     let addresses = node.addresses().await?;
     let mesh = match node.access() {
@@ -243,7 +255,8 @@ async fn print_banner(
     };
     if settings.log.format == LogFormat::Json {
         tracing::info!(
-            peer = %node.id(), mesh, ?addresses, api = file.api, site, "node is up"
+            peer = %node.id(), mesh, ?addresses, api = file.api, site, etcd = ?doors.urls,
+            "node is up"
         );
         return Ok(());
     }
@@ -267,9 +280,11 @@ async fn print_banner(
             ),
         ),
     };
+    let door = |(store, url): &(String, String)| format!("etcd       {url}, store {store}\n");
+    let doors: String = doors.urls.iter().map(door).collect();
     output::note(&format!(
         "\n\
-         {site}\
+         {site}{doors}\
          peer       {peer}\n\
          mesh       {mesh}\n\
          addresses  {addresses}\n\

@@ -114,6 +114,29 @@ pub const KEYS: &[Key] = &[
         "true",
     ),
     key(
+        "kv.etcd",
+        "Addresses on which to serve etcd's API: ADDRESS for the store named default, or \
+         STORE=ADDRESS. Default: none.",
+        "[\"127.0.0.1:2379\"]",
+    ),
+    key(
+        "kv.certificate",
+        "PEM file with the certificate chain for serving that API over TLS.",
+        "\"/etc/aether/etcd.pem\"",
+    ),
+    key("kv.key", "PEM file with that certificate's key.", "\"/etc/aether/etcd.key\""),
+    key(
+        "kv.client_ca",
+        "PEM file with the authorities whose certificates etcd's clients must present.",
+        "\"/etc/aether/clients.pem\"",
+    ),
+    key(
+        "kv.trust_network",
+        "Let other machines use that API without a client certificate. They can then change \
+         everything in the store.",
+        "false",
+    ),
+    key(
         "cdn.listen",
         "Address on which to serve a cached site publicly, by HTTP/1.1 and HTTP/2. Default: none.",
         "\"0.0.0.0:8080\"",

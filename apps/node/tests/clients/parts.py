@@ -11,6 +11,8 @@ LEFT_OUT = {
     "joinGroup": "dials the addresses in a ticket",
     "joinPmap": "dials the addresses in a ticket",
     "joinSpace": "dials the addresses in a ticket",
+    "joinStore": "dials the addresses in a ticket",
+    "restoreStore": "reads any file of the machine",
     "setCdnSource": "has the node ask any server",
     "warmCdn": "has the node ask a site's servers",
     "addBlobFromPath": "reads any file of the machine",

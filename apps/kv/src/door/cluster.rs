@@ -1,0 +1,129 @@
+//! The services `Cluster` and `Maintenance`.
+
+use aether_consensus::raft::proto::ReplicaId;
+use aether_core::{Domain, PublicKey};
+use aether_mesh::identity::peer_id;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+use tonic::{Code, Status};
+
+use super::{
+    exchange::{Caller, Messages},
+    routes::VERSION,
+    status::etcd,
+};
+use crate::{
+    error::Error,
+    machine::{range::live, rows::Rows as _},
+    rpc::door::{
+        AlarmMember, AlarmRequest, AlarmResponse, Done, Empty, HashResponse, Member,
+        MemberListResponse, MemberRemoveRequest, MoveLeaderRequest, RevisionRequest,
+        SnapshotResponse, StatusResponse,
+    },
+};
+
+const CONTENT: Domain = Domain::new("aether 2026-12 kv content v1");
+/// The alarm that says that the quota is reached.
+const NO_SPACE: i32 = 1;
+/// The action that would raise an alarm.
+const ACTIVATE: i32 = 1;
+
+pub(super) async fn done(caller: Caller, _: Empty) -> Result<Done, Status> {
+    Ok(Done { header: caller.header()? })
+}
+
+/// Lists the members. Only this one has a client URL: the others' doors may be on their loopback.
+/// It is never called a learner, since clients would then leave it, though it serves every call.
+pub(super) async fn member_list(caller: Caller, _: Empty) -> Result<MemberListResponse, Status> {
+    let group = caller.store.status()?.group;
+    let member = |id: &ReplicaId| Member {
+        id: id.incarnation,
+        name: peer_id(&id.node).to_string(),
+        peer_urls: vec![format!("aether://{}", peer_id(&id.node))],
+        client_urls: caller.url.clone().filter(|_| *id == group.me).into_iter().collect(),
+        is_learner: *id != group.me && group.membership.learners.contains(id),
+    };
+    let members = group.membership.members().map(member).collect();
+    Ok(MemberListResponse { header: caller.header()?, members })
+}
+
+fn node_of(caller: &Caller, member: u64) -> Result<PublicKey, Status> {
+    let membership = caller.store.status()?.group.membership;
+    let found = membership.members().find(|id| id.incarnation == member).map(|id| id.node);
+    found.ok_or_else(|| etcd(Code::NotFound, "member not found"))
+}
+
+pub(super) async fn member_remove(
+    caller: Caller,
+    request: MemberRemoveRequest,
+) -> Result<MemberListResponse, Status> {
+    caller.store.remove_member(&node_of(&caller, request.id)?).await?;
+    // A member that has removed itself can't list the others.
+    Ok(member_list(caller, Empty {}).await.unwrap_or_default())
+}
+
+pub(super) async fn move_leader(
+    caller: Caller,
+    request: MoveLeaderRequest,
+) -> Result<Done, Status> {
+    caller.store.transfer_leadership(&node_of(&caller, request.target_id)?).await?;
+    done(caller, Empty {}).await
+}
+
+pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, Status> {
+    let status = caller.store.status()?;
+    let (group, signed) = (&status.group, |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX));
+    let errors = group.leader.is_none().then(|| "etcdserver: no leader".to_owned());
+    Ok(StatusResponse {
+        header: caller.header_at(status.revision),
+        version: VERSION.to_owned(),
+        db_size: signed(status.size),
+        leader: group.leader.map_or(0, |id| id.incarnation),
+        raft_index: group.applied,
+        raft_term: group.term,
+        raft_applied_index: group.applied,
+        errors: errors.into_iter().collect(),
+        db_size_in_use: signed(status.size_in_use),
+        db_size_quota: signed(status.quota),
+    })
+}
+
+/// Reports whether the store is full. That alarm needs no disarming: it ends when there is room.
+pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+    if request.action == ACTIVATE {
+        return Err(etcd(Code::Unimplemented, "alarms can't be raised by hand here"));
+    }
+    let status = caller.store.status()?;
+    let full = AlarmMember { member_id: status.group.me.incarnation, alarm: NO_SPACE };
+    let alarms = (status.size >= status.quota).then_some(full).into_iter().collect();
+    Ok(AlarmResponse { header: caller.header_at(status.revision), alarms })
+}
+
+/// Hashes the keys and values at a revision, so that members can be compared.
+pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<HashResponse, Status> {
+    let snapshot = caller.store.0.group.snapshot().await.map_err(Error::from)?;
+    let read = caller.store.read_blocking(snapshot, move |snapshot| {
+        snapshot.read(|view| {
+            let (meta, mut hasher) = (view.meta(), CONTENT.hasher());
+            meta.check(request.revision)?;
+            for (key, version) in live(view, (&[0], &[0]), request.revision) {
+                hasher.update(&view.load(key, &version).encode_length_delimited_to_vec());
+            }
+            Ok((meta, hasher.finish()))
+        })?
+    });
+    let (meta, hash) = read.await?;
+    Ok(HashResponse {
+        header: caller.header_at(meta.revision),
+        hash: hash.as_bytes().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)),
+        compact_revision: meta.compacted,
+        hash_revision: if request.revision > 0 { request.revision } else { meta.revision },
+    })
+}
+
+/// Streams a [backup](crate::Store::backup).
+pub(super) fn snapshot(caller: Caller, _: Messages<Empty>) -> Messages<SnapshotResponse> {
+    let chunks = stream::once(async move { caller.store.backup().await }).try_flatten();
+    let response = |blob| SnapshotResponse { blob, ..SnapshotResponse::default() };
+    chunks.map_ok(response).map_err(Status::from).boxed()
+}

@@ -1,0 +1,115 @@
+//! The services `Lock` and `Election`.
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tonic::Status;
+
+use super::exchange::{Caller, Messages};
+use crate::{
+    error::Error,
+    lock::{Fence, contender, proclamation},
+    rpc::{
+        RangeRequest, SortOrder,
+        door::{
+            CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderResponse, LockResponse,
+            ProclaimRequest, UnlockRequest,
+        },
+    },
+};
+
+/// The time to live of the lease that a request without one gets, in seconds, as in etcd.
+const DEFAULT_TTL: i64 = 60;
+
+async fn acquire(caller: &Caller, request: CampaignRequest) -> Result<LeaderKey, Error> {
+    let CampaignRequest { name, mut lease, value } = request;
+    if lease == 0 {
+        lease = caller.store.grant(0, DEFAULT_TTL).await?.0.id;
+    }
+    let Fence { key, token } = caller.store.acquire(&name, &value, lease).await?.keep();
+    Ok(LeaderKey { name, key, rev: token, lease })
+}
+
+pub(super) async fn lock(caller: Caller, request: CampaignRequest) -> Result<LockResponse, Status> {
+    let key = acquire(&caller, CampaignRequest { value: Bytes::new(), ..request }).await?.key;
+    Ok(LockResponse { header: caller.header()?, key })
+}
+
+pub(super) async fn unlock(caller: Caller, request: UnlockRequest) -> Result<Done, Status> {
+    caller.store.delete(request.key).await?;
+    Ok(Done { header: caller.header()? })
+}
+
+pub(super) async fn campaign(
+    caller: Caller,
+    request: CampaignRequest,
+) -> Result<CampaignResponse, Status> {
+    let leader = Some(acquire(&caller, request).await?);
+    Ok(CampaignResponse { header: caller.header()?, leader })
+}
+
+fn fence_of(request: &ProclaimRequest) -> Result<Fence, Status> {
+    let leader = request.leader.as_ref();
+    let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
+    Ok(Fence { key: leader.key.clone(), token: leader.rev })
+}
+
+pub(super) async fn proclaim(caller: Caller, request: ProclaimRequest) -> Result<Done, Status> {
+    let fence = fence_of(&request)?;
+    let done = caller.store.fenced(&fence, [proclamation(&fence, request.value)]).await?;
+    Ok(Done { header: caller.header_at(done.revision()) })
+}
+
+pub(super) async fn resign(caller: Caller, request: ProclaimRequest) -> Result<Done, Status> {
+    match caller.store.release(&fence_of(&request)?).await {
+        Ok(_) | Err(Error::Stale) => Ok(Done { header: caller.header()? }),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn leader(
+    caller: Caller,
+    request: CampaignRequest,
+) -> Result<LeaderResponse, Status> {
+    let kv = caller.store.leader(request.name).await?;
+    let kv = Some(kv.ok_or_else(|| Status::unknown("election: no leader"))?);
+    Ok(LeaderResponse { header: caller.header()?, kv })
+}
+
+/// Reports each leader and each value that it proclaims, in order.
+pub(super) fn observe(
+    caller: Caller,
+    requests: Messages<CampaignRequest>,
+) -> Messages<LeaderResponse> {
+    let leaders = move |CampaignRequest { name, .. }| {
+        // The state is the revision at which the last report was read, and what it reported.
+        stream::try_unfold(
+            (caller.clone(), name, 0, 0),
+            |(caller, name, mut at, reported)| async move {
+                let oldest = contender(&name, SortOrder::Ascend, 0);
+                loop {
+                    if at > 0 {
+                        let mut watch = caller
+                            .store
+                            .watch(RangeRequest { revision: at + 1, ..oldest.clone() })?;
+                        let events = watch.next().await?;
+                        at = events
+                            .first()
+                            .and_then(|it| it.kv.as_ref())
+                            .map_or(at, |kv| kv.mod_revision);
+                    }
+                    let mut found =
+                        caller.store.range(RangeRequest { revision: at, ..oldest.clone() }).await?;
+                    if at == 0 {
+                        at = found.header.map_or(1, |header| header.revision);
+                    }
+                    if let Some(kv) = found.kvs.pop().filter(|kv| kv.mod_revision != reported) {
+                        let (header, reported) = (caller.header_at(at), kv.mod_revision);
+                        let response = LeaderResponse { header, kv: Some(kv) };
+                        return Ok::<_, Status>(Some((response, (caller, name, at, reported))));
+                    }
+                }
+            },
+        )
+    };
+    requests.take(1).map_ok(leaders).try_flatten().boxed()
+}

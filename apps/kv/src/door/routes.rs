@@ -1,0 +1,182 @@
+//! The table of calls.
+
+use std::net::SocketAddr;
+
+use futures::FutureExt as _;
+use http::{Method, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use serde_json::json;
+use tonic::{Code, Status, body::Body};
+
+use super::{
+    cluster, election,
+    exchange::{Caller, Exchange, json_response, refusal},
+    kv,
+    status::{etcd, no_leader},
+    watch,
+};
+use crate::store::Store;
+
+/// The release of etcd that the door claims to be. From 3.5.13 on, kube-apiserver trusts progress
+/// notifications and serves consistent lists from its cache.
+pub(super) const VERSION: &str = "3.5.21";
+
+/// The paths of the JSON gateway, below `/v3`, with the gRPC methods that they stand for.
+const GATEWAY: &[(&str, &str)] = &[
+    ("kv/range", "Range"),
+    ("kv/put", "Put"),
+    ("kv/deleterange", "DeleteRange"),
+    ("kv/txn", "Txn"),
+    ("kv/compaction", "Compact"),
+    ("watch", "Watch"),
+    ("lease/grant", "LeaseGrant"),
+    ("lease/revoke", "LeaseRevoke"),
+    ("kv/lease/revoke", "LeaseRevoke"),
+    ("lease/keepalive", "LeaseKeepAlive"),
+    ("lease/timetolive", "LeaseTimeToLive"),
+    ("kv/lease/timetolive", "LeaseTimeToLive"),
+    ("lease/leases", "LeaseLeases"),
+    ("kv/lease/leases", "LeaseLeases"),
+    ("lock/lock", "Lock"),
+    ("lock/unlock", "Unlock"),
+    ("election/campaign", "Campaign"),
+    ("election/proclaim", "Proclaim"),
+    ("election/leader", "Leader"),
+    ("election/observe", "Observe"),
+    ("election/resign", "Resign"),
+    ("cluster/member/list", "MemberList"),
+    ("cluster/member/add", "MemberAdd"),
+    ("cluster/member/remove", "MemberRemove"),
+    ("cluster/member/update", "MemberUpdate"),
+    ("cluster/member/promote", "MemberPromote"),
+    ("maintenance/status", "Status"),
+    ("maintenance/alarm", "Alarm"),
+    ("maintenance/defragment", "Defragment"),
+    ("maintenance/hash", "Hash"),
+    ("maintenance/hashkv", "HashKV"),
+    ("maintenance/snapshot", "Snapshot"),
+    ("maintenance/transfer-leadership", "MoveLeader"),
+    ("auth/status", "AuthStatus"),
+    ("auth/authenticate", "Authenticate"),
+];
+
+/// Returns the name of the method that a path stands for. Names are unique across services.
+fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
+    let (first, rest) = path.strip_prefix('/')?.split_once('/')?;
+    if is_grpc {
+        let package = first.split('.').next()?;
+        return ["etcdserverpb", "v3lockpb", "v3electionpb"].contains(&package).then_some(rest);
+    }
+    let found = GATEWAY.iter().find(|(path, _)| *path == rest);
+    found.filter(|_| ["v3", "v3beta", "v3alpha"].contains(&first)).map(|(_, method)| *method)
+}
+
+pub(super) async fn route(
+    store: Result<Store, String>,
+    (scheme, local): (&str, SocketAddr),
+    request: Request<Incoming>,
+) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
+    let is_grpc = text("content-type").is_some_and(|it| it.starts_with("application/grpc"));
+    if head.headers.contains_key(header::ORIGIN) {
+        return refusal(Status::permission_denied("requests from web pages are refused"), is_grpc);
+    }
+    let path = head.uri.path();
+    match path {
+        "/version" => {
+            return json_response(&json!({"etcdserver": VERSION, "etcdcluster": "3.5.0"}));
+        }
+        "/health" | "/readyz" | "/livez" => {
+            let is_local = path == "/livez" || head.uri.query() == Some("serializable=true");
+            return health(store, is_local).await;
+        }
+        _ => {}
+    }
+    let Some(method) = method_of(path, is_grpc).filter(|_| head.method == Method::POST) else {
+        let code = if is_grpc { Code::Unimplemented } else { Code::NotFound };
+        let text =
+            format!("{} {path} is no call of etcd's v3 API that is offered here", head.method);
+        return refusal(Status::new(code, text), is_grpc);
+    };
+    let store = match store {
+        Ok(store) => store,
+        Err(reason) => return refusal(etcd(Code::Unavailable, reason), is_grpc),
+    };
+    let needs_leader =
+        text("hasleader").or_else(|| text("grpc-metadata-hasleader")) == Some("true");
+    if needs_leader && store.0.group.status().is_ok_and(|it| it.leader.is_none()) {
+        return refusal(no_leader(), is_grpc);
+    }
+    // Go's client puts names of its own there, which nobody can dial.
+    let url = method.starts_with("Member").then(|| {
+        let host = head.uri.authority().map(|it| it.as_str()).or_else(|| text("host"));
+        let host =
+            host.filter(|it| it.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok()));
+        format!("{scheme}://{}", host.map_or_else(|| local.to_string(), str::to_owned))
+    });
+    call(method, Exchange { caller: Caller { store, url, needs_leader }, is_grpc, body }).await
+}
+
+async fn call(method: &str, exchange: Exchange) -> Response<Body> {
+    let refuse = |exchange: Exchange, code, text| refusal(etcd(code, text), exchange.is_grpc);
+    let answer = match method {
+        "Range" => exchange.unary(kv::range).boxed(),
+        "Put" => exchange.unary(kv::put).boxed(),
+        "DeleteRange" => exchange.unary(kv::delete_range).boxed(),
+        "Txn" => exchange.unary(kv::txn).boxed(),
+        "Compact" => exchange.unary(kv::compact).boxed(),
+        "Watch" => return exchange.streaming(watch::serve),
+        "LeaseGrant" => exchange.unary(kv::grant).boxed(),
+        "LeaseRevoke" => exchange.unary(kv::revoke).boxed(),
+        "LeaseKeepAlive" => return exchange.streaming(kv::keep_alive),
+        "LeaseTimeToLive" => exchange.unary(kv::time_to_live).boxed(),
+        "LeaseLeases" => exchange.unary(kv::leases).boxed(),
+        "Lock" => exchange.unary(election::lock).boxed(),
+        "Unlock" => exchange.unary(election::unlock).boxed(),
+        "Campaign" => exchange.unary(election::campaign).boxed(),
+        "Proclaim" => exchange.unary(election::proclaim).boxed(),
+        "Leader" => exchange.unary(election::leader).boxed(),
+        "Observe" => return exchange.streaming(election::observe),
+        "Resign" => exchange.unary(election::resign).boxed(),
+        "MemberList" => exchange.unary(cluster::member_list).boxed(),
+        "MemberRemove" => exchange.unary(cluster::member_remove).boxed(),
+        "Status" => exchange.unary(cluster::status).boxed(),
+        "Alarm" => exchange.unary(cluster::alarm).boxed(),
+        "Hash" | "HashKV" => exchange.unary(cluster::hash).boxed(),
+        "Snapshot" => return exchange.streaming(cluster::snapshot),
+        "MoveLeader" => exchange.unary(cluster::move_leader).boxed(),
+        // The engine reclaims space by itself, and authentication is always off.
+        "Defragment" | "AuthStatus" => exchange.unary(cluster::done).boxed(),
+        "Authenticate" => {
+            return refuse(exchange, Code::FailedPrecondition, "authentication is not enabled");
+        }
+        "MemberAdd" | "MemberUpdate" | "MemberPromote" => {
+            let text = "members join by `aether kv join`, and are promoted as voters are needed";
+            return refuse(exchange, Code::Unimplemented, text);
+        }
+        _ if ["Auth", "User", "Role"].iter().any(|it| method.starts_with(it)) => {
+            let text = "there are no users or roles here: use client certificates";
+            return refuse(exchange, Code::Unimplemented, text);
+        }
+        _ => return refuse(exchange, Code::Unimplemented, "this call is not offered here"),
+    };
+    answer.await
+}
+
+/// Reports whether the member can serve a linearizable read, or only a local one.
+async fn health(store: Result<Store, String>, is_local: bool) -> Response<Body> {
+    let check = async {
+        let group = &store?.0.group;
+        let read = if is_local { group.local_snapshot() } else { group.snapshot().await };
+        read.map_err(|error| error.to_string())
+    };
+    let reason = check.await.err();
+    let health = reason.is_none().to_string();
+    let mut response =
+        json_response(&json!({"health": health, "reason": reason.as_deref().unwrap_or("")}));
+    if reason.is_some() {
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    }
+    response
+}

@@ -1,0 +1,219 @@
+//! The service `Watch`: many watches on one stream.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+use tokio::time::{Interval, MissedTickBehavior};
+use tonic::Status;
+
+use super::exchange::{Caller, Messages};
+use crate::{
+    error::Error,
+    machine::{MAX_KEY, MAX_REQUEST},
+    rpc::{
+        Event,
+        door::{WatchCreateRequest, WatchRequest, WatchResponse},
+    },
+    watch::{Filter, Update, Watcher},
+};
+
+/// The id in responses that concern no single watch.
+const NO_WATCH: i64 = -1;
+/// The filters that leave out puts and deletions.
+const NO_PUT: i32 = 0;
+const NO_DELETE: i32 = 1;
+/// The maximum watches on one stream.
+const MAX_WATCHES: usize = 100_000;
+/// The interval at which watches that asked for it are told how far they are. etcd's default is ten
+/// minutes, and Kubernetes sets five seconds.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the stream knows of a watch besides its filter.
+struct Settings {
+    start: i64,
+    wants_progress: bool,
+    wants_fragments: bool,
+    /// Whether it has had events since the last interval.
+    has_events: bool,
+}
+
+struct Session {
+    caller: Caller,
+    /// `None` once the client has closed its side, which ends no watch.
+    requests: Option<Messages<WatchRequest>>,
+    watcher: Watcher,
+    watches: BTreeMap<i64, Settings>,
+    next_id: i64,
+    responses: VecDeque<WatchResponse>,
+    ticks: Interval,
+    /// Whether progress is due for the whole stream, and for the watches that want it regularly.
+    progress: (bool, bool),
+}
+
+pub(super) fn serve(caller: Caller, requests: Messages<WatchRequest>) -> Messages<WatchResponse> {
+    let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks.reset();
+    let session = Session {
+        watcher: Watcher::new(&caller.store),
+        caller,
+        requests: Some(requests),
+        watches: BTreeMap::new(),
+        next_id: 0,
+        responses: VecDeque::new(),
+        ticks,
+        progress: (false, false),
+    };
+    let next =
+        |mut session: Box<Session>| async move { Ok(Some((session.next().await?, session))) };
+    stream::try_unfold(Box::new(session), next).boxed()
+}
+
+impl Session {
+    async fn next(&mut self) -> Result<WatchResponse, Status> {
+        loop {
+            if let Some(response) = self.responses.pop_front() {
+                return Ok(response);
+            }
+            let request = async { Some(self.requests.as_mut()?.try_next().await) };
+            tokio::select! {
+                Some(request) = request => match request? {
+                    Some(request) => self.on_request(request)?,
+                    None => self.requests = None,
+                },
+                update = self.watcher.next() => self.on_update(update?)?,
+                _ = self.ticks.tick() => if self.watches.values().any(|it| it.wants_progress) {
+                    self.progress.1 = true;
+                    self.watcher.request_progress()?;
+                },
+            }
+        }
+    }
+
+    fn response(&self, watch_id: i64, revision: i64) -> WatchResponse {
+        WatchResponse { header: self.caller.header_at(revision), watch_id, ..Default::default() }
+    }
+
+    fn on_request(&mut self, request: WatchRequest) -> Result<(), Error> {
+        if let Some(create) = request.create_request {
+            self.create(create)?;
+        } else if let Some(cancel) = request.cancel_request {
+            if self.watches.remove(&cancel.watch_id).is_some() {
+                self.watcher.remove(cancel.watch_id);
+                let response = self.response(cancel.watch_id, self.caller.store.status()?.revision);
+                self.responses.push_back(WatchResponse { canceled: true, ..response });
+            }
+        } else if request.progress_request.is_some() {
+            self.progress.0 = true;
+            self.watcher.request_progress()?;
+        }
+        Ok(())
+    }
+
+    fn check(&self, request: &WatchCreateRequest) -> Result<(), &'static str> {
+        let WatchCreateRequest { key, range_end: end, watch_id, .. } = request;
+        if !matches!(end[..], [] | [0]) && key >= end {
+            Err("mvcc: watcher range is empty")
+        } else if *watch_id != 0 && self.watches.contains_key(watch_id) {
+            Err("mvcc: duplicate watch ID provided on the WatchStream")
+        } else if key.len().max(end.len()) > MAX_KEY {
+            Err("a key has at most 32,768 bytes")
+        } else if self.watches.len() >= MAX_WATCHES {
+            Err("a stream has at most 100,000 watches")
+        } else {
+            Ok(())
+        }
+    }
+
+    fn create(&mut self, request: WatchCreateRequest) -> Result<(), Error> {
+        if let Err(reason) = self.check(&request) {
+            let response = self.response(NO_WATCH, self.caller.store.status()?.revision);
+            let (created, canceled, cancel_reason) = (true, true, reason.to_owned());
+            self.responses.push_back(WatchResponse {
+                created,
+                canceled,
+                cancel_reason,
+                ..response
+            });
+            return Ok(());
+        }
+        let WatchCreateRequest { key, range_end, start_revision: start, prev_kv, .. } = request;
+        let mut id = request.watch_id;
+        if id == 0 {
+            id = (self.next_id..).find(|id| !self.watches.contains_key(id)).unwrap_or_default();
+            self.next_id = id + 1;
+        }
+        let [skips_puts, skips_deletes] =
+            [NO_PUT, NO_DELETE].map(|it| request.filters.contains(&it));
+        let filter = Filter { key, range_end, start, skips_puts, skips_deletes, prev_kv };
+        let added = self.watcher.add(id, filter);
+        let revision =
+            added.clone().or_else(|_| self.caller.store.status().map(|it| it.revision))?;
+        self.responses.push_back(WatchResponse { created: true, ..self.response(id, revision) });
+        match added {
+            Err(Error::Compacted { revision }) => {
+                return self.on_update(Update::Compacted { id, revision });
+            }
+            added => added?,
+        };
+        let (wants_progress, wants_fragments) = (request.progress_notify, request.fragment);
+        let start = if start > 0 { start } else { revision + 1 };
+        self.watches
+            .insert(id, Settings { start, wants_progress, wants_fragments, has_events: false });
+        Ok(())
+    }
+
+    fn on_update(&mut self, update: Update) -> Result<(), Error> {
+        match update {
+            Update::Events { id, events, revision } => self.on_events(id, events, revision),
+            Update::Compacted { id, revision: compact_revision } => {
+                self.watches.remove(&id);
+                let response = self.response(id, self.caller.store.status()?.revision);
+                self.responses.push_back(WatchResponse {
+                    canceled: true,
+                    compact_revision,
+                    ..response
+                });
+            }
+            Update::Progress(revision) => self.on_progress(revision),
+        }
+        Ok(())
+    }
+
+    fn on_events(&mut self, id: i64, events: Vec<Event>, revision: i64) {
+        let Some(settings) = self.watches.get_mut(&id) else { return };
+        settings.has_events = true;
+        let max = if settings.wants_fragments { MAX_REQUEST } else { usize::MAX };
+        let (mut response, mut len) = (self.response(id, revision), 0);
+        for event in events {
+            len += event.encoded_len();
+            if len > max && !response.events.is_empty() {
+                let full = std::mem::replace(&mut response, self.response(id, revision));
+                self.responses.push_back(WatchResponse { fragment: true, ..full });
+                len = event.encoded_len();
+            }
+            response.events.push(event);
+        }
+        self.responses.push_back(response);
+    }
+
+    /// Reports progress, except to a watch that starts later: its client would resume from there.
+    fn on_progress(&mut self, revision: i64) {
+        let (for_stream, for_watches) = std::mem::take(&mut self.progress);
+        let has_begun = |settings: &Settings| settings.start <= revision + 1;
+        if for_stream && self.watches.values().all(has_begun) {
+            self.responses.push_back(self.response(NO_WATCH, revision));
+        }
+        let template = self.response(NO_WATCH, revision);
+        for (id, settings) in self.watches.iter_mut().filter(|_| for_watches) {
+            let was_quiet = !std::mem::take(&mut settings.has_events);
+            if was_quiet && settings.wants_progress && has_begun(settings) {
+                self.responses.push_back(WatchResponse { watch_id: *id, ..template.clone() });
+            }
+        }
+    }
+}

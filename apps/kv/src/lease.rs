@@ -1,0 +1,110 @@
+//! Leases: keys that are deleted unless their owner keeps renewing them.
+
+use std::time::Duration;
+
+use aether_mesh::Clock;
+use tokio::{sync::watch, task::JoinSet};
+
+use crate::{
+    error::Error,
+    machine::{Grant, Op},
+    store::Store,
+};
+
+/// The shortest and the longest time to live, in seconds. A shorter one would not survive an
+/// election.
+const TTL: (i64, i64) = (2, 9_000_000_000);
+/// The delay after a failed renewal.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A lease that is renewed for as long as this handle exists. Keys that are
+/// [put with it](crate::rpc::RequestOp::put_leased) are deleted when it ends.
+///
+/// It lives at least its time to live after the last acknowledged renewal was sent, and longer if
+/// the leader changes meanwhile. Dropping the handle lets it run out.
+#[derive(Debug)]
+pub struct Lease {
+    store: Store,
+    id: i64,
+    /// Closes when the lease may have ended.
+    alive: watch::Receiver<()>,
+    _renewal: JoinSet<()>,
+}
+
+impl Store {
+    /// Takes a lease with a time to live of at least two seconds, rounded up to whole ones.
+    ///
+    /// # Errors
+    /// The store is full, or the group doesn't answer.
+    pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
+        let seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX);
+        let clock = Clock::start();
+        let (Grant { id, ttl }, _) = self.grant(0, seconds).await?;
+        let ((sender, alive), mut renewal) = (watch::channel(()), JoinSet::new());
+        let (store, ttl) = (self.clone(), Duration::from_secs(ttl.unsigned_abs()));
+        let renew = async move {
+            keep_alive(&store, id, ttl, clock).await;
+            drop(sender);
+        };
+        renewal.spawn_on(renew, &self.0.runtime);
+        Ok(Lease { store: self.clone(), id, alive, _renewal: renewal })
+    }
+
+    /// Grants a lease, with a random id for 0. Returns it, and the store's revision.
+    pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<(Grant, i64), Error> {
+        if ttl > TTL.1 {
+            return Err(Error::LongLease);
+        }
+        #[expect(clippy::disallowed_methods, reason = "the id is drawn before the command is made")]
+        let id = if id == 0 { (rand::random::<u64>() >> 1 | 1).cast_signed() } else { id };
+        let grant = Grant { id, ttl: ttl.max(TTL.0) };
+        Ok((grant, self.submit(Op::Grant(grant)).await?.revision()))
+    }
+}
+
+/// Renews a lease that was requested when `clock` started. Returns when it may have ended.
+async fn keep_alive(store: &Store, id: i64, ttl: Duration, clock: Clock) {
+    let mut renewed = aether_core::Time::ZERO;
+    loop {
+        let renew = async {
+            clock.sleep_until(Some(renewed + ttl / 3)).await;
+            loop {
+                let sent = clock.now();
+                match store.submit(Op::Renew(id)).await {
+                    Ok(_) => return Some(sent),
+                    Err(Error::LeaseNotFound) => return None,
+                    Err(_) => tokio::time::sleep(RETRY).await,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = clock.sleep_until(Some(renewed + ttl)) => return,
+            sent = renew => match sent {
+                Some(sent) => renewed = sent,
+                None => return,
+            },
+        }
+    }
+}
+
+impl Lease {
+    /// Returns the lease's id.
+    pub const fn id(&self) -> i64 {
+        self.id
+    }
+
+    /// Waits until the lease may have ended: it could not be renewed in time, or a renewal found it
+    /// revoked. Unless this process was paused, that is before the store lets it expire.
+    pub async fn lost(&self) {
+        let _ = self.alive.clone().changed().await;
+    }
+
+    /// Ends the lease now, and deletes its keys in one revision.
+    ///
+    /// # Errors
+    /// The lease has already ended, or the group doesn't answer.
+    pub async fn revoke(self) -> Result<(), Error> {
+        self.store.submit(Op::Revoke(self.id)).await.map(drop)
+    }
+}

@@ -1,0 +1,243 @@
+//! Locks and elections, with the keys that etcd's clients use, so that all exclude each other.
+//!
+//! Each contender puts the key `NAME/LEASE`. The oldest key holds the lock, and each other one
+//! waits for the deletion of the one before it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::{
+    error::Error,
+    lease::Lease,
+    rpc::{
+        Compare, KeyValue, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, TxnRequest,
+        TxnResponse,
+    },
+    store::Store,
+    watch::{Filter, Watcher},
+};
+
+/// The proof of holding a lock at one time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fence {
+    /// The holder's key.
+    pub key: Bytes,
+    /// The fencing token: a number that grows with each holder of the lock. Another system that
+    /// refuses tokens below the highest that it has seen is safe from former holders.
+    pub token: i64,
+}
+
+/// A held lock, or a won election. Dropping it releases it in the background.
+///
+/// A holder that is paused or cut off loses the lock without knowing. Exclusion is therefore
+/// certain only for writes that are [fenced](Store::fenced), or whose target checks the token.
+#[derive(Debug)]
+pub struct Lock {
+    lease: Lease,
+    claim: Claim,
+}
+
+/// A contender's key, which is deleted in the background on drop unless it is kept.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    store: Store,
+    fence: Fence,
+    is_kept: bool,
+}
+
+impl Claim {
+    /// Leaves the key to its lease.
+    #[cfg(feature = "door")]
+    pub(crate) fn keep(mut self) -> Fence {
+        self.is_kept = true;
+        self.fence.clone()
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            let (store, fence) = (self.store.clone(), self.fence.clone());
+            self.store.0.runtime.spawn(async move { store.release(&fence).await.is_ok() });
+        }
+    }
+}
+
+/// Returns the request for one contender: the oldest, or the newest up to a token.
+pub(crate) fn contender(name: &[u8], order: SortOrder, max_token: i64) -> RangeRequest {
+    RangeRequest {
+        limit: 1,
+        sort_order: order.into(),
+        sort_target: SortTarget::Create.into(),
+        max_create_revision: max_token,
+        ..RangeRequest::prefix([name, b"/"].concat())
+    }
+}
+
+impl Store {
+    /// Waits, without a timeout, for a lock. Waiters get it in the order of their arrival. It is
+    /// lost if this node can't reach the store for `ttl`. Cancel safe.
+    ///
+    /// # Errors
+    /// The lease ended while waiting, or the group doesn't answer.
+    pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, Error> {
+        self.campaign(name, [], ttl).await
+    }
+
+    /// Like [`lock`](Self::lock), with a value that others see through [`leader`](Self::leader).
+    ///
+    /// # Errors
+    /// The lease ended while waiting, or the group doesn't answer.
+    pub async fn campaign(
+        &self,
+        name: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<Lock, Error> {
+        let lease = self.lease(ttl).await?;
+        let claim = tokio::select! {
+            biased;
+            () = lease.lost() => return Err(Error::LeaseNotFound),
+            claim = Box::pin(self.acquire(name.as_ref(), value.as_ref(), lease.id())) => claim?,
+        };
+        Ok(Lock { lease, claim })
+    }
+
+    /// Returns the key and value of a lock's holder. Its `create_revision` is the fencing token.
+    ///
+    /// # Errors
+    /// The group doesn't answer.
+    pub async fn leader(&self, name: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        Ok(self.range(contender(name.as_ref(), SortOrder::Ascend, 0)).await?.kvs.pop())
+    }
+
+    /// Runs operations atomically, if the fence's lock is still held at that point.
+    ///
+    /// # Errors
+    /// [`Error::Stale`] if it isn't, and otherwise as for [`txn`](Self::txn).
+    pub async fn fenced(
+        &self,
+        fence: &Fence,
+        ops: impl IntoIterator<Item = RequestOp>,
+    ) -> Result<TxnResponse, Error> {
+        // A missing key would match a token of 0.
+        let is_held = Compare::created_at(&fence.key, fence.token.max(1));
+        let done = self.txn(TxnRequest::new([is_held], ops)).await?;
+        if done.succeeded { Ok(done) } else { Err(Error::Stale) }
+    }
+
+    pub(crate) async fn release(&self, fence: &Fence) -> Result<TxnResponse, Error> {
+        self.fenced(fence, [RequestOp::delete(&fence.key)]).await
+    }
+
+    /// Queues for a lock under a lease, and waits for the turn.
+    pub(crate) async fn acquire(
+        &self,
+        name: &[u8],
+        value: &[u8],
+        lease: i64,
+    ) -> Result<Claim, Error> {
+        // On a task of its own: if the caller gives up, the key must still be found and deleted.
+        let (store, value) = (self.clone(), value.to_vec());
+        let key = [name, format!("/{lease:x}").as_bytes()].concat();
+        let enqueued = self.0.runtime.spawn(async move { store.enqueue(key, value, lease).await });
+        let mut claim = enqueued.await.map_err(|_| aether_consensus::SubmitError::Closed)??;
+        let Fence { key, token } = claim.fence.clone();
+        loop {
+            let before = contender(name, SortOrder::Descend, token - 1);
+            let done = self.fenced(&claim.fence, [before.into()]).await.map_err(|it| match it {
+                Error::Stale => Error::LeaseNotFound,
+                error => error,
+            })?;
+            let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
+            let Some(before) = ranges.find_map(|range| range.kvs.first()) else {
+                claim.is_kept = false;
+                return Ok(claim);
+            };
+            self.deletion_of([&key, &before.key], done.revision()).await?;
+        }
+    }
+
+    async fn enqueue(self, key: Vec<u8>, value: Vec<u8>, lease: i64) -> Result<Claim, Error> {
+        let (put, get) = (RequestOp::put_leased(&key, &value, lease), RequestOp::get(&key));
+        // A repeated request keeps its place in the queue.
+        let mut request = TxnRequest::new([Compare::created_at(&key, 0)], [put.clone()]);
+        let update = TxnRequest {
+            failure: vec![put],
+            ..TxnRequest::new([Compare::has_value(&key, value)], [])
+        };
+        request.failure = vec![update.into(), get];
+        let done = self.txn(request).await?;
+        let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
+        let known = ranges.find_map(|range| range.kvs.first()).map(|kv| kv.create_revision);
+        let fence = Fence { key: key.into(), token: known.unwrap_or(done.revision()) };
+        // A key from an earlier request may be holding the lock, and is not this one's to delete.
+        Ok(Claim { store: self, fence, is_kept: known.is_some() })
+    }
+
+    /// Waits until one of the keys may have been deleted after a revision.
+    async fn deletion_of<const N: usize>(
+        &self,
+        keys: [&Bytes; N],
+        after: i64,
+    ) -> Result<(), Error> {
+        let mut watcher = Watcher::new(self);
+        for (id, key) in (0..).zip(keys) {
+            let (key, start) = (key.clone(), after + 1);
+            match watcher.add(id, Filter { key, start, skips_puts: true, ..Filter::default() }) {
+                Err(Error::Compacted { .. }) => return Ok(()),
+                added => added?,
+            };
+        }
+        watcher.next().await.map(drop)
+    }
+}
+
+impl Lock {
+    /// Returns the proof of holding the lock.
+    pub const fn fence(&self) -> &Fence {
+        &self.claim.fence
+    }
+
+    /// Waits until the lock may be lost: its lease could not be renewed, or its key was deleted.
+    pub async fn lost(&self) {
+        let (store, Fence { key, token }) = (&self.claim.store, &self.claim.fence);
+        let deleted = async {
+            let local = RangeRequest { serializable: true, ..RangeRequest::key(key) };
+            while let Ok(found) = store.range(local.clone()).await
+                && found.kvs.iter().any(|kv| kv.create_revision == *token)
+            {
+                let _ = store.deletion_of([key], found.header.unwrap_or_default().revision).await;
+            }
+        };
+        tokio::select! {
+            () = self.lease.lost() => {}
+            () = deleted => {}
+        }
+    }
+
+    /// Changes the value that others see, without a new election.
+    ///
+    /// # Errors
+    /// The lock was lost, or the group doesn't answer.
+    pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        let put = proclamation(self.fence(), Bytes::copy_from_slice(value.as_ref()));
+        self.claim.store.fenced(self.fence(), [put]).await.map(drop)
+    }
+
+    /// Releases the lock.
+    ///
+    /// # Errors
+    /// The lock was lost before, or the group doesn't answer.
+    pub async fn release(mut self) -> Result<(), Error> {
+        self.claim.is_kept = true;
+        let released = self.claim.store.release(&self.claim.fence).await;
+        let _ = self.lease.revoke().await;
+        released.map(drop)
+    }
+}
+
+pub(crate) fn proclamation(fence: &Fence, value: Bytes) -> RequestOp {
+    PutRequest { key: fence.key.clone(), value, ignore_lease: true, ..PutRequest::default() }.into()
+}

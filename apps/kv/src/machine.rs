@@ -1,0 +1,170 @@
+//! The state machine: a multi-version map with leases.
+
+mod compaction;
+mod leases;
+pub(crate) mod range;
+pub(crate) mod rows;
+pub(crate) mod txn;
+mod validate;
+
+use aether_consensus::{Context, State, StateMachine};
+use aether_core::Domain;
+use bytes::Bytes;
+use prost::Message as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+
+use self::rows::{Meta, Rows as _, Writer};
+pub use self::validate::{MAX_KEY, MAX_OPS, MAX_REQUEST};
+pub(crate) use self::{
+    compaction::has_garbage,
+    range::MAX_RESPONSE,
+    validate::{check_key, validate},
+};
+use crate::{
+    error::Error,
+    rpc::{KeyValue, PutRequest, ResponseHeader, TxnRequest, TxnResponse},
+};
+
+const REQUEST: Domain = Domain::new("aether 2026-12 kv request v1");
+
+/// An entry of the store's log: protobuf, as a CBOR byte string.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Command {
+    /// The id under which the result is remembered, if the client may repeat the request.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) once: Bytes,
+    #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    pub(crate) op: Option<Op>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(crate) enum Op {
+    #[prost(message, tag = "2")]
+    Txn(TxnRequest),
+    /// Adds the value to the end of the key's.
+    #[prost(message, tag = "3")]
+    Append(PutRequest),
+    #[prost(message, tag = "4")]
+    Grant(Grant),
+    #[prost(int64, tag = "5")]
+    Renew(i64),
+    #[prost(int64, tag = "6")]
+    Revoke(i64),
+    #[prost(message, tag = "7")]
+    Expire(Expiry),
+    #[prost(int64, tag = "8")]
+    Compact(i64),
+    /// Deletes some of what is compacted or forgotten.
+    #[prost(message, tag = "9")]
+    Purge(()),
+    #[prost(uint64, tag = "10")]
+    SetQuota(u64),
+    /// Moves far beyond this revision and the store's own, and compacts all before.
+    #[prost(int64, tag = "11")]
+    Leap(i64),
+    #[prost(message, tag = "12")]
+    Import(Import),
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Grant {
+    #[prost(int64)]
+    pub(crate) id: i64,
+    /// The time to live, in seconds.
+    #[prost(int64)]
+    pub(crate) ttl: i64,
+}
+
+/// A leader's finding that a lease was not renewed in time.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Expiry {
+    #[prost(int64)]
+    pub(crate) id: i64,
+    /// The renewal that has run out.
+    #[prost(uint64)]
+    pub(crate) renewal: u64,
+    /// The term in which the leader found that.
+    #[prost(uint64)]
+    pub(crate) term: u64,
+}
+
+/// A part of a backup.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Import {
+    #[prost(message, repeated)]
+    pub(crate) leases: Vec<Grant>,
+    #[prost(message, repeated)]
+    pub(crate) kvs: Vec<KeyValue>,
+}
+
+impl Serialize for Command {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.encode_to_vec())
+    }
+}
+
+impl<'de> Deserialize<'de> for Command {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::decode(Bytes::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Machine;
+
+impl StateMachine for Machine {
+    type Command = Command;
+    type Reply = Result<TxnResponse, Error>;
+
+    fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
+        // Skipping it would make this member's state differ from the others'.
+        let op = command.op.expect("the log has a command of a later release: upgrade this node");
+        let mut writer = Writer::new(state);
+        let result = match command.once.is_empty() {
+            true => run(context, op, &mut writer),
+            false => run_once(context, &command.once, op, &mut writer),
+        };
+        writer.finish();
+        result
+    }
+}
+
+fn run(context: &Context<'_>, op: Op, writer: &mut Writer<'_, '_>) -> Result<TxnResponse, Error> {
+    match op {
+        Op::Txn(request) => return txn::execute(writer, &request),
+        Op::Append(request) => txn::append(writer, &request)?,
+        Op::Grant(grant) => leases::grant(writer, grant)?,
+        Op::Renew(id) => leases::renew(writer, id)?,
+        Op::Revoke(id) => leases::revoke(writer, id)?,
+        Op::Expire(expiry) => leases::expire(writer, expiry, context.epoch)?,
+        Op::Compact(revision) => compaction::compact(writer, revision)?,
+        Op::Purge(()) => compaction::purge(writer, context.time),
+        Op::SetQuota(quota) => writer.meta.quota = quota,
+        Op::Leap(past) => compaction::leap(writer, past),
+        Op::Import(Import { leases, kvs }) => {
+            leases.into_iter().try_for_each(|grant| leases::grant(writer, grant))?;
+            kvs.into_iter().for_each(|kv| writer.import(kv));
+        }
+    }
+    let Meta { revision, .. } = writer.meta;
+    Ok(TxnResponse { header: ResponseHeader::at(revision), succeeded: true, responses: Vec::new() })
+}
+
+/// Runs a request unless it has run before. A request that fails is not remembered.
+fn run_once(
+    context: &Context<'_>,
+    id: &[u8],
+    op: Op,
+    writer: &mut Writer<'_, '_>,
+) -> Result<TxnResponse, Error> {
+    let mut bytes = Vec::new();
+    op.encode(&mut bytes);
+    let digest = REQUEST.hash(&bytes);
+    if let Some(row) = writer.get(&rows::result_key(id)) {
+        let response = row.strip_prefix(digest.as_bytes()).ok_or(Error::ReusedId)?;
+        return TxnResponse::decode(response).map_err(|_| Error::ReusedId);
+    }
+    let response = run(context, op, writer)?;
+    writer.remember(id, context.time, [digest.as_ref(), &response.encode_to_vec()].concat());
+    Ok(response)
+}

@@ -1,0 +1,53 @@
+//! Leases. Granting, renewing and ending them are all commands; only the timers are local.
+
+use prost::Message as _;
+
+use super::{
+    Expiry, Grant,
+    rows::{LeaseRow, OVERHEAD, Rows as _, Writer, lease_key, renewal_key},
+};
+use crate::error::Error;
+
+pub(super) fn grant(writer: &mut Writer<'_, '_>, Grant { id, ttl }: Grant) -> Result<(), Error> {
+    if writer.lease(id).is_some() {
+        return Err(Error::LeaseExists);
+    }
+    writer.meta.admit(0)?;
+    writer.meta.size += OVERHEAD;
+    start(writer, id, ttl);
+    Ok(())
+}
+
+fn start(writer: &mut Writer<'_, '_>, id: i64, ttl: i64) {
+    let renewal = writer.next_serial();
+    writer.state.put(&renewal_key(renewal), id.to_be_bytes().to_vec());
+    writer.state.put(&lease_key(id), LeaseRow { ttl, renewal }.encode_to_vec());
+}
+
+pub(super) fn renew(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> {
+    let lease = writer.lease(id).ok_or(Error::LeaseNotFound)?;
+    writer.state.remove(&renewal_key(lease.renewal));
+    start(writer, id, lease.ttl);
+    Ok(())
+}
+
+/// Ends a lease, and deletes its keys in one revision.
+pub(super) fn revoke(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> {
+    let lease = writer.lease(id).ok_or(Error::LeaseNotFound)?;
+    for key in writer.attached(id).collect::<Vec<_>>() {
+        if let Some(version) = writer.version(&key) {
+            writer.delete(key, version);
+        }
+    }
+    writer.state.remove(&renewal_key(lease.renewal));
+    writer.state.remove(&lease_key(id));
+    writer.meta.size -= OVERHEAD;
+    Ok(())
+}
+
+/// Ends a lease, unless it was renewed after the finding, or another leader has taken over and
+/// given its holder time to reconnect.
+pub(super) fn expire(writer: &mut Writer<'_, '_>, expiry: Expiry, term: u64) -> Result<(), Error> {
+    let is_unrenewed = writer.lease(expiry.id).is_some_and(|it| it.renewal == expiry.renewal);
+    if is_unrenewed && expiry.term == term { revoke(writer, expiry.id) } else { Ok(()) }
+}

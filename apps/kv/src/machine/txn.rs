@@ -1,0 +1,213 @@
+//! Transactions.
+//!
+//! Changes can't be rolled back. A transaction is therefore planned first: the comparisons choose
+//! the branches, and every operation on that path is checked against the state before it.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+
+use super::{
+    range::{self, MAX_RESPONSE, live},
+    rows::{Rows, Version, Writer},
+    validate::MAX_REQUEST,
+};
+use crate::{
+    error::Error,
+    rpc::{
+        Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+        PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    },
+};
+
+fn holds(rows: &impl Rows, compare: &Compare) -> bool {
+    let test = |version: &Version| {
+        let order = match compare.target() {
+            CompareTarget::Version => version.version.cmp(&compare.version),
+            CompareTarget::Create => version.create_revision.cmp(&compare.create_revision),
+            CompareTarget::Mod => version.mod_revision.cmp(&compare.mod_revision),
+            CompareTarget::Lease => version.lease.cmp(&compare.lease),
+            CompareTarget::Value if !version.is_live() => return false,
+            CompareTarget::Value => rows.load(Bytes::new(), version).value.cmp(&compare.value),
+        };
+        match compare.result() {
+            CompareResult::Equal => order == Ordering::Equal,
+            CompareResult::Greater => order == Ordering::Greater,
+            CompareResult::Less => order == Ordering::Less,
+            CompareResult::NotEqual => order != Ordering::Equal,
+        }
+    };
+    let mut found = live(rows, (&compare.key, &compare.range_end), 0).map(|(_, version)| version);
+    test(&found.next().unwrap_or_default()) && found.all(|version| test(&version))
+}
+
+const fn branch(request: &TxnRequest, succeeded: bool) -> &Vec<RequestOp> {
+    if succeeded { &request.success } else { &request.failure }
+}
+
+/// The way through a transaction.
+#[derive(Default)]
+struct Plan {
+    /// The outcome of each transaction on the way, outermost first.
+    outcomes: Vec<bool>,
+    /// The bytes that its puts add.
+    bytes: usize,
+    /// Whether to count `read`, which takes a pass over each range.
+    is_counting: bool,
+    /// An upper bound on the bytes in its response.
+    read: u64,
+}
+
+impl Plan {
+    fn extend(&mut self, rows: &impl Rows, request: &TxnRequest) -> Result<(), Error> {
+        let succeeded = request.compare.iter().all(|compare| holds(rows, compare));
+        self.outcomes.push(succeeded);
+        for op in branch(request, succeeded) {
+            if let Some(range) = &op.request_range {
+                rows.meta().check(range.revision)?;
+                self.count(rows, (&range.key, &range.range_end), range.revision);
+            } else if let Some(put) = &op.request_put {
+                self.check_put(rows, put)?;
+            } else if let Some(delete) = op.request_delete_range.as_ref().filter(|it| it.prev_kv) {
+                self.count(rows, (&delete.key, &delete.range_end), 0);
+            } else if let Some(nested) = &op.request_txn {
+                self.extend(rows, nested)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, rows: &impl Rows, range: (&[u8], &[u8]), revision: i64) {
+        if self.is_counting {
+            self.read += live(rows, range, revision).map(|(_, version)| version.size).sum::<u64>();
+        }
+    }
+
+    fn check_put(&mut self, rows: &impl Rows, put: &PutRequest) -> Result<(), Error> {
+        let needs_key = put.ignore_value || put.ignore_lease;
+        if needs_key && !rows.version(&put.key).is_some_and(|it| it.is_live()) {
+            return Err(Error::KeyNotFound);
+        }
+        if put.lease != 0 && rows.lease(put.lease).is_none() {
+            return Err(Error::LeaseNotFound);
+        }
+        self.bytes += put.key.len() + put.value.len();
+        Ok(())
+    }
+}
+
+/// The target of a transaction: a [`Writer`], or a snapshot if no branch writes.
+trait Target {
+    fn rows(&self) -> &impl Rows;
+
+    fn write(&mut self, op: &RequestOp) -> ResponseOp;
+}
+
+struct ReadOnly<'a, R>(&'a R);
+
+impl<R: Rows> Target for ReadOnly<'_, R> {
+    fn rows(&self) -> &impl Rows {
+        self.0
+    }
+
+    fn write(&mut self, _: &RequestOp) -> ResponseOp {
+        unreachable!("a transaction that writes goes through the log")
+    }
+}
+
+impl Target for Writer<'_, '_> {
+    fn rows(&self) -> &impl Rows {
+        self
+    }
+
+    fn write(&mut self, op: &RequestOp) -> ResponseOp {
+        let (put, delete) = (op.request_put.as_deref(), op.request_delete_range.as_deref());
+        ResponseOp {
+            response_put: put.map(|request| Box::new(self::put(self, request))),
+            response_delete_range: delete.map(|request| Box::new(self::delete(self, request))),
+            ..ResponseOp::default()
+        }
+    }
+}
+
+fn run(
+    target: &mut impl Target,
+    request: &TxnRequest,
+    outcomes: &mut impl Iterator<Item = bool>,
+) -> Result<TxnResponse, Error> {
+    let (succeeded, mut responses) = (outcomes.next().unwrap_or_default(), Vec::new());
+    for op in branch(request, succeeded) {
+        responses.push(if let Some(range) = &op.request_range {
+            let response_range = Some(Box::new(range::read(target.rows(), range)?));
+            ResponseOp { response_range, ..ResponseOp::default() }
+        } else if let Some(nested) = &op.request_txn {
+            let response_txn = Some(Box::new(run(target, nested, outcomes)?));
+            ResponseOp { response_txn, ..ResponseOp::default() }
+        } else {
+            target.write(op)
+        });
+    }
+    let header = ResponseHeader::at(target.rows().meta().revision);
+    Ok(TxnResponse { header, succeeded, responses })
+}
+
+/// Runs a transaction that has no writes in any branch.
+pub(crate) fn query(rows: &impl Rows, request: &TxnRequest) -> Result<TxnResponse, Error> {
+    let mut plan = Plan::default();
+    plan.extend(rows, request)?;
+    run(&mut ReadOnly(rows), request, &mut plan.outcomes.into_iter())
+}
+
+pub(super) fn execute(
+    writer: &mut Writer<'_, '_>,
+    request: &TxnRequest,
+) -> Result<TxnResponse, Error> {
+    let mut plan = Plan { is_counting: true, ..Plan::default() };
+    plan.extend(writer, request)?;
+    // Its own puts may add to what it reads, and running must not fail.
+    if plan.read > MAX_RESPONSE / 2 {
+        return Err(Error::LargeResponse);
+    }
+    if plan.bytes > 0 {
+        writer.meta.admit(plan.bytes)?;
+    }
+    run(writer, request, &mut plan.outcomes.into_iter())
+}
+
+fn put(writer: &mut Writer<'_, '_>, request: &PutRequest) -> PutResponse {
+    let previous = writer.version(&request.key);
+    let live = previous.filter(Version::is_live);
+    let is_needed = request.prev_kv || request.ignore_value;
+    let old = live.filter(|_| is_needed).map(|it| writer.load(request.key.clone(), &it));
+    let value =
+        old.as_ref().filter(|_| request.ignore_value).map_or(&request.value, |it| &it.value);
+    let lease = live.filter(|_| request.ignore_lease).map_or(request.lease, |it| it.lease);
+    writer.put(request.key.clone(), value.clone(), lease, previous);
+    let header = ResponseHeader::at(writer.meta.revision);
+    PutResponse { header, prev_kv: old.filter(|_| request.prev_kv) }
+}
+
+fn delete(writer: &mut Writer<'_, '_>, request: &DeleteRangeRequest) -> DeleteRangeResponse {
+    let found: Vec<_> = live(writer, (&request.key, &request.range_end), 0).collect();
+    let mut response = DeleteRangeResponse::default();
+    for (key, version) in found {
+        response.deleted += 1;
+        response.prev_kvs.extend(request.prev_kv.then(|| writer.load(key.clone(), &version)));
+        writer.delete(key, version);
+    }
+    DeleteRangeResponse { header: ResponseHeader::at(writer.meta.revision), ..response }
+}
+
+/// Adds bytes to the end of a key's value, and keeps its lease.
+pub(super) fn append(writer: &mut Writer<'_, '_>, request: &PutRequest) -> Result<(), Error> {
+    let previous = writer.version(&request.key);
+    let old = previous.filter(Version::is_live).map(|it| writer.load(Bytes::new(), &it));
+    let old = old.unwrap_or_default();
+    let value = [&old.value[..], &request.value].concat();
+    if value.len() > MAX_REQUEST {
+        return Err(Error::TooLarge);
+    }
+    writer.meta.admit(request.key.len() + value.len())?;
+    writer.put(request.key.clone(), value.into(), old.lease, previous);
+    Ok(())
+}

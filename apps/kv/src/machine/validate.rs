@@ -1,0 +1,115 @@
+//! The checks of a request that need no state, made before it is submitted.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+
+use crate::{
+    error::Error,
+    rpc::{
+        CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
+        SortOrder, SortTarget, TxnRequest,
+    },
+    watch::covers,
+};
+
+/// The maximum length of a key.
+pub const MAX_KEY: usize = 32 << 10;
+/// The maximum size of a request, as in etcd.
+pub const MAX_REQUEST: usize = 3 << 19;
+/// The maximum comparisons, and operations per branch, of a transaction, as in etcd. A nested
+/// transaction gets what its parent leaves.
+pub const MAX_OPS: usize = 128;
+/// The maximum nesting of transactions, which stays below what protobuf decoders accept.
+const MAX_DEPTH: usize = 32;
+
+pub(crate) const fn check_key(key: &[u8]) -> Result<(), Error> {
+    match key.len() {
+        0 => Err(Error::EmptyKey),
+        1..=MAX_KEY => Ok(()),
+        _ => Err(Error::LongKey),
+    }
+}
+
+/// Checks a transaction, and returns whether any branch of it writes.
+pub(crate) fn validate(request: &TxnRequest) -> Result<bool, Error> {
+    if request.encoded_len() > MAX_REQUEST {
+        return Err(Error::TooLarge);
+    }
+    let writes = check_txn(request, MAX_OPS, MAX_DEPTH)?;
+    Ok(!writes.puts.is_empty() || !writes.deletes.is_empty())
+}
+
+/// What a part of a transaction may change.
+#[derive(Default)]
+struct Writes<'a> {
+    puts: BTreeSet<&'a [u8]>,
+    deletes: Vec<&'a DeleteRangeRequest>,
+}
+
+impl Writes<'_> {
+    fn deletes_any_put_of(&self, other: &Self) -> bool {
+        let is_deleted = |key| self.deletes.iter().any(|it| covers(&it.key, &it.range_end, key));
+        other.puts.iter().copied().any(is_deleted)
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.puts.extend(other.puts);
+        self.deletes.extend(other.deletes);
+    }
+}
+
+fn check_txn(request: &TxnRequest, max_ops: usize, depth: usize) -> Result<Writes<'_>, Error> {
+    let ops = request.compare.len().max(request.success.len()).max(request.failure.len());
+    let left = max_ops.checked_sub(ops).filter(|_| depth > 0).ok_or(Error::TooManyOps)?;
+    for compare in &request.compare {
+        check_key(&compare.key)?;
+        if !CompareResult::is_valid(compare.result) || !CompareTarget::is_valid(compare.target) {
+            return Err(Error::Invalid("unknown comparison"));
+        }
+    }
+    // Only one branch runs, so the two may overlap.
+    let mut writes = check_branch(&request.success, left, depth)?;
+    writes.extend(check_branch(&request.failure, left, depth)?);
+    Ok(writes)
+}
+
+fn check_branch(ops: &[RequestOp], max_ops: usize, depth: usize) -> Result<Writes<'_>, Error> {
+    let mut all = Writes::default();
+    for op in ops {
+        let mut one = Writes::default();
+        match (&op.request_range, &op.request_put, &op.request_delete_range, &op.request_txn) {
+            (Some(range), None, None, None) => check_range(range)?,
+            (None, Some(put), None, None) => _ = one.puts.insert(check_put(put)?),
+            (None, None, Some(delete), None) => {
+                check_key(&delete.key)?;
+                one.deletes.push(delete);
+            }
+            (None, None, None, Some(txn)) => one = check_txn(txn, max_ops, depth - 1)?,
+            _ => return Err(Error::Invalid("an operation is one of range, put, delete and txn")),
+        }
+        let is_put_twice = !all.puts.is_disjoint(&one.puts);
+        if is_put_twice || all.deletes_any_put_of(&one) || one.deletes_any_put_of(&all) {
+            return Err(Error::DuplicateKey);
+        }
+        all.extend(one);
+    }
+    Ok(all)
+}
+
+fn check_range(range: &RangeRequest) -> Result<(), Error> {
+    if !SortOrder::is_valid(range.sort_order) || !SortTarget::is_valid(range.sort_target) {
+        return Err(Error::Invalid("invalid sort option"));
+    }
+    check_key(&range.key)
+}
+
+fn check_put(put: &PutRequest) -> Result<&[u8], Error> {
+    if put.ignore_value && !put.value.is_empty() {
+        return Err(Error::Invalid("value is provided"));
+    }
+    if put.ignore_lease && put.lease != 0 {
+        return Err(Error::Invalid("lease is provided"));
+    }
+    check_key(&put.key).map(|()| &put.key[..])
+}

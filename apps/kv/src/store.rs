@@ -1,0 +1,357 @@
+//! The handle to a store.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_consensus::{
+    SubmitError,
+    raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
+};
+use aether_core::PublicKey;
+use aether_mesh::{Closed, Node};
+use bytes::Bytes;
+use tokio::{runtime::Handle, task::JoinSet};
+
+use crate::{
+    error::Error,
+    machine::{Command, MAX_REQUEST, Machine, Op, check_key, rows::Rows as _, txn, validate},
+    maintenance::{self, LeaseTimers},
+    rpc::{KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse},
+    watch::Hub,
+};
+
+/// The prefix of the names of Raft groups that are stores.
+const PREFIX: &str = "kv/";
+/// The maximum length of a request id.
+const MAX_ID: usize = 256;
+
+/// A member's options for a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The options of its Raft group. By default a call fails after 7 seconds, as in etcd.
+    pub group: raft::Options,
+    /// The age at which revisions are compacted while this member leads. They are compacted sooner
+    /// when the store nears its quota. Default: one hour.
+    pub history: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let group = raft::Options { timeout: Duration::from_secs(7), ..raft::Options::default() };
+        Self { group, history: Duration::from_secs(3600) }
+    }
+}
+
+/// The status of a store, as seen by one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The status of its group.
+    pub group: raft::Status,
+    /// The newest revision.
+    pub revision: i64,
+    /// The oldest revision that can be read or watched, or 0 before the first compaction.
+    pub compacted: i64,
+    /// The bytes that count against the quota: keys and values with their history.
+    pub size: u64,
+    /// The part of `size` that is current.
+    pub size_in_use: u64,
+    /// The size at which puts are refused.
+    pub quota: u64,
+}
+
+/// A handle to a member of a store. Cloning is cheap; when the last handle is dropped, the member
+/// stops until it is opened again.
+///
+/// **Consistency.** Every call is linearizable unless its documentation says otherwise, and an
+/// acknowledged write is synced on a majority of the voters. After [`Error::Group`] a write's
+/// outcome is unknown; [`txn_once`](Self::txn_once) makes it safe to repeat.
+#[derive(Clone, Debug)]
+pub struct Store(pub(crate) Arc<Inner>);
+
+#[derive(Debug)]
+pub(crate) struct Inner {
+    pub(crate) group: RaftGroup<Machine>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) timers: Arc<LeaseTimers>,
+    pub(crate) runtime: Handle,
+    /// The store's id as etcd's clients see it.
+    #[cfg(feature = "door")]
+    pub(crate) cluster_id: u64,
+    _tasks: JoinSet<()>,
+}
+
+pub(crate) fn group_name(name: &str) -> Result<String, OpenError> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_name = (1..=48).contains(&name.len()) && name.chars().all(is_plain);
+    is_name.then(|| [PREFIX, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
+}
+
+/// Opening, and the members.
+impl Store {
+    /// Creates a store that is to have this many voters, or opens the node's store of that name. It
+    /// works at once; the first nodes that [join](Self::join) become the other voters.
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, the store is already open, or storage fails.
+    pub async fn create(
+        node: &Node,
+        name: &str,
+        voters: u8,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let group =
+            RaftGroup::found(node, &group_name(name)?, voters, Machine, options.group).await;
+        Ok(Self::start(node, group?, options))
+    }
+
+    /// Joins the store of a ticket, or opens it again. Calls wait until the member has caught up.
+    ///
+    /// # Errors
+    /// The ticket is not for a store of this mesh, the name is taken, or storage fails.
+    pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
+        Self::name_in(ticket)?;
+        Ok(Self::start(node, RaftGroup::join(node, ticket, Machine, options.group).await?, options))
+    }
+
+    /// Opens a store that this node created or joined earlier.
+    ///
+    /// # Errors
+    /// The node is in no such store, the store is already open, or storage fails.
+    pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
+        let group = RaftGroup::reopen(node, &group_name(name)?, Machine, options.group).await?;
+        Ok(Self::start(node, group, options))
+    }
+
+    /// Makes a new store of this node's copy of one whose majority is lost for good; see
+    /// [`RaftGroup::recover`] for what that may lose. The revision leaps ahead and all history is
+    /// compacted, so that watchers and caches start over.
+    ///
+    /// # Errors
+    /// The node is in no such store, or storage fails.
+    pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
+        let group = RaftGroup::recover(node, &group_name(name)?, Machine, options.group).await?;
+        let store = Self::start(node, group, options);
+        store.submit(Op::Leap(0)).await.map_err(|_| OpenError::Closed)?;
+        Ok(store)
+    }
+
+    /// Deletes a node's copy of a store without telling the others, which count it as down until
+    /// it is [removed](Self::remove_member).
+    ///
+    /// # Errors
+    /// The node is in no such store, or has stopped.
+    pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        raft::forget(node, &group_name(name)?).await
+    }
+
+    /// Returns the names of a node's stores.
+    ///
+    /// # Errors
+    /// The list can't be read, or the node has stopped.
+    pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
+        let groups = raft::list(node).await?;
+        Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+    }
+
+    /// Returns the name of the store that a ticket is for.
+    ///
+    /// # Errors
+    /// The ticket is for another kind of group.
+    pub fn name_in(ticket: &Ticket) -> Result<&str, OpenError> {
+        ticket.name().strip_prefix(PREFIX).ok_or(OpenError::NoTicket)
+    }
+
+    fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
+        let (hub, timers) = (Arc::new(Hub::default()), Arc::new(LeaseTimers::default()));
+        let (mut tasks, runtime) = (JoinSet::new(), node.runtime().clone());
+        tasks.spawn_on(Arc::clone(&hub).run(group.clone()), &runtime);
+        tasks.spawn_on(Arc::clone(&timers).run(group.clone()), &runtime);
+        tasks.spawn_on(maintenance::compact(group.clone(), options.history), &runtime);
+        Self(Arc::new(Inner {
+            #[cfg(feature = "door")]
+            cluster_id: group
+                .id()
+                .as_hash()
+                .as_bytes()
+                .first_chunk()
+                .map_or(0, |it| u64::from_be_bytes(*it)),
+            group,
+            hub,
+            timers,
+            runtime,
+            _tasks: tasks,
+        }))
+    }
+
+    /// Returns the store's name.
+    pub fn name(&self) -> &str {
+        &self.0.group.name()[PREFIX.len()..]
+    }
+
+    /// Returns a ticket with which other nodes join. Its holder can read and change everything.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
+        self.0.group.ticket(node).await
+    }
+
+    /// Returns this member's view of the store. Local, like a serializable read.
+    ///
+    /// # Errors
+    /// The member has stopped.
+    pub fn status(&self) -> Result<Status, Error> {
+        let meta = self.0.group.local_snapshot()?.read(|view| view.meta())?;
+        Ok(Status {
+            group: self.0.group.status()?,
+            revision: meta.revision,
+            compacted: meta.compacted,
+            size: meta.size,
+            size_in_use: meta.size.saturating_sub(meta.superseded),
+            quota: meta.quota,
+        })
+    }
+
+    /// Whether this node has left the store or was removed from it, and has deleted its copy.
+    pub fn is_removed(&self) -> bool {
+        matches!(self.0.group.status(), Err(SubmitError::Removed))
+    }
+
+    /// Waits, without a timeout, until the status of the store's group satisfies a condition.
+    ///
+    /// # Errors
+    /// The member has stopped.
+    pub async fn wait_for(
+        &self,
+        condition: impl FnMut(&raft::Status) -> bool,
+    ) -> Result<(), Error> {
+        Ok(self.0.group.wait_for(condition).await.map(drop)?)
+    }
+
+    /// Removes a node, which may be this one. A learner that has caught up takes a voter's place.
+    ///
+    /// # Errors
+    /// The node is the last member, or too few voters are up.
+    pub async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
+        Ok(self.0.group.remove(node).await?)
+    }
+
+    /// Hands the leadership to a voter.
+    ///
+    /// # Errors
+    /// The node is no voter, or did not take over in time.
+    pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), Error> {
+        Ok(self.0.group.transfer_leadership(node).await?)
+    }
+
+    /// Stops this member, for all its handles. On return the store can be opened again.
+    pub async fn shutdown(self) {
+        self.0.group.clone().shutdown().await;
+    }
+}
+
+/// Keys and values. All of these fail if the request is invalid or the group doesn't answer.
+impl Store {
+    /// Returns a key with its value and revisions.
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        Ok(self.range(RangeRequest::key(key)).await?.kvs.pop())
+    }
+
+    /// Sets a key, and returns the new revision.
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        Ok(self.txn(TxnRequest::new([], [RequestOp::put(key, value)])).await?.revision())
+    }
+
+    /// Deletes a key, and returns whether it existed.
+    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        let done = self.txn(TxnRequest::new([], [RequestOp::delete(key)])).await?;
+        let mut deletions = done.responses.iter().flat_map(|it| &it.response_delete_range);
+        Ok(deletions.any(|it| it.deleted > 0))
+    }
+
+    /// Reads a range. With `serializable` it reads this member's state without asking any other:
+    /// that trails the leader by a message delay, or without bound if the member is cut off.
+    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        let mut done = self.txn(TxnRequest::new([], [request.into()])).await?;
+        Ok(*done.responses.pop().and_then(|it| it.response_range).unwrap_or_default())
+    }
+
+    /// Runs a transaction atomically. One that only reads is serializable if all its ranges are.
+    pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        if validate(&request)? {
+            return self.submit(Op::Txn(request)).await;
+        }
+        let ops = || request.success.iter().chain(&request.failure);
+        let all = |is: fn(&RangeRequest) -> bool| {
+            ops().all(|it| it.request_range.as_deref().is_some_and(is))
+        };
+        let snapshot = match ops().next().is_some() && all(|range| range.serializable) {
+            true => self.0.group.local_snapshot()?,
+            false => self.0.group.snapshot().await?,
+        };
+        let is_quick = all(|range| range.range_end.is_empty())
+            && request.compare.iter().all(|compare| compare.range_end.is_empty());
+        let read = move |snapshot: &Snapshot| snapshot.read(|view| txn::query(view, &request))?;
+        if is_quick { read(&snapshot) } else { self.read_blocking(snapshot, read).await }
+    }
+
+    /// Runs a transaction at most once for an id of up to 256 bytes, however often and through
+    /// whichever member it is sent within an hour. Repeats get the first response.
+    pub async fn txn_once(
+        &self,
+        id: impl AsRef<[u8]>,
+        request: TxnRequest,
+    ) -> Result<TxnResponse, Error> {
+        validate(&request)?;
+        self.submit_once(id.as_ref(), Op::Txn(request)).await
+    }
+
+    /// Adds bytes to the end of a key's value, at most once for an id, as
+    /// [`txn_once`](Self::txn_once) does. Creates a missing key, and returns the new revision.
+    pub async fn append_once(
+        &self,
+        id: impl AsRef<[u8]>,
+        key: impl AsRef<[u8]>,
+        suffix: impl AsRef<[u8]>,
+    ) -> Result<i64, Error> {
+        let [key, value] = [key.as_ref(), suffix.as_ref()].map(Bytes::copy_from_slice);
+        check_key(&key)?;
+        if value.len() > MAX_REQUEST {
+            return Err(Error::TooLarge);
+        }
+        let request = PutRequest { key, value, ..PutRequest::default() };
+        Ok(self.submit_once(id.as_ref(), Op::Append(request)).await?.revision())
+    }
+
+    /// Discards the history before a revision. The store also does this by itself.
+    pub async fn compact(&self, revision: i64) -> Result<(), Error> {
+        self.submit(Op::Compact(revision)).await.map(drop)
+    }
+
+    /// Sets the size at which puts are refused. Deletions always work. Default: 8 GiB.
+    pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
+        self.submit(Op::SetQuota(bytes)).await.map(drop)
+    }
+
+    pub(crate) async fn submit(&self, op: Op) -> Result<TxnResponse, Error> {
+        maintenance::submit(&self.0.group, op).await
+    }
+
+    async fn submit_once(&self, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
+        if !(1..=MAX_ID).contains(&id.len()) {
+            return Err(Error::Invalid("a request id has 1 to 256 bytes"));
+        }
+        let command = Command { once: Bytes::copy_from_slice(id), op: Some(op) };
+        self.0.group.submit(&command).await?.reply
+    }
+
+    /// Reads a snapshot on a thread that may block for long.
+    pub(crate) async fn read_blocking<T: Send + 'static>(
+        &self,
+        snapshot: Snapshot,
+        read: impl FnOnce(&Snapshot) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let read = self.0.runtime.spawn_blocking(move || read(&snapshot)).await;
+        read.map_err(|_| SubmitError::Closed)?
+    }
+}

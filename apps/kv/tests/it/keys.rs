@@ -1,0 +1,202 @@
+//! Revisions, ranges, transactions, compaction and the quota.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_kv::{
+    Error, MAX_KEY, MAX_OPS, MAX_REQUEST, Options, Store,
+    rpc::{
+        Compare, CompareResult, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp,
+        SortOrder, SortTarget, TxnRequest,
+    },
+};
+use aether_sim::Draw;
+
+use crate::support::{cluster, node, options, single, text, until};
+
+type Keys = BTreeMap<u8, KeyValue>;
+
+/// Makes a random transaction, and applies it to the keys.
+fn change(draw: &mut Draw, keys: &mut Keys, revision: i64) -> TxnRequest {
+    let (start, end) = (draw.below(6) as u8 + 1, draw.below(6) as u8 + 2);
+    if draw.chance(0.3) {
+        keys.retain(|key, _| !(start..end).contains(key));
+        let (key, range_end) = (vec![start].into(), vec![end].into());
+        return TxnRequest::new([], [DeleteRangeRequest { key, range_end, prev_kv: true }.into()]);
+    }
+    let put = |key: u8| {
+        let new =
+            KeyValue { key: vec![key].into(), create_revision: revision, ..Default::default() };
+        let kv = keys.entry(key).or_insert(new);
+        (kv.mod_revision, kv.version) = (revision, kv.version + 1);
+        kv.value = revision.to_string().into();
+        RequestOp::put([key], &kv.value)
+    };
+    TxnRequest::new([], (start..=end.min(start + 1)).map(put).collect::<Vec<_>>())
+}
+
+#[tokio::test]
+async fn every_retained_revision_reads_as_it_was_and_compaction_frees_the_rest() {
+    let (store, mut draw) = (single().await, Draw::new(1));
+    // The state at each revision, from 0.
+    let (mut states, mut compacted) = (vec![Keys::new(); 2], 1);
+    for round in 1..=300 {
+        let mut keys = states.last().unwrap().clone();
+        let done = store.txn(change(&mut draw, &mut keys, states.len() as i64)).await.unwrap();
+        states.extend((Some(&keys) != states.last()).then_some(keys));
+        assert_eq!(done.revision(), states.len() as i64 - 1, "only a change makes a revision");
+        if round % 100 == 0 {
+            compacted = done.revision() - 20;
+            store.compact(compacted).await.unwrap();
+            let size = store.status().unwrap().size;
+            until("it is purged", async || store.status().unwrap().size < size).await;
+        }
+        let revision = draw.number(compacted as u64..=done.revision() as u64) as i64;
+        let found = store.range(RangeRequest { revision, ..RangeRequest::prefix("") }).await;
+        assert!(found.unwrap().kvs.iter().eq(states[revision as usize].values()), "at {revision}");
+    }
+    let at = |revision| store.range(RangeRequest { revision, ..RangeRequest::key("a") });
+    assert!(
+        matches!(at(compacted - 1).await, Err(Error::Compacted { revision }) if revision == compacted)
+    );
+    assert!(matches!(at(states.len() as i64).await, Err(Error::FutureRevision)));
+    assert!(matches!(store.compact(compacted).await, Err(Error::Compacted { .. })));
+
+    let all = DeleteRangeRequest { key: vec![0].into(), range_end: vec![0].into(), prev_kv: false };
+    store.txn(TxnRequest::new([], [all.into()])).await.unwrap();
+    store.compact(store.put("a", "").await.unwrap()).await.unwrap();
+    until("only that key is left", async || store.status().unwrap().size < 100).await;
+}
+
+#[tokio::test]
+async fn filters_and_sorting_come_before_the_limit() {
+    let store = single().await;
+    for (key, value) in [("k/b", "3"), ("k/c", "1"), ("k/a", "2"), ("k/b", "4"), ("l", "0")] {
+        store.put(key, value).await.unwrap();
+    }
+    let all = RangeRequest { limit: 2, ..RangeRequest::prefix("k/") };
+    let by = |target: SortTarget, order: SortOrder| RangeRequest {
+        sort_target: target.into(),
+        sort_order: order.into(),
+        ..all.clone()
+    };
+    for (request, expected, more) in [
+        (all.clone(), "k/a=2 k/b=4", true),
+        (by(SortTarget::Key, SortOrder::Descend), "k/c=1 k/b=4", true),
+        (by(SortTarget::Create, SortOrder::None), "k/b=4 k/c=1", true),
+        (by(SortTarget::Mod, SortOrder::Descend), "k/b=4 k/a=2", true),
+        (by(SortTarget::Value, SortOrder::Ascend), "k/c=1 k/a=2", true),
+        (RangeRequest { max_create_revision: 3, ..all.clone() }, "k/b=4 k/c=1", false),
+        (RangeRequest { min_mod_revision: 5, keys_only: true, ..all.clone() }, "k/b=", false),
+        (RangeRequest { count_only: true, ..all.clone() }, "", false),
+    ] {
+        let found = store.range(request.clone()).await.unwrap();
+        assert_eq!(
+            (&*text(&found.kvs), found.more, found.count),
+            (expected, more, 3),
+            "{request:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn comparisons_see_the_state_before_and_operations_each_other() {
+    let store = single().await;
+    let nested = TxnRequest::new([Compare::created_at("a", 0)], [RequestOp::get("a")]);
+    let done = store.txn(TxnRequest::new([], [RequestOp::put("a", "1"), nested.into()])).await;
+    let nested = done.unwrap().responses.pop().unwrap().response_txn.unwrap();
+    assert_eq!(text(&nested.responses[0].response_range.as_ref().unwrap().kvs), "a=1");
+
+    store.put("b", "2").await.unwrap();
+    let differs =
+        Compare { result: CompareResult::NotEqual.into(), ..Compare::has_value("none", "x") };
+    let all = |compare| Compare { range_end: "z".into(), ..compare };
+    let positive =
+        Compare { result: CompareResult::Greater.into(), ..Compare::modified_at("a", 0) };
+    for (compare, holds) in
+        [(differs, false), (all(Compare::has_value("a", "1")), false), (all(positive), true)]
+    {
+        assert_eq!(store.txn(TxnRequest::new([compare], [])).await.unwrap().succeeded, holds);
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_that_fails_changes_nothing() {
+    let store = single().await;
+    let put = || RequestOp::put("a", "1");
+    let keep = PutRequest { key: "b".into(), ignore_value: true, ..PutRequest::default() };
+    let future = RangeRequest { revision: 9, ..RangeRequest::key("b") };
+    let many = (0..MAX_OPS).map(|key| RequestOp::put(key.to_string(), ""));
+    for (second, expected) in [
+        (put(), "DuplicateKey"),
+        (RequestOp::delete("a"), "DuplicateKey"),
+        (TxnRequest { failure: vec![put()], ..TxnRequest::default() }.into(), "DuplicateKey"),
+        (TxnRequest::new([], many).into(), "TooManyOps"),
+        (RequestOp::put_leased("b", "", 7), "LeaseNotFound"),
+        (keep.into(), "KeyNotFound"),
+        (future.into(), "FutureRevision"),
+        (RequestOp::put("", ""), "EmptyKey"),
+        (RequestOp::put(vec![0; MAX_KEY + 1], ""), "LongKey"),
+        (RequestOp::put("b", vec![0; MAX_REQUEST]), "TooLarge"),
+    ] {
+        let error = store.txn(TxnRequest::new([], [put(), second])).await.unwrap_err();
+        assert_eq!(format!("{error:?}"), expected);
+    }
+    assert_eq!(store.put(vec![255; MAX_KEY], vec![0; 1 << 20]).await.unwrap(), 2);
+    assert_eq!(store.get("a").await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_an_id_counts_once_through_any_member() {
+    let members = cluster(2, options()).await;
+    let (one, other) = (&members[0].1, &members[1].1);
+    let (first, again) =
+        tokio::join!(one.append_once("1", "log", "a"), other.append_once("1", "log", "a"));
+    assert_eq!(first.unwrap(), again.unwrap());
+    other.append_once("2", "log", "b").await.unwrap();
+    assert!(matches!(one.append_once("2", "log", "c").await, Err(Error::ReusedId)));
+    assert_eq!(one.get("log").await.unwrap().unwrap().value, "ab");
+
+    let create = TxnRequest::new([Compare::created_at("new", 0)], [RequestOp::put("new", "")]);
+    for store in [one, other] {
+        assert!(store.txn_once("3", create.clone()).await.unwrap().succeeded);
+    }
+}
+
+#[tokio::test]
+async fn a_full_store_takes_deletions_and_then_makes_room_by_itself() {
+    let store = single().await;
+    store.set_quota(100_000).await.unwrap();
+    let mut count = 0;
+    while store.put(format!("k{count}"), vec![0; 9000]).await.is_ok() {
+        count += 1;
+    }
+    assert!(matches!(store.put("more", vec![0; 9000]).await, Err(Error::NoSpace)));
+    for key in 0..count {
+        assert!(store.delete(format!("k{key}")).await.unwrap());
+    }
+    until("there is room", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn history_is_compacted_as_it_ages() {
+    let options = Options { history: Duration::from_millis(1), ..options() };
+    let store = Store::create(&node().await, "test", 1, options).await.unwrap();
+    for value in ["1", "2", "3"] {
+        store.put("a", value).await.unwrap();
+    }
+    until("it is compacted", async || store.status().unwrap().compacted == 4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_is_typed_watched_and_updated_atomically() {
+    let store = single().await;
+    let (mut watched, setting) = (store.setting::<u32>("limit"), store.setting::<u32>("limit"));
+    assert_eq!(watched.changed().await.unwrap(), None);
+    let add = || setting.update(|old| Some(old.unwrap_or(0) + 1));
+    futures::future::try_join_all((0..10).map(|_| add())).await.unwrap();
+    assert_eq!(watched.changed().await.unwrap(), Some(10));
+    let (changed, _) = tokio::join!(watched.changed(), store.put("limit", "many"));
+    assert!(matches!(changed, Err(Error::Type { .. })));
+    setting.set(&3).await.unwrap();
+    assert_eq!(watched.changed().await.unwrap(), Some(3));
+}

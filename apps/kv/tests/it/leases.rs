@@ -1,0 +1,81 @@
+//! Leases, locks and elections.
+
+use std::time::Duration;
+
+use aether_kv::{
+    Error, Fence, Store,
+    rpc::{RangeRequest, RequestOp, TxnRequest},
+};
+use futures::future::try_join_all;
+
+use crate::support::{TIMEOUT, cluster, options, single, soon, until};
+
+async fn contenders(store: &Store) -> i64 {
+    store.range(RangeRequest::prefix("job/")).await.unwrap().count
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_end_with_their_lease_in_one_revision() {
+    let store = single().await;
+    let (kept, dropped) =
+        (store.lease(TIMEOUT).await.unwrap(), store.lease(Duration::ZERO).await.unwrap());
+    let put = |key| RequestOp::put_leased(key, "", dropped.id());
+    store.txn(TxnRequest::new([], ["a", "b", "moved"].map(put))).await.unwrap();
+    store.txn(TxnRequest::new([], [RequestOp::put_leased("moved", "", kept.id())])).await.unwrap();
+    drop(dropped);
+    until("it expires", async || store.get("a").await.unwrap().is_none()).await;
+    let left = store.range(RangeRequest::prefix("")).await.unwrap();
+    assert_eq!((left.count, left.header.unwrap().revision), (1, 4));
+    kept.revoke().await.unwrap();
+    assert_eq!(store.get("moved").await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holders_of_a_lock_take_turns_with_growing_tokens() {
+    let members = cluster(3, options()).await;
+    let work = async |store: &Store| {
+        let lock = store.lock("job", TIMEOUT).await?;
+        let last = store.setting::<(i64, u8)>("last").get().await?.unwrap_or_default();
+        assert!(lock.fence().token > last.0);
+        store.setting("last").set(&(lock.fence().token, last.1 + 1)).await?;
+        lock.release().await
+    };
+    soon("all turns", try_join_all((0..12).map(|turn| work(&members[turn % 3].1)))).await.unwrap();
+    assert_eq!(members[0].1.setting::<(i64, u8)>("last").get().await.unwrap().unwrap().1, 12);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_cut_off_is_told_and_fenced() {
+    let members = cluster(4, options()).await;
+    let (store, absent) = (&members[0].1, &members[3].1);
+    let old = absent.campaign("job", "old", Duration::from_secs(5)).await.unwrap();
+    assert_eq!(store.leader("job").await.unwrap().unwrap().value, "old");
+    absent.clone().shutdown().await;
+    soon("the news", old.lost()).await;
+
+    let new = soon("the election", store.campaign("job", "new", TIMEOUT)).await.unwrap();
+    let write = async |fence| store.fenced(fence, [RequestOp::put("a", "")]).await;
+    let forged = Fence { key: "job/none".into(), token: 0 };
+    for stale in [old.fence(), &forged] {
+        assert!(matches!(write(stale).await, Err(Error::Stale)));
+    }
+    assert_eq!(store.get("a").await.unwrap(), None);
+    write(new.fence()).await.unwrap();
+    new.proclaim("newer").await.unwrap();
+    assert_eq!(store.leader("job").await.unwrap().unwrap().value, "newer");
+    let (_, ()) =
+        soon("the news", async { tokio::join!(store.delete(&new.fence().key), new.lost()) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_gives_up_leaves_the_queue() {
+    let store = single().await;
+    let holder = store.lock("job", 10 * TIMEOUT).await.unwrap();
+    tokio::select! {
+        _ = store.lock("job", 10 * TIMEOUT) => panic!("it is held"),
+        () = until("it waits", async || contenders(&store).await == 2) => {}
+    }
+    until("it has left", async || contenders(&store).await == 1).await;
+    drop(holder);
+    until("it is released", async || contenders(&store).await == 0).await;
+}

@@ -1,0 +1,61 @@
+//! Nodes and stores for tests.
+
+use std::time::Duration;
+
+use aether_kv::{Options, Store, rpc::KeyValue};
+use aether_mesh::{Node, Preset};
+
+/// A generous timeout, since a shared machine may be slow.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) fn options() -> Options {
+    let mut options = Options::default();
+    options.group.timeout = TIMEOUT;
+    options
+}
+
+pub(crate) async fn node() -> Node {
+    Node::builder(Preset::Local).mesh("kv").spawn().await.unwrap()
+}
+
+/// Returns a store of one member.
+pub(crate) async fn single() -> Store {
+    Store::create(&node().await, "test", 1, options()).await.unwrap()
+}
+
+/// Returns the members of a store with three voters. Further ones are learners.
+pub(crate) async fn cluster(members: usize, options: Options) -> Vec<(Node, Store)> {
+    let first = node().await;
+    let founder = Store::create(&first, "test", 3, options).await.unwrap();
+    let ticket = founder.ticket(&first).await.unwrap();
+    let mut all = vec![(first, founder)];
+    while all.len() < members {
+        let (node, voters) = (node().await, 3.min(all.len() + 1));
+        let store = Store::join(&node, &ticket, options).await.unwrap();
+        let joined = store
+            .wait_for(|it| it.membership.contains(&it.me) && it.membership.voters.len() == voters);
+        soon("it has joined", joined).await.unwrap();
+        all.push((node, store));
+    }
+    all
+}
+
+pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let came = tokio::time::timeout(TIMEOUT, Box::pin(future)).await;
+    came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
+}
+
+pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    soon(what, wait).await;
+}
+
+/// Returns `key=value` for each key, separated by spaces.
+pub(crate) fn text<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>) -> String {
+    let pair = |kv: &KeyValue| format!("{}={}", kv.key.escape_ascii(), kv.value.escape_ascii());
+    kvs.into_iter().map(pair).collect::<Vec<_>>().join(" ")
+}

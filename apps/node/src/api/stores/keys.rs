@@ -1,0 +1,81 @@
+//! Routes for the content of stores. All are linearizable.
+
+use axum::{
+    body::{Body, Bytes},
+    extract::{Path, State},
+    http::StatusCode,
+};
+use futures::TryStreamExt as _;
+
+use super::open;
+use crate::api::{Api, Problem};
+
+type Binary<T> = ([(&'static str, &'static str); 1], T);
+
+const fn binary<T>(body: T) -> Binary<T> {
+    ([("content-type", "application/octet-stream")], body)
+}
+
+fn no_key() -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, "the store has no such key")
+}
+
+/// Returns the value of a key.
+#[utoipa::path(get, path = "/v1/stores/{store}/keys/{key}",
+    params(("store" = String, Path), ("key" = String, Path)),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = String),
+        (status = 504, description = "Too few voters are up.", body = Problem),
+    ))]
+pub(in crate::api) async fn value(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+) -> Result<Binary<Bytes>, Problem> {
+    Ok(binary(open(&api, &name)?.get(key).await?.ok_or_else(no_key)?.value))
+}
+
+/// Sets a key. It is synced on a majority of the voters when this returns.
+#[utoipa::path(put, path = "/v1/stores/{store}/keys/{key}",
+    params(("store" = String, Path), ("key" = String, Path)),
+    request_body(content_type = "application/octet-stream", content = String),
+    responses(
+        (status = 204),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+        (status = 507, description = "The store or the disk is full.", body = Problem),
+    ))]
+pub(in crate::api) async fn put(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+    value: Bytes,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.put(key, value).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Deletes a key, if it exists.
+#[utoipa::path(delete, path = "/v1/stores/{store}/keys/{key}",
+    params(("store" = String, Path), ("key" = String, Path)),
+    responses((status = 204), (status = 504, description = "The outcome is unknown.", body = Problem)))]
+pub(in crate::api) async fn remove(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.delete(key).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns a backup: all keys and leases at one revision.
+#[utoipa::path(get, path = "/v1/stores/{store}/backup", params(("store" = String, Path)),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = String),
+        (status = 504, description = "Too few voters are up.", body = Problem),
+    ))]
+pub(in crate::api) async fn backup(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<Binary<Body>, Problem> {
+    let permit = api.transfer_permit().await?;
+    let chunks = open(&api, &name)?.backup().await?;
+    // The stream holds the permit.
+    Ok(binary(Body::from_stream(chunks.inspect_ok(move |_| _ = &permit))))
+}

@@ -1,0 +1,108 @@
+//! Client methods for key-value stores.
+
+use aether_mesh::PeerId;
+use bytes::Bytes;
+use reqwest::{Method, RequestBuilder};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+use super::{Client, ClientError, TIMEOUT};
+use crate::api::{KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore};
+
+impl Client {
+    fn to_stores(&self, method: Method, rest: &[&str]) -> Result<RequestBuilder, ClientError> {
+        Ok(self.http.request(method, self.path(["v1", "stores"].iter().chain(rest).copied())?))
+    }
+
+    async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
+        self.send(request.timeout(TIMEOUT)).await.map(drop)
+    }
+
+    /// Lists the node's stores.
+    pub async fn stores(&self) -> Result<KvStores, ClientError> {
+        self.json(self.to_stores(Method::GET, &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Returns the node's view of a store.
+    pub async fn store(&self, store: &str) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::GET, &[store])?.timeout(TIMEOUT)).await
+    }
+
+    /// Creates a store.
+    pub async fn create_store(&self, new: &NewKvStore) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::POST, &[])?.json(new).timeout(TIMEOUT)).await
+    }
+
+    /// Creates a store from a backup. The request has no timeout.
+    pub async fn restore_store(&self, restore: &KvRestore) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::POST, &["restore"])?.json(restore)).await
+    }
+
+    /// Joins a store, without waiting until the node has caught up.
+    pub async fn join_store(&self, ticket: &str) -> Result<KvStore, ClientError> {
+        let body = KvTicket { ticket: ticket.to_owned() };
+        self.json(self.to_stores(Method::POST, &["join"])?.json(&body).timeout(TIMEOUT)).await
+    }
+
+    /// Returns a ticket for joining a store.
+    pub async fn store_ticket(&self, store: &str) -> Result<KvTicket, ClientError> {
+        self.json(self.to_stores(Method::GET, &[store, "ticket"])?.timeout(TIMEOUT)).await
+    }
+
+    /// Removes a member of a store.
+    pub async fn remove_store_member(&self, store: &str, peer: PeerId) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::DELETE, &[store, "members", &peer.to_string()])?).await
+    }
+
+    /// Leaves a store. With `force`, deletes the node's copy without telling the others.
+    pub async fn leave_store(&self, store: &str, force: bool) -> Result<(), ClientError> {
+        let mut url = self.path(["v1", "stores", store])?;
+        url.query_pairs_mut().append_pair("force", &force.to_string());
+        self.done(self.http.delete(url)).await
+    }
+
+    /// Makes a new store of the node's copy of one that has lost its majority.
+    pub async fn recover_store(&self, store: &str) -> Result<KvStore, ClientError> {
+        self.json(self.to_stores(Method::POST, &[store, "recover"])?.timeout(TIMEOUT)).await
+    }
+
+    /// Sets a store's quota.
+    pub async fn set_store_quota(&self, store: &str, bytes: u64) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::PUT, &[store, "quota"])?.json(&KvQuota { bytes })).await
+    }
+
+    /// Returns the value of a key. A missing key is refused with status 404.
+    pub async fn store_value(&self, store: &str, key: &str) -> Result<Bytes, ClientError> {
+        let request = self.to_stores(Method::GET, &[store, "keys", key])?.timeout(TIMEOUT);
+        self.send(request).await?.bytes().await.map_err(|error| self.broken(error))
+    }
+
+    /// Sets a key.
+    pub async fn put_in_store(
+        &self,
+        store: &str,
+        key: &str,
+        value: Vec<u8>,
+    ) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::PUT, &[store, "keys", key])?.body(value)).await
+    }
+
+    /// Deletes a key, if it exists.
+    pub async fn delete_from_store(&self, store: &str, key: &str) -> Result<(), ClientError> {
+        self.done(self.to_stores(Method::DELETE, &[store, "keys", key])?).await
+    }
+
+    /// Writes a store's backup. The outer error is the node's, and the inner one the writer's.
+    pub async fn back_up_store(
+        &self,
+        store: &str,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<std::io::Result<()>, ClientError> {
+        let mut response = self.send(self.to_stores(Method::GET, &[store, "backup"])?).await?;
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
+            if let Err(error) = to.write_all(&chunk).await {
+                return Ok(Err(error));
+            }
+        }
+        Ok(to.flush().await)
+    }
+}

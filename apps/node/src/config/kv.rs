@@ -1,0 +1,65 @@
+//! Section `kv`: the doors through which etcd's clients reach the node's stores.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Loaded, SettingsError, values};
+
+/// The store that a door serves, and that commands mean, unless another is named.
+pub(crate) const DEFAULT_STORE: &str = "default";
+
+/// Section `kv`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Kv {
+    /// The addresses on which etcd's API is served, each as `ADDRESS` or `STORE=ADDRESS`.
+    #[serde(deserialize_with = "values::words")]
+    pub etcd: Vec<String>,
+    /// PEM file with the doors' certificate. Without one, they speak no TLS.
+    pub certificate: Option<PathBuf>,
+    /// PEM file with the certificate's key.
+    pub key: Option<PathBuf>,
+    /// PEM file with the authorities whose certificates clients must present.
+    pub client_ca: Option<PathBuf>,
+    /// Whether other machines may use the doors without a client certificate.
+    #[serde(deserialize_with = "values::word")]
+    pub trust_network: bool,
+}
+
+impl Kv {
+    /// Returns the store and the address of each door.
+    pub(crate) fn doors(&self) -> Result<Vec<(String, SocketAddr)>, String> {
+        let door = |text: &String| {
+            let (store, address) = text.split_once('=').unwrap_or((DEFAULT_STORE, text));
+            let wrong = |_| format!("{text:?} is not like 127.0.0.1:2379 or STORE=127.0.0.1:2379");
+            Ok((store.to_owned(), address.parse().map_err(wrong)?))
+        };
+        self.etcd.iter().map(door).collect()
+    }
+}
+
+impl Loaded {
+    pub(super) fn check_kv(&self) -> Result<(), SettingsError> {
+        let kv = &self.settings.kv;
+        let doors = kv.doors().map_err(|message| self.invalid("kv.etcd", message))?;
+        let together = "kv.certificate and kv.key go together, and kv.client_ca needs both";
+        match (&kv.certificate, &kv.key, &kv.client_ca) {
+            (Some(_), None, _) => return Err(self.invalid("kv.certificate", together)),
+            (None, Some(_), _) => return Err(self.invalid("kv.key", together)),
+            (None, None, Some(_)) => return Err(self.invalid("kv.client_ca", together)),
+            _ => {}
+        }
+        let is_guarded = kv.client_ca.is_some() || kv.trust_network;
+        match doors.iter().find(|(_, address)| !is_guarded && !address.ip().is_loopback()) {
+            None => Ok(()),
+            Some((_, address)) => Err(self.invalid(
+                "kv.etcd",
+                format!(
+                    "other machines reach {address}, and whoever reaches a door can change the \
+                     store: listen on 127.0.0.1, or set kv.client_ca, or kv.trust_network = true"
+                ),
+            )),
+        }
+    }
+}
