@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use aether_core::Time;
 
-use super::{HardState, Output, Raft, State, Write};
+use super::{HardState, Output, Raft, Role, State, Write};
 use crate::raft::proto::{
     log::{Base, Entry, Log},
     membership::ReplicaId,
@@ -138,6 +138,10 @@ impl Raft {
         }
         if self.log.contains(base.last) {
             return self.commit_through(base.last.index);
+        }
+        // Votes that were collected under one membership must not be counted under another.
+        if self.role() != Role::Follower {
+            self.step_down();
         }
         let remove = self.log.indexes();
         self.disk.forget_after(self.commit);
