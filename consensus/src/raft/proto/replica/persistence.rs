@@ -139,6 +139,11 @@ impl Raft {
         if self.log.contains(base.last) {
             return self.commit_through(base.last.index);
         }
+        // Afterwards this replica would take itself for a joiner, and undo its own removal.
+        let was_member = self.log.membership_at(self.commit).1.contains(&self.me);
+        if was_member && !base.membership.contains(&self.me) {
+            return self.outputs.push_back(Output::Removed);
+        }
         // Votes that were collected under one membership must not be counted under another.
         if self.role() != Role::Follower {
             self.step_down();

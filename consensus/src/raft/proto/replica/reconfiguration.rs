@@ -124,13 +124,16 @@ impl Raft {
         if since > self.commit {
             return;
         }
-        let is_voter = membership.voters.contains(&self.me);
+        let (is_voter, is_member) =
+            (membership.voters.contains(&self.me), membership.contains(&self.me));
         if let Some(departed) = leader.departing.take() {
             self.send(departed, Body::Removed);
         }
         if !is_voter {
             self.replicate();
             self.step_down();
+        }
+        if !is_member {
             self.outputs.push_back(Output::Removed);
         }
     }
