@@ -23,12 +23,14 @@ pub(super) struct Progress {
     pub(super) commit_sent: u64,
     /// The latest heartbeat round acknowledged.
     pub(super) round: u64,
+    /// The latest round that had started when the leader learned of this follower.
+    pub(super) known_since: u64,
     /// The time of the last reply in this term.
     pub(super) heard: Option<Time>,
 }
 
 impl Progress {
-    pub(super) const fn new(next: u64) -> Self {
+    pub(super) const fn new(next: u64, known_since: u64) -> Self {
         Self {
             matched: 0,
             matched_before: 0,
@@ -37,6 +39,7 @@ impl Progress {
             inflight: VecDeque::new(),
             commit_sent: 0,
             round: 0,
+            known_since,
             heard: None,
         }
     }

@@ -72,15 +72,23 @@ impl Raft {
     /// Removes a former incarnation of a member, or else fills a vacancy.
     pub(super) fn maintain_membership(&mut self) {
         let membership = Arc::clone(self.log.membership());
-        let is_superseded = |old: &&ReplicaId| {
-            let mut same_node = membership.members().filter(|id| id.node == old.node);
-            !self.is_active(old) && same_node.any(|id| self.is_active(id))
-        };
-        if let Some(old) = membership.members().find(is_superseded) {
+        if let Some(old) = membership.members().find(|id| self.is_superseded(id)) {
             self.change_to(membership.without(old));
         } else if membership.voters.len() < usize::from(membership.target) {
             self.promote();
         }
+    }
+
+    /// Whether a silent member's node has since run as another member. Being active is no proof of
+    /// that: a former incarnation still seems so when its successor has yet to reply.
+    fn is_superseded(&self, old: &ReplicaId) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        let Some(progress) = leader.followers.get(old) else { return false };
+        let mut others =
+            leader.followers.iter().filter(|(id, _)| id.node == old.node && *id != old);
+        let has_successor = old.node == self.me.node
+            || others.any(|(id, it)| it.round > progress.known_since && self.is_active(id));
+        has_successor && !self.is_active(old)
     }
 
     /// Promotes a learner that has caught up. Returns whether there was one.
@@ -146,7 +154,7 @@ impl Raft {
         let mut probes = Vec::new();
         for id in membership.members().filter(|id| **id != self.me) {
             leader.followers.entry(*id).or_insert_with(|| {
-                let progress = Progress::new(self.log.last().index + 1);
+                let progress = Progress::new(self.log.last().index + 1, leader.round);
                 probes.push((*id, probe(&self.log, &progress, self.commit)));
                 progress
             });
