@@ -15,11 +15,13 @@ use crate::raft::proto::{
 impl Raft {
     /// Draws a new timeout for every wait: two replicas with the same fixed one could tie forever.
     pub(super) fn reset_election_timer(&mut self) {
-        // Knuth's MMIX generator, whose high bits are good enough for this.
-        self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005);
-        self.seed = self.seed.wrapping_add(1_442_695_040_888_963_407);
+        // SplitMix64 at the position of the clock, so that a draw leaves no trace in the state.
+        let step = self.now.as_micros().wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let bits = self.seed.wrapping_add(step);
+        let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         let span = u64::try_from(self.config.election.as_micros()).unwrap_or(u64::MAX);
-        let jitter = Duration::from_micros((self.seed >> 32).checked_rem(span).unwrap_or(0));
+        let jitter = Duration::from_micros((bits ^ (bits >> 31)).checked_rem(span).unwrap_or(0));
         self.deadline = self.now + self.config.election + jitter;
     }
 
