@@ -41,5 +41,7 @@ pub use self::{
     log::{Base, Entry, Log, LogId, Payload},
     membership::{MAX_MEMBERS, Membership, ReplicaId},
     message::{Body, Change, Message},
-    replica::{Config, HardState, Input, Output, Raft, Replication, Role, Stored, Write},
+    replica::{
+        Config, HardState, Input, Output, Raft, Replication, Role, Stored, StoredError, Write,
+    },
 };

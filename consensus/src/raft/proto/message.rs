@@ -140,3 +140,6 @@ impl Message {
         Ok(Self { term, body })
     }
 }
+
+#[cfg(test)]
+mod tests;

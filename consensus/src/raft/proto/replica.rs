@@ -14,7 +14,9 @@ use std::{
 
 use aether_core::{Protocol, Time};
 
-pub use self::types::{Config, HardState, Input, Output, Replication, Role, Stored, Write};
+pub use self::types::{
+    Config, HardState, Input, Output, Replication, Role, Stored, StoredError, Write,
+};
 use self::{persistence::Disk, reads::PendingRead};
 use super::{
     log::{Log, Payload},
@@ -40,7 +42,7 @@ pub struct Raft {
     wall: u64,
     /// The time of the next heartbeat as a leader, and of the next election otherwise.
     deadline: Time,
-    /// The state of the generator for election timeouts.
+    /// The seed for election timeouts.
     seed: u64,
     /// Whether an input was handled since the last flush.
     is_dirty: bool,
@@ -270,3 +272,6 @@ impl Protocol for Raft {
         Some(self.deadline)
     }
 }
+
+#[cfg(test)]
+mod tests;
