@@ -9,6 +9,7 @@ mod checks;
 mod group;
 mod liar;
 mod member;
+mod raft;
 
 use std::time::Duration;
 

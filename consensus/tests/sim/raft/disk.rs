@@ -1,0 +1,119 @@
+//! A replica's rows on the simulated disk, and the queue in front of it.
+//!
+//! A sync of the simulator blocks all later effects, including the messages that Raft sends without
+//! waiting. So those syncs take no time here, and the [`Queue`] delays them instead.
+
+use std::{collections::VecDeque, ops::Range, time::Duration};
+
+use aether_consensus::raft::proto::{Base, Entry, HardState, Log, LogId, Stored, Write};
+use aether_core::{
+    Time,
+    wire::{Reader, Writer},
+};
+use aether_sim::{Change, Disk, Draw};
+
+use super::group::{encode, read_id, write_id};
+
+const HARD: &[u8] = b"hard";
+const BASE: &[u8] = b"base";
+const MACHINE: &[u8] = b"machine";
+const ENTRY: &[u8] = b"entry";
+
+/// The state machine, which is its own snapshot.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Machine {
+    pub(super) applied: Base,
+    /// A digest of all applied entries.
+    pub(super) digest: u64,
+}
+
+impl Machine {
+    pub(super) fn write(&self, writer: &mut Writer) {
+        self.applied.write(writer.u64(self.digest));
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+        Self { digest: reader.u64().unwrap(), applied: Base::read(reader).unwrap() }
+    }
+
+    pub(super) fn row(&self) -> Change {
+        (MACHINE.into(), Some(encode(|writer| self.write(writer))))
+    }
+}
+
+fn entry_key(index: u64) -> Vec<u8> {
+    [ENTRY, &index.to_be_bytes()].concat()
+}
+
+pub(super) fn rows(write: &Write) -> Vec<Change> {
+    let erase = |range: &Range<u64>| range.clone().map(|index| (entry_key(index), None));
+    match write {
+        Write::HardState(HardState { term, vote }) => {
+            let mut writer = Writer::default();
+            writer.u64(*term);
+            vote.iter().for_each(|id| write_id(&mut writer, *id));
+            vec![(HARD.into(), Some(writer.finish()))]
+        }
+        Write::Append { index, entry } => {
+            vec![(entry_key(*index), Some(encode(|writer| entry.write(writer))))]
+        }
+        Write::Truncate(remove) => erase(remove).collect(),
+        Write::Compact { base, remove } | Write::Install { base, remove } => {
+            erase(remove).chain([(BASE.into(), Some(encode(|it| base.write(it))))]).collect()
+        }
+    }
+}
+
+fn base(disk: &Disk) -> Base {
+    disk.get(BASE).map(|bytes| Base::read(&mut Reader::new(bytes)).unwrap()).unwrap_or_default()
+}
+
+pub(super) fn load(disk: &Disk) -> (Stored, Machine) {
+    let row = |key| disk.get(key).map(Reader::new);
+    let hard = |mut it: Reader<'_>| HardState { term: it.u64().unwrap(), vote: read_id(&mut it) };
+    let machine = row(MACHINE).map(|mut it| Machine::read(&mut it)).unwrap_or_default();
+    let base = base(disk);
+    let rows = disk.iter().filter(|(key, _)| key.starts_with(ENTRY));
+    let entries = rows.zip(base.last.index + 1..).map(|((key, bytes), index)| {
+        assert_eq!(key, entry_key(index), "the log has no gaps");
+        Entry::read(&mut Reader::new(bytes)).unwrap()
+    });
+    let (log, applied) = (Log::new(base, entries), machine.applied.last);
+    assert_eq!(log.id(applied.index), Some(applied));
+    (Stored { hard: row(HARD).map(hard).unwrap_or_default(), log, applied: applied.index }, machine)
+}
+
+/// Whether an entry is synced, or a snapshot that covers it.
+pub(super) fn holds(disk: &Disk, id: LogId) -> bool {
+    let term = |bytes| Entry::read(&mut Reader::new(bytes)).unwrap().term;
+    disk.get(&entry_key(id.index)).map(term) == Some(id.term) || base(disk).last.index >= id.index
+}
+
+#[derive(Debug)]
+pub(super) enum Job {
+    Write(Vec<Change>),
+    Sync(u64),
+}
+
+/// Passes jobs on in order. What is behind a sync in progress is only in memory.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    pub(super) jobs: VecDeque<Job>,
+    /// The end of the sync in progress.
+    pub(super) due: Option<Time>,
+    /// No sync that starts from now on ends before this time.
+    pub(super) stalled: Option<Time>,
+}
+
+impl Queue {
+    pub(super) fn pop(&mut self, now: Time, draw: &mut Draw) -> Option<Job> {
+        if let Job::Sync(_) = self.jobs.front()? {
+            let due = *self.due.get_or_insert_with(|| {
+                let most = Duration::from_millis(if draw.chance(0.2) { 60 } else { 5 });
+                now.max(self.stalled.unwrap_or(now)) + draw.duration(Duration::ZERO..=most)
+            });
+            self.due.take_if(|_| now >= due)?;
+        }
+        self.jobs.pop_front()
+    }
+}
