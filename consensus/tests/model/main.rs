@@ -74,6 +74,7 @@
 mod event;
 mod group;
 mod node;
+mod raft;
 mod space;
 mod table;
 mod unsigned;
