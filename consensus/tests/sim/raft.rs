@@ -186,7 +186,7 @@ impl Trial {
 
 fn search(test: &str, trouble: Trouble, sometimes: &[&'static str]) {
     Runner::new("aether-mesh-consensus", &format!("raft::{test}"))
-        .seeds(20)
+        .seeds(40)
         .sometimes(&[&SOMETIMES, sometimes].concat())
         .run(|run| Trial::new(run).run(trouble));
 }

@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use aether_consensus::raft::proto::{LogId, Membership, Payload, ReplicaId, Role};
+use aether_consensus::raft::proto::{HardState, LogId, Membership, Payload, ReplicaId, Role};
 use aether_sim::{NodeId, World};
 
 use super::{
-    disk::holds,
+    disk::{hard_state, holds},
     group::{Cluster, node_of},
 };
 
@@ -26,6 +26,8 @@ pub(super) enum Event {
         last: LogId,
         digest: u64,
     },
+    /// A vote was sent, or a request that implies one.
+    Voted(HardState),
     Reading(u64),
     Read {
         id: u64,
@@ -38,6 +40,8 @@ pub(super) enum Event {
 #[derive(Debug, Default)]
 pub(super) struct History {
     leaders: BTreeMap<u64, ReplicaId>,
+    /// The commit index of each term's leader when it was elected.
+    elected_at: BTreeMap<u64, u64>,
     /// The id of each committed entry, and the state machine's digest after it.
     committed: Vec<(LogId, u64)>,
     /// The latest committed membership.
@@ -62,12 +66,21 @@ impl History {
         ensure(known == Some(&(last, digest)), "all state machines go through the same states")
     }
 
-    fn on_event(&mut self, world: &World<Cluster>, event: &Event) -> Result<(), String> {
+    fn on_event(
+        &mut self,
+        world: &World<Cluster>,
+        node: NodeId,
+        event: &Event,
+    ) -> Result<(), String> {
         match event {
             Event::Applied { last, digest, .. } => self.check_state(*last, *digest),
             Event::Installed { last, digest } => {
                 world.sometimes("a snapshot was installed");
                 self.check_state(*last, *digest)
+            }
+            Event::Voted(sent) => {
+                let synced = hard_state(world.disk(node));
+                ensure(synced == *sent || synced.term > sent.term, "a vote is synced, then sent")
             }
             Event::Reading(id) => {
                 self.reads.insert(*id, self.committed.len() as u64);
@@ -132,6 +145,13 @@ impl History {
         let first = *self.leaders.entry(raft.term()).or_insert(raft.id());
         ensure(first == raft.id(), "a term has one leader")?;
         // An entry may be committed in a later term than its own, but only with one of that term.
+        let term_of = |index| raft.log().id(index).map(|id| id.term);
+        let (since, commit) =
+            (*self.elected_at.entry(raft.term()).or_insert(raft.commit()), raft.commit());
+        ensure(
+            commit == since || term_of(commit) == Some(raft.term()),
+            "a leader commits its own term",
+        )?;
         let Some((last, _)) = self.committed.last().filter(|(last, _)| last.term <= raft.term())
         else {
             return Ok(());
@@ -146,9 +166,9 @@ pub(super) fn watch(world: &mut World<Cluster>, cluster: &Cluster) {
     let cluster = cluster.clone();
     world.invariant("Raft is safe", move |world| {
         let mut history = cluster.history.borrow_mut();
-        for (_, event) in world.observed() {
+        for (node, event) in world.observed() {
             history.on_commit(world, &cluster, event)?;
-            history.on_event(world, event)?;
+            history.on_event(world, *node, event)?;
         }
         world.touched().map_or(Ok(()), |node| history.check_leader(world, node))
     });

@@ -68,10 +68,14 @@ fn base(disk: &Disk) -> Base {
     disk.get(BASE).map(|bytes| Base::read(&mut Reader::new(bytes)).unwrap()).unwrap_or_default()
 }
 
+pub(super) fn hard_state(disk: &Disk) -> HardState {
+    let read = |mut it: Reader<'_>| HardState { term: it.u64().unwrap(), vote: read_id(&mut it) };
+    disk.get(HARD).map(Reader::new).map(read).unwrap_or_default()
+}
+
 pub(super) fn load(disk: &Disk) -> (Stored, Machine) {
-    let row = |key| disk.get(key).map(Reader::new);
-    let hard = |mut it: Reader<'_>| HardState { term: it.u64().unwrap(), vote: read_id(&mut it) };
-    let machine = row(MACHINE).map(|mut it| Machine::read(&mut it)).unwrap_or_default();
+    let machine = disk.get(MACHINE).map(|it| Machine::read(&mut Reader::new(it)));
+    let machine = machine.unwrap_or_default();
     let base = base(disk);
     let rows = disk.iter().filter(|(key, _)| key.starts_with(ENTRY));
     let entries = rows.zip(base.last.index + 1..).map(|((key, bytes), index)| {
@@ -80,7 +84,7 @@ pub(super) fn load(disk: &Disk) -> (Stored, Machine) {
     });
     let (log, applied) = (Log::new(base, entries), machine.applied.last);
     assert_eq!(log.id(applied.index), Some(applied));
-    (Stored { hard: row(HARD).map(hard).unwrap_or_default(), log, applied: applied.index }, machine)
+    (Stored { hard: hard_state(disk), log, applied: applied.index }, machine)
 }
 
 /// Whether an entry is synced, or a snapshot that covers it.

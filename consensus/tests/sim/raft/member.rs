@@ -8,7 +8,7 @@ use std::{
 };
 
 use aether_consensus::raft::proto::{
-    Body, Entry, Input, LogId, Message, Output, Payload, Raft, ReplicaId, Role, Write,
+    Body, Entry, HardState, Input, LogId, Message, Output, Payload, Raft, ReplicaId, Role, Write,
 };
 use aether_core::{Protocol, Time};
 use aether_sim::{Draw, NodeId};
@@ -165,6 +165,11 @@ impl Member {
         if let Body::Append { prev, entries, .. } = &message.body {
             let is_early = !entries.is_empty() && prev.index >= self.synced;
             self.sometimes("an entry was sent before its leader had synced it", is_early);
+        }
+        if let Body::Vote { .. } | Body::VoteGranted = message.body {
+            let vote = Some(if message.body == Body::VoteGranted { to } else { self.raft.id() });
+            self.outputs
+                .push_back(Out::Event(Event::Voted(HardState { term: message.term, vote })));
         }
         self.sometimes("a follower was told to take over", message.body == Body::TimeoutNow);
         let packet = Packet::Raft { from: self.raft.id(), to: to.incarnation, message };
