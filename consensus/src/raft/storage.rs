@@ -224,11 +224,12 @@ impl Storage {
             entries.push(Entry::read(&mut Reader::new(&bytes))?);
         }
         let (log, head) = (Log::new(base, entries), self.head(slot)?);
-        let applied = head.applied.last;
-        if log.id(applied.index) != Some(applied) || log.last().term > hard.term {
+        let (applied, stored) =
+            (head.applied.last, Stored { hard, log, applied: head.applied.last.index });
+        if stored.check().is_err() || stored.log.id(applied.index) != Some(applied) {
             return Err(OpenError::Corrupt);
         }
-        Ok((Stored { hard, log, applied: applied.index }, head))
+        Ok((stored, head))
     }
 
     pub(super) fn unlist_group(&self, batch: &mut Batch, slot: Slot) {

@@ -22,7 +22,8 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 
 use super::status::{http_status, no_leader};
 use crate::{
-    rpc::{ResponseHeader, json::Json},
+    error::Error,
+    rpc::{ResponseHeader, TxnRequest, TxnResponse, json::Json},
     store::Store,
 };
 
@@ -48,9 +49,18 @@ pub(super) struct Caller {
     pub(super) url: Option<String>,
     /// Whether the client would rather try another member than wait for a leader.
     pub(super) needs_leader: bool,
+    /// The id under which the client may repeat the request: its `Idempotency-Key`.
+    pub(super) once: Option<HeaderValue>,
 }
 
 impl Caller {
+    pub(super) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        match &self.once {
+            Some(id) => self.store.txn_once(id, request).await,
+            None => self.store.txn(request).await,
+        }
+    }
+
     pub(super) fn header_at(&self, revision: i64) -> Option<ResponseHeader> {
         let group = &self.store.0.group;
         let cluster_id = self.store.0.cluster_id;
@@ -109,7 +119,7 @@ fn json_values(body: Incoming) -> impl Stream<Item = Result<Value, Status>> {
             }
             match body.try_next().await.map_err(|error| Status::cancelled(error.to_string()))? {
                 Some(chunk) if buffer.len() + chunk.len() <= MAX_JSON => buffer.extend(chunk),
-                Some(_) => return Err(crate::Error::TooLarge.into()),
+                Some(_) => return Err(Error::TooLarge.into()),
                 None if buffer.trim_ascii().is_empty() => {
                     return Ok(is_first.then(|| (json!({}), (body, buffer, false))));
                 }

@@ -27,7 +27,7 @@ pub(super) async fn range(caller: Caller, request: RangeRequest) -> Result<Range
 }
 
 pub(super) async fn put(caller: Caller, request: PutRequest) -> Result<PutResponse, Status> {
-    let mut done = caller.store.txn(TxnRequest::new([], [request.into()])).await?;
+    let mut done = caller.txn(TxnRequest::new([], [request.into()])).await?;
     let mut response = *done.responses.pop().and_then(|it| it.response_put).unwrap_or_default();
     caller.complete(&mut response.header);
     Ok(response)
@@ -37,7 +37,7 @@ pub(super) async fn delete_range(
     caller: Caller,
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Status> {
-    let mut done = caller.store.txn(TxnRequest::new([], [request.into()])).await?;
+    let mut done = caller.txn(TxnRequest::new([], [request.into()])).await?;
     let response = done.responses.pop().and_then(|it| it.response_delete_range);
     let mut response = *response.unwrap_or_default();
     caller.complete(&mut response.header);
@@ -45,7 +45,7 @@ pub(super) async fn delete_range(
 }
 
 pub(super) async fn txn(caller: Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
-    let mut response = caller.store.txn(request).await?;
+    let mut response = caller.txn(request).await?;
     caller.complete(&mut response.header);
     Ok(response)
 }

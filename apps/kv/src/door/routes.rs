@@ -115,7 +115,9 @@ pub(super) async fn route(
             host.filter(|it| it.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok()));
         format!("{scheme}://{}", host.map_or_else(|| local.to_string(), str::to_owned))
     });
-    call(method, Exchange { caller: Caller { store, url, needs_leader }, is_grpc, body }).await
+    let once = head.headers.get("idempotency-key").cloned();
+    call(method, Exchange { caller: Caller { store, url, needs_leader, once }, is_grpc, body })
+        .await
 }
 
 async fn call(method: &str, exchange: Exchange) -> Response<Body> {
