@@ -1,4 +1,5 @@
-//! Byzantine fault-tolerant state machine replication.
+//! State machine replication: Byzantine fault-tolerant, or with [`raft`] for members that only
+//! crash.
 //!
 //! The members of a [`Group`] agree on an order of commands, and each applies them to its own
 //! [`StateMachine`], such as a ledger, a registry or a lock. Agreement is guaranteed as long as

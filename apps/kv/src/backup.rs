@@ -131,7 +131,8 @@ impl Store {
 
     /// Creates a new store from a backup, for other nodes to join. Keys keep their revisions, and
     /// leases start anew. The store's revision leaps far ahead and all history is compacted, so
-    /// that watchers and caches of the old store start over. If it fails, nothing is left.
+    /// that watchers and caches of the old store start over. If it fails, nothing is left;
+    /// after a crash, a store that refuses all calls.
     ///
     /// # Errors
     /// The backup is damaged, the node has a store of that name, or storage fails.
@@ -155,7 +156,7 @@ impl Store {
         let (revision, quota) = checked.await.map_err(|_| OpenError::Closed)??;
         let store = Self::create(node, name, voters, options).await?;
         let fill = async {
-            store.set_quota(u64::MAX / 2).await?;
+            store.submit(Op::Import(Import::default())).await?;
             while let Some(part) = parts.recv().await {
                 store.submit(Op::Import(part?)).await?;
             }

@@ -1,5 +1,6 @@
 //! etcd's door: its v3 API by gRPC and by JSON, on one port.
 
+mod authority;
 mod cluster;
 mod election;
 mod exchange;
@@ -58,8 +59,8 @@ impl Door {
         Self::to(move || Ok(store.clone()))
     }
 
-    /// Creates a door that looks up its store for each call. An error is the text with which the
-    /// call is refused as unavailable.
+    /// Creates a door that looks up its store for each call. While that fails, gRPC clients
+    /// can't connect, and JSON calls are refused with the error's text.
     pub fn to(store: impl Fn() -> Result<Store, String> + Send + Sync + 'static) -> Self {
         Self { store: Arc::new(store), tls: None }
     }
@@ -119,7 +120,21 @@ impl Door {
             let store = (self.store)();
             async move { Ok::<_, Infallible>(routes::route(store, (scheme, local), request).await) }
         });
-        let served = builder.serve_connection(TokioIo::new(stream), service).await;
+        // gRPC clients leave a member only if they can't connect. Others are told the reason.
+        let store = (self.store)().ok();
+        if store.is_none() {
+            builder = builder.http1_only();
+        }
+        let (reader, writer) = tokio::io::split(stream);
+        let stream = TokioIo::new(tokio::io::join(authority::Mended::new(reader), writer));
+        let mut connection = std::pin::pin!(builder.serve_connection(stream, service));
+        let served = tokio::select! {
+            served = connection.as_mut() => served,
+            Some(_) = async { store?.stopped().await; Some(()) } => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
         served.inspect_err(|error| tracing::debug!(%error, "a client of the door left")).ok()
     }
 }

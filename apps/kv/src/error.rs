@@ -2,7 +2,7 @@
 
 use aether_consensus::SubmitError;
 
-use crate::machine::{MAX_KEY, MAX_OPS, MAX_REQUEST, MAX_RESPONSE};
+use crate::machine::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 
 /// An error of a call to a store. Except for [`Group`](Self::Group), the call changed nothing.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -18,7 +18,7 @@ pub enum Error {
     #[error("a request or value has at most {MAX_REQUEST} bytes")]
     TooLarge,
     /// A response would be too large.
-    #[error("the response would have more than {MAX_RESPONSE} bytes: read in pages, with a limit")]
+    #[error("the response would be too large: read in pages, with a limit, and apart from writes")]
     LargeResponse,
     /// A transaction has too many comparisons or operations.
     #[error("a transaction has at most {MAX_OPS} comparisons, and as many operations per branch")]
@@ -59,6 +59,12 @@ pub enum Error {
     /// The request id was already used for another request.
     #[error("that request id was used for a different request")]
     ReusedId,
+    /// An earlier request with this id took effect, but its response was too large to keep.
+    #[error("the request has taken effect before, and its response was too large to keep")]
+    Unrecorded,
+    /// The store holds only a part of a backup.
+    #[error("restoring this store was interrupted: leave it by force, and restore it again")]
+    Incomplete,
     /// A setting's value isn't JSON of the expected type.
     #[error("the value doesn't fit the setting's type: {reason}")]
     Type {

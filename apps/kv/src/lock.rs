@@ -44,6 +44,9 @@ pub(crate) struct Claim {
     store: Store,
     fence: Fence,
     is_kept: bool,
+    /// The revision of its put, while it waits. If the key has changed since, the client has asked
+    /// another member, and may hold the lock by now.
+    queued_at: Option<i64>,
 }
 
 impl Claim {
@@ -58,8 +61,11 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if !self.is_kept {
-            let (store, fence) = (self.store.clone(), self.fence.clone());
-            self.store.0.runtime.spawn(async move { store.release(&fence).await.is_ok() });
+            let (store, Fence { key, token }) = (self.store.clone(), &self.fence);
+            let is_own = self.queued_at.map(|revision| Compare::modified_at(key, revision));
+            let is_own = is_own.unwrap_or_else(|| Compare::created_at(key, *token));
+            let delete = TxnRequest::new([is_own], [RequestOp::delete(key)]);
+            self.store.0.runtime.spawn(async move { store.txn(delete).await.is_ok() });
         }
     }
 }
@@ -152,7 +158,7 @@ impl Store {
             })?;
             let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
             let Some(before) = ranges.find_map(|range| range.kvs.first()) else {
-                claim.is_kept = false;
+                (claim.is_kept, claim.queued_at) = (false, None);
                 return Ok(claim);
             };
             self.deletion_of([&key, &before.key], done.revision()).await?;
@@ -161,19 +167,13 @@ impl Store {
 
     async fn enqueue(self, key: Vec<u8>, value: Vec<u8>, lease: i64) -> Result<Claim, Error> {
         let (put, get) = (RequestOp::put_leased(&key, &value, lease), RequestOp::get(&key));
-        // A repeated request keeps its place in the queue.
-        let mut request = TxnRequest::new([Compare::created_at(&key, 0)], [put.clone()]);
-        let update = TxnRequest {
-            failure: vec![put],
-            ..TxnRequest::new([Compare::has_value(&key, value)], [])
-        };
-        request.failure = vec![update.into(), get];
-        let done = self.txn(request).await?;
+        // A repeated request keeps its place in the queue, and takes the key over.
+        let done = self.txn(TxnRequest::new([], [get, put])).await?;
         let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
         let known = ranges.find_map(|range| range.kvs.first()).map(|kv| kv.create_revision);
         let fence = Fence { key: key.into(), token: known.unwrap_or(done.revision()) };
         // A key from an earlier request may be holding the lock, and is not this one's to delete.
-        Ok(Claim { store: self, fence, is_kept: known.is_some() })
+        Ok(Claim { store: self, fence, is_kept: known.is_some(), queued_at: Some(done.revision()) })
     }
 
     /// Waits until one of the keys may have been deleted after a revision.

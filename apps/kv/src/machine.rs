@@ -17,7 +17,6 @@ use self::rows::{Meta, Rows as _, Writer};
 pub use self::validate::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 pub(crate) use self::{
     compaction::has_garbage,
-    range::MAX_RESPONSE,
     validate::{check_key, validate},
 };
 use crate::{
@@ -33,7 +32,7 @@ pub(crate) struct Command {
     /// The id under which the result is remembered, if the client may repeat the request.
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) once: Bytes,
-    #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub(crate) op: Option<Op>,
 }
 
@@ -64,6 +63,10 @@ pub(crate) enum Op {
     Leap(i64),
     #[prost(message, tag = "12")]
     Import(Import),
+    /// Makes a revision without changes, and compacts the one before, which a full store can't
+    /// leave behind by a put.
+    #[prost(message, tag = "13")]
+    Skip(()),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -140,8 +143,13 @@ fn run(context: &Context<'_>, op: Op, writer: &mut Writer<'_, '_>) -> Result<Txn
         Op::Compact(revision) => compaction::compact(writer, revision)?,
         Op::Purge(()) => compaction::purge(writer, context.time),
         Op::SetQuota(quota) => writer.meta.quota = quota,
-        Op::Leap(past) => compaction::leap(writer, past),
+        Op::Leap(past) => compaction::leap(writer, past, context.time),
+        Op::Skip(()) => {
+            writer.meta.revision += 1;
+            writer.meta.compacted = writer.meta.revision;
+        }
         Op::Import(Import { leases, kvs }) => {
+            writer.meta.is_restoring = true;
             leases.into_iter().try_for_each(|grant| leases::grant(writer, grant))?;
             kvs.into_iter().for_each(|kv| writer.import(kv));
         }
@@ -162,9 +170,11 @@ fn run_once(
     let digest = REQUEST.hash(&bytes);
     if let Some(row) = writer.get(&rows::result_key(id)) {
         let response = row.strip_prefix(digest.as_bytes()).ok_or(Error::ReusedId)?;
-        return TxnResponse::decode(response).map_err(|_| Error::ReusedId);
+        let response = TxnResponse::decode(response).ok().filter(|it| it.header.is_some());
+        return response.ok_or(Error::Unrecorded);
     }
     let response = run(context, op, writer)?;
-    writer.remember(id, context.time, [digest.as_ref(), &response.encode_to_vec()].concat());
+    let kept = (response.encoded_len() <= MAX_REQUEST).then(|| response.encode_to_vec());
+    writer.remember(id, context.time, [digest.as_ref(), &kept.unwrap_or_default()].concat());
     Ok(response)
 }

@@ -169,6 +169,10 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
         if through > meta.compacted && meta.superseded > 0 {
             let _ = submit(&group, Op::Compact(through)).await;
         }
+        let is_purged = meta.purged_revision == meta.revision;
+        if is_tight && is_worth_it && is_purged && meta.superseded > 0 {
+            let _ = submit(&group, Op::Skip(())).await;
+        }
         // The log's time decides what a purge deletes, and the leader's clock sets it.
         let is_due = || group.query_local(|_, view| has_garbage(view, Clock::wall_millis()));
         while matches!(is_due(), Ok(true))

@@ -9,7 +9,8 @@ use aether_consensus::{
 use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
 use bytes::Bytes;
-use tokio::{runtime::Handle, task::JoinSet};
+use futures::FutureExt as _;
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use crate::{
     error::Error,
@@ -74,6 +75,8 @@ pub(crate) struct Inner {
     pub(crate) hub: Arc<Hub>,
     pub(crate) timers: Arc<LeaseTimers>,
     pub(crate) runtime: Handle,
+    /// Closes when the member stops. Unlike the group's status, it wakes nobody before.
+    stopped: watch::Receiver<()>,
     /// The store's id as etcd's clients see it.
     #[cfg(feature = "door")]
     pub(crate) cluster_id: u64,
@@ -164,7 +167,9 @@ impl Store {
     fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
         let (hub, timers) = (Arc::new(Hub::default()), Arc::new(LeaseTimers::default()));
         let (mut tasks, runtime) = (JoinSet::new(), node.runtime().clone());
-        tasks.spawn_on(Arc::clone(&hub).run(group.clone()), &runtime);
+        let ((running, stopped), follow) =
+            (watch::channel(()), Arc::clone(&hub).run(group.clone()));
+        tasks.spawn_on(follow.map(|()| drop(running)), &runtime);
         tasks.spawn_on(Arc::clone(&timers).run(group.clone()), &runtime);
         tasks.spawn_on(maintenance::compact(group.clone(), options.history), &runtime);
         Self(Arc::new(Inner {
@@ -179,6 +184,7 @@ impl Store {
             hub,
             timers,
             runtime,
+            stopped,
             _tasks: tasks,
         }))
     }
@@ -202,6 +208,9 @@ impl Store {
     /// The member has stopped.
     pub fn status(&self) -> Result<Status, Error> {
         let meta = self.0.group.local_snapshot()?.read(|view| view.meta())?;
+        if meta.is_restoring {
+            return Err(Error::Incomplete);
+        }
         Ok(Status {
             group: self.0.group.status()?,
             revision: meta.revision,
@@ -215,6 +224,11 @@ impl Store {
     /// Whether this node has left the store or was removed from it, and has deleted its copy.
     pub fn is_removed(&self) -> bool {
         matches!(self.0.group.status(), Err(SubmitError::Removed))
+    }
+
+    /// Waits until this member has stopped, for whatever reason.
+    pub async fn stopped(&self) {
+        let _ = self.0.stopped.clone().changed().await;
     }
 
     /// Waits, without a timeout, until the status of the store's group satisfies a condition.
@@ -296,14 +310,17 @@ impl Store {
     }
 
     /// Runs a transaction at most once for an id of up to 256 bytes, however often and through
-    /// whichever member it is sent within an hour. Repeats get the first response.
+    /// whichever member it is sent within an hour by the leader's wall clock. Repeats get the first
+    /// response, unless it exceeds [`MAX_REQUEST`].
     pub async fn txn_once(
         &self,
         id: impl AsRef<[u8]>,
         request: TxnRequest,
     ) -> Result<TxnResponse, Error> {
-        validate(&request)?;
-        self.submit_once(id.as_ref(), Op::Txn(request)).await
+        match validate(&request)? {
+            true => self.submit_once(id.as_ref(), Op::Txn(request)).await,
+            false => self.txn(request).await,
+        }
     }
 
     /// Adds bytes to the end of a key's value, at most once for an id, as
@@ -328,7 +345,7 @@ impl Store {
         self.submit(Op::Compact(revision)).await.map(drop)
     }
 
-    /// Sets the size at which puts are refused. Deletions always work. Default: 8 GiB.
+    /// Sets the size at which puts are refused. Deletions still work then. Default: 8 GiB.
     pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
         self.submit(Op::SetQuota(bytes)).await.map(drop)
     }

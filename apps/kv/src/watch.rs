@@ -156,7 +156,7 @@ impl Watcher {
             Ok(cached) => cached,
             Err(through) => {
                 let read = |_: &_, view: &aether_consensus::View<'_>| {
-                    read_history(view, from..=through, |key| filter.covers(key))
+                    read_history(view, from..=through, Some(filter))
                 };
                 match self.store.0.group.query_local(read)? {
                     Err(Error::Compacted { revision }) => {

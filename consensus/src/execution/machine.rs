@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use aether_core::{Hash, PublicKey};
 use aether_light::{Evidence, GroupId, Validators};
-use aether_store::ReadError;
+use aether_store::{MAX_VALUE, ReadError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::storage::source::{Changes, RowIter, RowSource, Span};
@@ -284,10 +284,12 @@ impl<'a> State<'a> {
     /// Sets a row. A key has at most 1,024 bytes under Simplex, and 60,000 under Raft.
     ///
     /// # Panics
-    /// If the key is longer. This is an application bug, and affects all members alike.
+    /// If the key is longer, or the value exceeds 256 MiB. This is an application bug, and affects
+    /// all members alike.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
         let (len, max) = (key.len(), self.max_key);
         assert!(len <= max, "a row's key has at most {max} bytes, not {len}");
+        assert!(value.len() <= MAX_VALUE, "a row has at most 256 MiB, not {} bytes", value.len());
         self.changes.insert(key.to_vec(), Some(value));
     }
 

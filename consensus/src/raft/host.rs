@@ -153,11 +153,12 @@ impl Host {
         let storage = Storage::open(node.store())?;
         let mut inventory = storage.inventory()?;
         let (groups, garbage) = (mem::take(&mut inventory.groups), inventory.garbage.clone());
-        let mut batch = Batch::new();
+        let (deleted, mut batch) = (inventory.deleted.clone(), Batch::new());
         let witness = Witness::start(inventory, &storage, &mut batch);
         batch.use_reserve();
         storage.store.commit(batch, Durability::Synced).wait()?;
         let (links, batch) = (Links::new(node.clone(), link_events), Batch::new());
+        let deferred = deleted.into_iter().map(|slot| Deferred::Delete(slot, oneshot::channel().0));
         Ok(Self {
             node,
             clock: Clock::start(),
@@ -168,7 +169,7 @@ impl Host {
             slots: BTreeMap::new(),
             dirty: BTreeSet::new(),
             commit: None,
-            deferred: Vec::new(),
+            deferred: deferred.collect(),
             is_write_due: false,
             refusal: None,
             tasks: JoinSet::new(),
@@ -324,7 +325,7 @@ impl Host {
         tracing::warn!(
             witness = %aether_mesh::identity::peer_id(peer),
             "this node has lost writes, as after restoring a backup: it rejoins its Raft groups as \
-             a learner, and votes again once it has caught up"
+             a learner, and votes again once a majority of the others has a leader"
         );
         self.finish_round();
         self.io.links.reset();

@@ -8,7 +8,7 @@
 //! | 0 | the version (1), the salt (8) and the disk's [`Mark`] |
 //! | 1 | the disk's [`Lineage`] |
 //! | 2, node | the latest mark seen of that peer |
-//! | 3, slot | a group's [`Invitation`] |
+//! | 3, slot | a group's [`Invitation`], or nothing while it is being deleted |
 //! | 4, slot, 0 | its term, and its vote if any |
 //! | 4, slot, 1 | its log's [`Base`] |
 //! | 4, slot, 2 | its state's [`Head`] |
@@ -92,6 +92,7 @@ pub(super) struct Inventory {
     pub(super) lineage: Lineage,
     pub(super) seen: BTreeMap<PublicKey, Mark>,
     pub(super) groups: BTreeMap<Slot, Invitation>,
+    pub(super) deleted: Vec<Slot>,
     pub(super) garbage: Vec<Table>,
 }
 
@@ -145,6 +146,7 @@ impl Storage {
                     let peer = PublicKey::from_bytes(key.array()?);
                     inventory.seen.insert(peer, Mark::read(&mut value)?);
                 }
+                GROUPS if bytes.is_empty() => inventory.deleted.push(key.u64()?),
                 GROUPS => _ = inventory.groups.insert(key.u64()?, Invitation::read(&mut value)?),
                 _ => inventory.garbage.push(key.u64()?),
             }
@@ -233,11 +235,12 @@ impl Storage {
     }
 
     pub(super) fn unlist_group(&self, batch: &mut Batch, slot: Slot) {
-        batch.remove(&self.meta, numbered(GROUPS, slot, &[]));
+        batch.put(&self.meta, numbered(GROUPS, slot, &[]), &[]);
     }
 
     /// Deletes a replica, except for its table. All its writes must have been committed.
     pub(super) fn remove_replica(&self, batch: &mut Batch, slot: Slot) {
+        batch.remove(&self.meta, numbered(GROUPS, slot, &[]));
         for (key, _) in self.meta.prefix(&numbered(REPLICAS, slot, &[])).flatten() {
             batch.remove(&self.meta, &*key);
         }

@@ -77,7 +77,7 @@ pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, S
     Ok(StatusResponse {
         header: caller.header_at(status.revision),
         version: VERSION.to_owned(),
-        db_size: signed(status.size),
+        db_size: signed(status.size).max(1),
         leader: group.leader.map_or(0, |id| id.incarnation),
         raft_index: group.applied,
         raft_term: group.term,
@@ -88,14 +88,14 @@ pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, S
     })
 }
 
-/// Reports whether the store is full. That alarm needs no disarming: it ends when there is room.
+/// Reports whether the store is nearly full. That alarm needs no disarming: it ends when there is room.
 pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse, Status> {
     if request.action == ACTIVATE {
         return Err(etcd(Code::Unimplemented, "alarms can't be raised by hand here"));
     }
     let status = caller.store.status()?;
     let full = AlarmMember { member_id: status.group.me.incarnation, alarm: NO_SPACE };
-    let alarms = (status.size >= status.quota).then_some(full).into_iter().collect();
+    let alarms = (status.size > status.quota / 16 * 15).then_some(full).into_iter().collect();
     Ok(AlarmResponse { header: caller.header_at(status.revision), alarms })
 }
 
@@ -116,7 +116,7 @@ pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<Has
     Ok(HashResponse {
         header: caller.header_at(meta.revision),
         hash: hash.as_bytes().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)),
-        compact_revision: meta.compacted,
+        compact_revision: if meta.compacted > 0 { meta.compacted } else { -1 },
         hash_revision: if request.revision > 0 { request.revision } else { meta.revision },
     })
 }
@@ -124,6 +124,12 @@ pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<Has
 /// Streams a [backup](crate::Store::backup).
 pub(super) fn snapshot(caller: Caller, _: Messages<Empty>) -> Messages<SnapshotResponse> {
     let chunks = stream::once(async move { caller.store.backup().await }).try_flatten();
-    let response = |blob| SnapshotResponse { blob, ..SnapshotResponse::default() };
-    chunks.map_ok(response).map_err(Status::from).boxed()
+    let responses = stream::unfold(Box::pin(chunks.peekable()), |mut chunks| async move {
+        let blob = chunks.next().await?;
+        // The size isn't known in advance, and clients stop reading at 0.
+        let remaining_bytes = chunks.as_mut().peek().await.is_some().into();
+        let response = |blob| SnapshotResponse { header: None, remaining_bytes, blob };
+        Some((blob.map(response).map_err(Status::from), chunks))
+    });
+    responses.boxed()
 }

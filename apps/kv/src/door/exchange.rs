@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use aether_consensus::SubmitError;
 use bytes::Bytes;
 use futures::{
     Stream, StreamExt as _, TryStreamExt as _, future,
@@ -33,6 +34,8 @@ const MAX_MESSAGE: usize = 2 << 20;
 const MAX_JSON: usize = 2 * MAX_MESSAGE;
 /// The time without a leader after which a stream that asked for one ends.
 const LEADERLESS: Duration = Duration::from_secs(3);
+/// The interval at which that is checked.
+const LEADER_CHECK: Duration = Duration::from_secs(1);
 
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
@@ -80,18 +83,20 @@ impl Caller {
 
     /// Waits until a stream must end, as the member has stopped or lacks the leader it needs.
     async fn ending(self) -> Status {
-        let leaderless = async {
-            loop {
-                self.store.wait_for(|it| self.needs_leader && it.leader.is_none()).await?;
-                let found = self.store.wait_for(|it| it.leader.is_some());
-                match tokio::time::timeout(LEADERLESS, found).await {
-                    Ok(found) => found?,
-                    Err(_) => return Err::<Infallible, Status>(no_leader()),
-                }
+        let mut ticks = tokio::time::interval(LEADER_CHECK);
+        let mut leaderless = Duration::ZERO;
+        loop {
+            // Polled, since the status changes with every write.
+            tokio::select! {
+                () = self.store.stopped() => return Error::Group(SubmitError::Closed).into(),
+                _ = ticks.tick(), if self.needs_leader => {}
             }
-        };
-        let Err(status) = leaderless.await;
-        status
+            let has_leader = self.store.0.group.status().is_ok_and(|it| it.leader.is_some());
+            leaderless = if has_leader { Duration::ZERO } else { leaderless + LEADER_CHECK };
+            if leaderless > LEADERLESS {
+                return no_leader();
+            }
+        }
     }
 }
 

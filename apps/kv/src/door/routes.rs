@@ -15,7 +15,10 @@ use super::{
     status::{etcd, no_leader},
     watch,
 };
-use crate::store::Store;
+use crate::{
+    rpc::door::{Done, Empty},
+    store::Store,
+};
 
 /// The release of etcd that the door claims to be. From 3.5.13 on, kube-apiserver trusts progress
 /// notifications and serves consistent lists from its cache.
@@ -149,7 +152,8 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         "Snapshot" => return exchange.streaming(cluster::snapshot),
         "MoveLeader" => exchange.unary(cluster::move_leader).boxed(),
         // The engine reclaims space by itself, and authentication is always off.
-        "Defragment" | "AuthStatus" => exchange.unary(cluster::done).boxed(),
+        "Defragment" => exchange.unary(|_, _: Empty| async { Ok(Done::default()) }).boxed(),
+        "AuthStatus" => exchange.unary(cluster::done).boxed(),
         "Authenticate" => {
             return refuse(exchange, Code::FailedPrecondition, "authentication is not enabled");
         }

@@ -33,6 +33,7 @@ impl From<Error> for Status {
             Error::LeaseExists => (Code::FailedPrecondition, "lease already exists"),
             Error::LongLease => (Code::OutOfRange, "too large lease TTL"),
             Error::Stale => return Self::unknown("election: not leader"),
+            Error::Unrecorded | Error::Incomplete => return etcd(Code::FailedPrecondition, error),
             Error::LargeResponse => return etcd(Code::ResourceExhausted, error),
             Error::LongKey | Error::Invalid(_) | Error::ReusedId | Error::Type { .. } => {
                 return etcd(Code::InvalidArgument, error);

@@ -9,7 +9,7 @@ use crate::error::Error;
 const PURGE: (usize, u64) = (1024, 8 << 20);
 /// The time for which the response to a request with an id is remembered, in milliseconds.
 const REMEMBERED: u64 = 3_600_000;
-/// The number of revisions skipped after a restore: more than a store makes in days.
+/// The revisions skipped after a restore if the clock is behind: more than a store makes in a day.
 const LEAP: i64 = 1 << 34;
 
 pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), Error> {
@@ -22,9 +22,13 @@ pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), 
 }
 
 /// Makes every revision that a client may have seen a compacted one, so that caches are reloaded.
-pub(super) fn leap(writer: &mut Writer<'_, '_>, past: i64) {
-    writer.meta.revision = writer.meta.revision.max(past).saturating_add(LEAP);
-    writer.meta.compacted = writer.meta.revision;
+/// The revision becomes the time in microseconds, which also lies beyond an earlier restore of the
+/// same backup.
+pub(super) fn leap(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
+    let least = writer.meta.revision.max(past);
+    let now = i64::try_from(time.saturating_mul(1000)).ok().filter(|now| *now > least);
+    writer.meta.revision = now.unwrap_or(least.saturating_add(LEAP));
+    (writer.meta.compacted, writer.meta.is_restoring) = (writer.meta.revision, false);
 }
 
 /// Returns the keys of the oldest responses that are due to be forgotten.

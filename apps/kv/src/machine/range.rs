@@ -2,14 +2,11 @@
 
 use bytes::Bytes;
 
-use super::rows::{Rows, Version};
+use super::rows::{OVERHEAD, Rows, Version};
 use crate::{
     error::Error,
-    rpc::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget},
+    rpc::{RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget},
 };
-
-/// The maximum bytes of keys and values that one range returns.
-pub(crate) const MAX_RESPONSE: u64 = 1 << 30;
 
 /// Iterates over the keys that exist in a range at a revision, or now for 0.
 pub(crate) fn live<'a>(
@@ -33,7 +30,11 @@ fn passes_filters(request: &RangeRequest, version: &Version) -> bool {
 
 /// Reads a range whose revision has been checked. Values are read only for the keys returned, but
 /// counting visits every key.
-pub(crate) fn read(rows: &impl Rows, request: &RangeRequest) -> Result<RangeResponse, Error> {
+pub(crate) fn read(
+    rows: &impl Rows,
+    request: &RangeRequest,
+    budget: &mut u64,
+) -> Result<RangeResponse, Error> {
     let (target, is_descending) =
         (request.sort_target(), request.sort_order() == SortOrder::Descend);
     let limit = usize::try_from(request.limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
@@ -52,7 +53,7 @@ pub(crate) fn read(rows: &impl Rows, request: &RangeRequest) -> Result<RangeResp
         SortTarget::Create => found.sort_by_key(|(_, it)| it.create_revision),
         SortTarget::Mod => found.sort_by_key(|(_, it)| it.mod_revision),
         SortTarget::Value => {
-            check_size(&found)?;
+            spend(&mut { *budget }, &found, false)?;
             found.sort_by_cached_key(|(_, it)| rows.record(it).map(|record| record.value));
         }
     }
@@ -61,19 +62,34 @@ pub(crate) fn read(rows: &impl Rows, request: &RangeRequest) -> Result<RangeResp
     }
     let more = found.len() > limit;
     found.truncate(limit);
+    spend(budget, &found, request.keys_only)?;
     let kvs = match request.keys_only {
         true => found.into_iter().map(|(key, it)| it.with(key, Bytes::new())).collect(),
-        false => load_all(rows, found)?,
+        false => found.into_iter().map(|(key, it)| rows.load(key, &it)).collect(),
     };
     Ok(RangeResponse { header: ResponseHeader::at(rows.meta().revision), kvs, more, count })
 }
 
-fn check_size(found: &[(Bytes, Version)]) -> Result<(), Error> {
-    let size: u64 = found.iter().map(|(_, version)| version.size).sum();
-    if size > MAX_RESPONSE { Err(Error::LargeResponse) } else { Ok(()) }
+/// Takes the size of some keys, with or without their values, from a budget.
+fn spend(budget: &mut u64, found: &[(Bytes, Version)], keys_only: bool) -> Result<(), Error> {
+    let size: u64 = found.iter().map(|(key, version)| size_of_one(key, version, keys_only)).sum();
+    *budget = budget.checked_sub(size).ok_or(Error::LargeResponse)?;
+    Ok(())
 }
 
-fn load_all(rows: &impl Rows, found: Vec<(Bytes, Version)>) -> Result<Vec<KeyValue>, Error> {
-    check_size(&found)?;
-    Ok(found.into_iter().map(|(key, version)| rows.load(key, &version)).collect())
+const fn size_of_one(key: &[u8], version: &Version, keys_only: bool) -> u64 {
+    if keys_only { OVERHEAD + key.len() as u64 } else { version.size }
+}
+
+/// Returns an upper bound on the bytes that reading a range loads, without loading any.
+pub(super) fn size_bound(rows: &impl Rows, request: &RangeRequest) -> u64 {
+    if request.count_only {
+        return 0;
+    }
+    let loads_all = request.sort_target() == SortTarget::Value;
+    let found = live(rows, (&request.key, &request.range_end), request.revision);
+    let sizes = found.map(|(key, it)| size_of_one(&key, &it, request.keys_only && !loads_all));
+    let (sum, max) = sizes.fold((0, 0), |(sum, max), size| (sum + size, size.max(max)));
+    let limit = u64::try_from(request.limit).ok().filter(|limit| *limit > 0 && !loads_all);
+    limit.map_or(sum, |limit| sum.min(limit.saturating_mul(max)))
 }

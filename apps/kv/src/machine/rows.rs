@@ -60,6 +60,9 @@ pub(crate) struct Meta {
     /// A counter that numbers renewals and imported records.
     #[prost(uint64)]
     pub(crate) serial: u64,
+    /// Whether a backup is only partly imported.
+    #[prost(bool)]
+    pub(crate) is_restoring: bool,
 }
 
 impl Meta {
@@ -68,12 +71,8 @@ impl Meta {
     }
 
     /// Checks that there is room for more bytes.
-    pub(super) const fn admit(&self, bytes: usize) -> Result<(), Error> {
-        if self.size.saturating_add(bytes as u64) > self.quota {
-            Err(Error::NoSpace)
-        } else {
-            Ok(())
-        }
+    pub(super) const fn admit(&self, bytes: u64) -> Result<(), Error> {
+        if self.size.saturating_add(bytes) > self.quota { Err(Error::NoSpace) } else { Ok(()) }
     }
 
     /// Checks that a revision can be read.

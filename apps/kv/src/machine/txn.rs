@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 
 use super::{
-    range::{self, MAX_RESPONSE, live},
+    range::{self, live},
     rows::{Rows, Version, Writer},
     validate::MAX_REQUEST,
 };
@@ -45,31 +45,44 @@ const fn branch(request: &TxnRequest, succeeded: bool) -> &Vec<RequestOp> {
     if succeeded { &request.success } else { &request.failure }
 }
 
+/// The maximum bytes in the response of a transaction that only reads.
+const MAX_QUERY: u64 = 1 << 30;
+/// The same for one that may write, whose response every member builds.
+const MAX_UPDATE: u64 = 128 << 20;
+
 /// The way through a transaction.
 #[derive(Default)]
 struct Plan {
     /// The outcome of each transaction on the way, outermost first.
     outcomes: Vec<bool>,
     /// The bytes that its puts add.
-    bytes: usize,
-    /// Whether to count `read`, which takes a pass over each range.
-    is_counting: bool,
-    /// An upper bound on the bytes in its response.
-    read: u64,
+    written: u64,
+    /// An upper bound on the bytes in its response, if it may write. That takes a pass over each
+    /// range.
+    read: Option<u64>,
 }
 
 impl Plan {
+    fn new(rows: &impl Rows, request: &TxnRequest, may_write: bool) -> Result<Self, Error> {
+        if rows.meta().is_restoring {
+            return Err(Error::Incomplete);
+        }
+        let mut plan = Self { read: may_write.then_some(0), ..Self::default() };
+        plan.extend(rows, request).map(|()| plan)
+    }
+
     fn extend(&mut self, rows: &impl Rows, request: &TxnRequest) -> Result<(), Error> {
         let succeeded = request.compare.iter().all(|compare| holds(rows, compare));
         self.outcomes.push(succeeded);
         for op in branch(request, succeeded) {
             if let Some(range) = &op.request_range {
                 rows.meta().check(range.revision)?;
-                self.count(rows, (&range.key, &range.range_end), range.revision);
+                self.count(|| range::size_bound(rows, range))?;
             } else if let Some(put) = &op.request_put {
                 self.check_put(rows, put)?;
             } else if let Some(delete) = op.request_delete_range.as_ref().filter(|it| it.prev_kv) {
-                self.count(rows, (&delete.key, &delete.range_end), 0);
+                let found = live(rows, (&delete.key, &delete.range_end), 0);
+                self.count(|| found.map(|(_, version)| version.size).sum())?;
             } else if let Some(nested) = &op.request_txn {
                 self.extend(rows, nested)?;
             }
@@ -77,22 +90,26 @@ impl Plan {
         Ok(())
     }
 
-    fn count(&mut self, rows: &impl Rows, range: (&[u8], &[u8]), revision: i64) {
-        if self.is_counting {
-            self.read += live(rows, range, revision).map(|(_, version)| version.size).sum::<u64>();
-        }
+    /// Adds a read of the state before, which may also return all that was put so far.
+    fn count(&mut self, bytes: impl FnOnce() -> u64) -> Result<(), Error> {
+        self.read = self.read.map(|read| read + bytes() + self.written);
+        if self.read > Some(MAX_UPDATE) { Err(Error::LargeResponse) } else { Ok(()) }
     }
 
     fn check_put(&mut self, rows: &impl Rows, put: &PutRequest) -> Result<(), Error> {
         let needs_key = put.ignore_value || put.ignore_lease;
-        if needs_key && !rows.version(&put.key).is_some_and(|it| it.is_live()) {
+        let old = (needs_key || put.prev_kv).then(|| rows.version(&put.key)).flatten();
+        let old_size = old.filter(Version::is_live).map(|version| version.size);
+        if needs_key && old_size.is_none() {
             return Err(Error::KeyNotFound);
         }
         if put.lease != 0 && rows.lease(put.lease).is_none() {
             return Err(Error::LeaseNotFound);
         }
-        self.bytes += put.key.len() + put.value.len();
-        Ok(())
+        let size_if = |is_used: bool| old_size.filter(|_| is_used).unwrap_or(0);
+        self.read = self.read.map(|read| read + size_if(put.prev_kv));
+        self.written += (put.key.len() + put.value.len()) as u64 + size_if(put.ignore_value);
+        if self.read > Some(MAX_UPDATE) { Err(Error::LargeResponse) } else { Ok(()) }
     }
 }
 
@@ -134,14 +151,15 @@ fn run(
     target: &mut impl Target,
     request: &TxnRequest,
     outcomes: &mut impl Iterator<Item = bool>,
+    budget: &mut u64,
 ) -> Result<TxnResponse, Error> {
     let (succeeded, mut responses) = (outcomes.next().unwrap_or_default(), Vec::new());
     for op in branch(request, succeeded) {
         responses.push(if let Some(range) = &op.request_range {
-            let response_range = Some(Box::new(range::read(target.rows(), range)?));
+            let response_range = Some(Box::new(range::read(target.rows(), range, budget)?));
             ResponseOp { response_range, ..ResponseOp::default() }
         } else if let Some(nested) = &op.request_txn {
-            let response_txn = Some(Box::new(run(target, nested, outcomes)?));
+            let response_txn = Some(Box::new(run(target, nested, outcomes, budget)?));
             ResponseOp { response_txn, ..ResponseOp::default() }
         } else {
             target.write(op)
@@ -153,25 +171,20 @@ fn run(
 
 /// Runs a transaction that has no writes in any branch.
 pub(crate) fn query(rows: &impl Rows, request: &TxnRequest) -> Result<TxnResponse, Error> {
-    let mut plan = Plan::default();
-    plan.extend(rows, request)?;
-    run(&mut ReadOnly(rows), request, &mut plan.outcomes.into_iter())
+    let (plan, mut budget) = (Plan::new(rows, request, false)?, MAX_QUERY);
+    run(&mut ReadOnly(rows), request, &mut plan.outcomes.into_iter(), &mut budget)
 }
 
 pub(super) fn execute(
     writer: &mut Writer<'_, '_>,
     request: &TxnRequest,
 ) -> Result<TxnResponse, Error> {
-    let mut plan = Plan { is_counting: true, ..Plan::default() };
-    plan.extend(writer, request)?;
-    // Its own puts may add to what it reads, and running must not fail.
-    if plan.read > MAX_RESPONSE / 2 {
-        return Err(Error::LargeResponse);
+    // The plan has bounded the response, and running must not fail.
+    let (plan, mut budget) = (Plan::new(writer, request, true)?, u64::MAX);
+    if plan.written > 0 {
+        writer.meta.admit(plan.written)?;
     }
-    if plan.bytes > 0 {
-        writer.meta.admit(plan.bytes)?;
-    }
-    run(writer, request, &mut plan.outcomes.into_iter())
+    run(writer, request, &mut plan.outcomes.into_iter(), &mut budget)
 }
 
 fn put(writer: &mut Writer<'_, '_>, request: &PutRequest) -> PutResponse {
@@ -207,7 +220,7 @@ pub(super) fn append(writer: &mut Writer<'_, '_>, request: &PutRequest) -> Resul
     if value.len() > MAX_REQUEST {
         return Err(Error::TooLarge);
     }
-    writer.meta.admit(request.key.len() + value.len())?;
+    writer.meta.admit((request.key.len() + value.len()) as u64)?;
     writer.put(request.key.clone(), value.into(), old.lease, previous);
     Ok(())
 }

@@ -14,15 +14,14 @@ use tokio::sync::Notify;
 use super::{Filter, covers, revision_of};
 use crate::{
     error::Error,
-    machine::{
-        Machine,
-        rows::{Rows, Version},
-    },
+    machine::{Machine, rows::Rows},
     rpc::{Event, EventType},
 };
 
 /// The records, and their bytes, after which a read of the history stops at the next revision.
 const FULL_READ: (usize, u64) = (1024, 4 << 20);
+/// The maximum bytes of one revision's events for one watch.
+const MAX_REVISION: u64 = 256 << 20;
 /// The maximum events, and their bytes, in the cache.
 const MAX_CACHED: (usize, usize) = (8192, 16 << 20);
 
@@ -32,30 +31,38 @@ pub(super) type WatchKey = (u64, i64);
 /// Events, and the revision through which they are complete.
 type Events = (Vec<Arc<Event>>, i64);
 
-/// Reads some of the events in a range of revisions, for the keys that are wanted.
+/// Reads some of the events in a range of revisions, for one watch or for the cache. A revision
+/// that is too large for that counts as compacted, so that a watcher reads the state again.
 pub(super) fn read_history(
     rows: &impl Rows,
     revisions: RangeInclusive<i64>,
-    is_wanted: impl Fn(&[u8]) -> bool,
+    filter: Option<&Filter>,
 ) -> Result<Events, Error> {
     let (from, through, compacted) = (*revisions.start(), *revisions.end(), rows.meta().compacted);
     if from < compacted {
         return Err(Error::Compacted { revision: compacted });
     }
-    let (mut events, mut last, mut bytes) = (Vec::new(), from, 0);
+    let max_loaded = if filter.is_some() { MAX_REVISION } else { MAX_CACHED.1 as u64 };
+    let (mut events, mut last, mut scanned, mut loaded) = (Vec::new(), from, 0, 0);
     for (count, record) in rows.records((from, 0), through + 1).enumerate() {
         let revision = record.version.mod_revision;
-        if revision > last && (count >= FULL_READ.0 || bytes >= FULL_READ.1) {
+        if revision > last && (count >= FULL_READ.0 || scanned.max(loaded) >= FULL_READ.1) {
             return Ok((events, revision - 1));
         }
-        (last, bytes) = (revision, bytes + record.version.size);
-        if is_wanted(&record.key) {
-            let previous = record.previous.filter(Version::is_live);
-            let prev_kv = previous.map(|version| rows.load(record.key.clone(), &version));
-            let kind = if record.version.is_live() { EventType::Put } else { EventType::Delete };
-            let kv = Some(record.version.with(record.key, record.value));
-            events.push(Arc::new(Event { kind: kind.into(), kv, prev_kv }));
+        (last, scanned) = (revision, scanned + record.version.size);
+        if filter.is_some_and(|filter| !filter.covers(&record.key)) {
+            continue;
         }
+        let previous =
+            record.previous.filter(|it| it.is_live() && filter.is_none_or(|it| it.prev_kv));
+        loaded += record.version.size + previous.map_or(0, |version| version.size);
+        if loaded > max_loaded {
+            return Err(Error::Compacted { revision: revision + 1 });
+        }
+        let prev_kv = previous.map(|version| rows.load(record.key.clone(), &version));
+        let kind = if record.version.is_live() { EventType::Put } else { EventType::Delete };
+        let kv = Some(record.version.with(record.key, record.value));
+        events.push(Arc::new(Event { kind: kind.into(), kv, prev_kv }));
     }
     Ok((events, through))
 }
@@ -160,7 +167,7 @@ impl Hub {
         if from > newest {
             return None;
         }
-        let read = || snapshot.read(|view| read_history(view, from..=newest, |_| true)).ok()?.ok();
+        let read = || snapshot.read(|view| read_history(view, from..=newest, None)).ok()?.ok();
         let (events, mut state) = (if is_idle { None } else { read() }, self.lock());
         match events {
             Some(events) => state.dispatch(events),

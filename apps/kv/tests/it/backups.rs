@@ -43,6 +43,11 @@ async fn a_restored_store_has_the_same_keys_and_later_revisions() {
     assert!(is_compacted(&restored, later + 1) && restored.put("b", "").await.unwrap() > later);
     restored.txn(TxnRequest::new([], [RequestOp::put_leased("e", "", lease.id())])).await.unwrap();
     assert!(matches!(restore(&file).await, Err(RestoreError::Open(_))));
+
+    // The clock's resolution is a millisecond, which stands for a thousand revisions.
+    tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    let again = Store::restore(&node, ("again", 1), Cursor::new(file), options()).await.unwrap();
+    assert!(is_compacted(&again, restored.status().unwrap().revision + 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

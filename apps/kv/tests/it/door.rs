@@ -8,7 +8,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::support::{single, soon};
+use crate::support::{single, soon, until};
 
 struct Client {
     address: std::net::SocketAddr,
@@ -125,4 +125,27 @@ async fn a_door_without_a_store_says_why() {
     let (status, body) = client.call("/v3/kv/range", "{}").await;
     assert_eq!((status, &body["message"]), (503, &json!("etcdserver: not yet")));
     assert_eq!(client.call("/health", "").await.0, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_call_leaves_the_lock_to_its_retry() {
+    let store = single().await;
+    let client = Client::new(Door::new(store.clone())).await;
+    let holder = store.lock("a", crate::support::TIMEOUT).await.unwrap();
+    client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
+    let ask = || client.call("/v3/lock/lock", r#"{"name": "YQ==", "lease": 7}"#);
+    let has_version =
+        async |version| store.get("a/7").await.unwrap().is_some_and(|kv| kv.version == version);
+    let (mut first, mut retry) = (Box::pin(ask()), Box::pin(ask()));
+    for (call, version) in [(&mut first, 1), (&mut retry, 2)] {
+        tokio::select! {
+            _ = call => panic!("it is held"),
+            () = until("it waits", async || has_version(version).await) => {}
+        }
+    }
+    let applied = store.status().unwrap().group.applied;
+    drop(first);
+    soon("the clean-up", store.wait_for(|status| status.applied > applied)).await.unwrap();
+    holder.release().await.unwrap();
+    assert_eq!(retry.await, (200, json!({"key": "YS83"})));
 }

@@ -171,9 +171,9 @@ async fn a_full_store_takes_deletions_and_then_makes_room_by_itself() {
         count += 1;
     }
     assert!(matches!(store.put("more", vec![0; 9000]).await, Err(Error::NoSpace)));
-    for key in 0..count {
-        assert!(store.delete(format!("k{key}")).await.unwrap());
-    }
+    // One revision, after which no put can make another.
+    let deletions = (0..count).map(|key| RequestOp::delete(format!("k{key}")));
+    store.txn(TxnRequest::new([], deletions)).await.unwrap();
     until("there is room", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;
 }
 
@@ -199,4 +199,18 @@ async fn a_setting_is_typed_watched_and_updated_atomically() {
     assert!(matches!(changed, Err(Error::Type { .. })));
     setting.set(&3).await.unwrap();
     assert_eq!(watched.changed().await.unwrap(), Some(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_makes_members_build_or_keep_a_huge_response() {
+    let store = single().await;
+    let gets = |count| (0..count).map(|_| RequestOp::get("big"));
+    let put = || RequestOp::put("big", vec![0; 1_400_000]);
+    let amplified = TxnRequest::new([], [put()].into_iter().chain(gets(120)));
+    assert!(matches!(store.txn(amplified).await, Err(Error::LargeResponse)));
+    let large = TxnRequest::new([], [put()].into_iter().chain(gets(2)));
+    store.txn_once("id", large.clone()).await.unwrap();
+    assert!(matches!(store.txn_once("id", large).await, Err(Error::Unrecorded)));
+    let status = store.status().unwrap();
+    assert!(status.revision == 2 && status.size < 1_500_000, "{status:?}");
 }

@@ -85,7 +85,7 @@ async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Prob
         is_voter: membership.voters.contains(id),
         is_leader: group.leader == Some(*id),
         is_self: group.me == *id,
-        is_up: alive.contains(&peer_id(&id.node)),
+        is_up: alive.contains(&peer_id(&id.node)) && (id.node != group.me.node || *id == group.me),
     });
     Ok(KvStore {
         name,
@@ -285,7 +285,7 @@ pub(super) async fn recover(
     change(api, recover).await
 }
 
-/// Sets the size at which a store refuses puts. Deletions always work.
+/// Sets the size at which a store refuses puts. Deletions still work then.
 #[utoipa::path(put, path = "/v1/stores/{store}/quota", params(("store" = String, Path)),
     request_body = KvQuota,
     responses((status = 204), (status = 504, description = "Too few voters are up.", body = Problem)))]

@@ -58,6 +58,7 @@ pub(crate) enum Kv {
     /// Print the value of a key; exits with 1 if there is none
     Get {
         /// The key
+        #[arg(id = "item", value_name = "KEY")]
         key: String,
         #[command(flatten)]
         place: StoreArgs,
@@ -65,6 +66,7 @@ pub(crate) enum Kv {
     /// Set a key
     Put {
         /// The key
+        #[arg(id = "item", value_name = "KEY")]
         key: String,
         /// The value [default: stdin]
         #[arg(allow_negative_numbers = true)]
@@ -75,6 +77,7 @@ pub(crate) enum Kv {
     /// Delete a key
     Delete {
         /// The key
+        #[arg(id = "item", value_name = "KEY")]
         key: String,
         #[command(flatten)]
         place: StoreArgs,

@@ -142,7 +142,10 @@ async fn join(
     };
     let join = async {
         let store = settled().await?;
-        let Some(peer) = replace else { return Ok(store) };
+        // The leader replaces this node's former self without being asked.
+        let is_other =
+            |peer: &PeerId| !store.members.iter().any(|it| it.is_self && it.peer == *peer);
+        let Some(peer) = replace.filter(is_other) else { return Ok(store) };
         node.explain(node.client.remove_store_member(&name, peer).await)?;
         settled().await
     };
@@ -169,7 +172,11 @@ fn condition(store: &KvStore) -> String {
         Some(error) => format!("stopped on this node: {}", output::sanitize(error)),
         None if all == 0 => "joining".to_owned(),
         None if !voters().any(|it| it.is_leader) => {
-            format!("no leader: {up} of {all} voters are up, and it takes {}", all / 2 + 1)
+            let (needed, hint) = (all / 2 + 1, "if their data is gone, see `aether kv recover`");
+            format!("no leader: {up} of {all} voters are up, and it takes {needed}; {hint}")
+        }
+        None if store.size > store.quota / 16 * 15 => {
+            "nearly full: delete keys, or see `aether kv quota`".to_owned()
         }
         None if all < store.wanted_voters.into() => {
             format!("works, with {all} of {} voters: more nodes should join", store.wanted_voters)

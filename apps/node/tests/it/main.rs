@@ -20,6 +20,7 @@ mod services;
 mod settings;
 mod sites;
 mod spaces;
+mod stores;
 mod support;
 mod topics;
 mod writes;

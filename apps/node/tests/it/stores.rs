@@ -1,0 +1,72 @@
+//! `aether kv`, and the doors of a running node.
+
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use crate::support::{Node, aether, failure, http, output, stderr, stdout, until};
+
+const DOOR: [&str; 2] = ["--etcd", "127.0.0.1:0"];
+
+fn kv(node: &Node, arguments: &[&str]) -> Output {
+    output(&mut node.aether(&[&["kv"], arguments].concat()))
+}
+
+fn ok(node: &Node, arguments: &[&str]) -> String {
+    let done = kv(node, arguments);
+    assert!(done.status.success(), "{arguments:?}: {}", stderr(&done));
+    stdout(&done)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_replaced_by_one_command_and_its_door_follows() {
+    let (one, two) = (Node::start("stores", &DOOR).await, Node::start("stores", &DOOR).await);
+    assert!(failure(&kv(&one, &["get", "a"]), 1).contains("aether kv create"));
+    let ticket = ok(&one, &["create", "--members", "1"]);
+    assert!(failure(&kv(&one, &["create"]), 1).contains("already"));
+    ok(&one, &["put", "a/b c", "-1"]);
+    assert!(failure(&kv(&one, &["leave"]), 1).contains("last member"));
+    assert!(failure(&kv(&one, &["recover"]), 1).contains("works"));
+    assert!(failure(&kv(&two, &["join", &ticket[..40]]), 1).contains("copy all of it"));
+
+    let old = one.client.status().await.unwrap().peer.to_string();
+    let status = ok(&two, &["join", &ticket, "--replace", &old]);
+    assert!(status.contains("works, 1 of 1 voters up") && !status.contains(&old), "{status}");
+    assert_eq!(ok(&two, &["get", "a/b c"]), "-1");
+    until("it has left", || async { one.client.stores().await.unwrap().stores.is_empty() }).await;
+
+    let door = two.client.store("default").await.unwrap().doors.remove(0);
+    let request = http().post(format!("{door}/v3/kv/range")).json(&json!({"key": "YS9iIGM="}));
+    let found: Value = request.send().await.unwrap().json().await.unwrap();
+    assert_eq!(found["kvs"][0]["value"], "LTE=");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_survives_a_kill_and_its_backup_restores() {
+    let node = Node::start("stores-backup", &[]).await;
+    ok(&node, &["create", "shop", "--members", "1"]);
+    ok(&node, &["put", "-s", "shop", "tea", "12"]);
+    ok(&node, &["backup", "-s", "shop", "saved"]);
+    ok(&node, &["put", "-s", "shop", "tea", "11"]);
+    let (data, Node { program, home, .. }) = (node.data(), node);
+    drop(program);
+    std::fs::remove_file(data.join("api.json")).unwrap();
+
+    let node = Node::start_in(home, "stores-backup", &[]).await;
+    ok(&node, &["restore", "saved", "copy", "--members", "1"]);
+    assert_eq!(["shop", "copy"].map(|store| ok(&node, &["get", "-s", store, "tea"])), ["11", "12"]);
+    ok(&node, &["delete", "-s", "copy", "tea"]);
+    failure(&kv(&node, &["get", "-s", "copy", "tea"]), 1);
+    ok(&node, &["leave", "-s", "copy", "--force"]);
+    assert!(!ok(&node, &["list"]).contains("copy"));
+}
+
+#[test]
+fn a_door_for_other_machines_needs_a_decision() {
+    let home = tempfile::tempdir().unwrap();
+    for (door, hint) in [("0.0.0.0:0", "kv.client_ca"), ("localhost", "127.0.0.1:2379")] {
+        let check =
+            output(aether(home.path()).args(["config", "check"]).env("AETHER_KV__ETCD", door));
+        assert!(failure(&check, 2).contains(hint));
+    }
+}
