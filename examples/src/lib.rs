@@ -23,6 +23,10 @@ mod getting_started {}
 mod groups {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/key-value-store.md")]
+mod key_value_store {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/services.md")]
 mod services {}
 

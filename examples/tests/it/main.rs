@@ -33,6 +33,39 @@ fn an_auction_is_won_by_the_highest_bid_at_the_second_price() {
     assert!(text.ends_with("sold to Bo for 55\n"), "{text}");
 }
 
+#[test]
+fn a_shop_sells_its_stock_and_no_more() {
+    let output = Command::new(env!("CARGO_BIN_EXE_stock")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(output.stdout.ends_with(b"25 sold, 0 left\n"), "{output:?}");
+}
+
+#[test]
+fn another_server_takes_over_a_job_and_no_run_repeats() {
+    let start = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cron"));
+        command.args(["--local", "--every", "50"]).args(arguments);
+        Person::starts(command)
+    };
+    let mut servers = vec![start(&["--name", "ada"])];
+    let line = servers[0].sees(|line| line.contains("--join"));
+    let ticket = line.rsplit(' ').next().unwrap();
+    servers.extend(["bo", "cy"].map(|name| start(&["--name", name, "--join", ticket])));
+    let mut last = 0;
+    for _ in 0..2 {
+        let run = |(index, server): (usize, &Person)| {
+            let line = server.lines.recv_timeout(Duration::from_millis(20)).ok()?;
+            Some((index, line.strip_prefix("run ")?.parse::<u64>().unwrap()))
+        };
+        let (leader, number) = servers.iter().enumerate().cycle().take(3000).find_map(run).unwrap();
+        assert!(number > last);
+        let mut killed = servers.remove(leader);
+        killed.child.kill().unwrap();
+        let runs = killed.lines.iter().filter_map(|line| line.strip_prefix("run ")?.parse().ok());
+        last = runs.last().unwrap_or(number);
+    }
+}
+
 /// A running example, driven as by a user at a terminal.
 struct Person {
     child: Child,

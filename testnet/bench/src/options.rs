@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 use crate::{
     report::Report,
-    works::{Effort, blob, cdn, consensus, crdt, documents, gossip, ledger, service, soak},
+    works::{Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, service, soak},
 };
 
 /// Benchmarks Aether side by side with its underlying libraries.
@@ -34,7 +34,7 @@ pub struct Options {
     /// Internal: run one trial in this process and print its sample
     #[arg(long, hide = true, value_name = "JSON", conflicts_with_all = ["json", "quick"])]
     trial: Option<String>,
-    /// Internal: run validators in this process, controlled by the parent process
+    /// Internal: run members of a group in this process, controlled by the parent process
     #[arg(long, hide = true, value_name = "JSON", conflicts_with_all = ["json", "quick", "trial"])]
     host: Option<String>,
 }
@@ -56,6 +56,8 @@ pub enum Name {
     Consensus,
     /// The ledger: signed payments per second, compared with signature verification alone.
     Ledger,
+    /// The key-value store, compared with etcd.
+    Kv,
     /// The HTTP cache, compared with nginx and Varnish.
     Cdn,
     /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
@@ -76,11 +78,20 @@ impl Name {
             Self::Documents => &["documents"],
             Self::Consensus => &["consensus"],
             Self::Ledger => &["ledger"],
+            Self::Kv => &["kv"],
             Self::Cdn => &["cdn"],
             Self::Soak => &[],
-            Self::All => {
-                &["gossip", "service", "blob", "crdt", "documents", "consensus", "ledger", "cdn"]
-            }
+            Self::All => &[
+                "gossip",
+                "service",
+                "blob",
+                "crdt",
+                "documents",
+                "consensus",
+                "ledger",
+                "kv",
+                "cdn",
+            ],
         }
     }
 }
@@ -94,9 +105,14 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(host) = &options.host {
-        let host = serde_json::from_str(host).context(UNKNOWN)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        runtime.block_on(consensus::member::run(&host))?;
+        match options.name {
+            Name::Kv => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
+            _ => {
+                let host = serde_json::from_str(host).context(UNKNOWN)?;
+                runtime.block_on(consensus::member::run(&host))?;
+            }
+        }
         return Ok(ExitCode::SUCCESS);
     }
     if options.name == Name::Soak {
@@ -121,6 +137,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             }
             "consensus" => runtime.block_on(consensus::measure(effort, &mut report)),
             "ledger" => runtime.block_on(ledger::measure(effort, &mut report)),
+            "kv" => runtime.block_on(kv::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
             other => anyhow::bail!("there is no work named {other}"),
         }
@@ -168,6 +185,10 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
         Name::Ledger => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(ledger::trial::run(&trial))?)
+        }
+        Name::Kv => {
+            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+            serde_json::to_string(&runtime.block_on(kv::trial::run(&trial))?)
         }
         Name::Cdn => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;

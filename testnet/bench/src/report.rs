@@ -93,6 +93,12 @@ pub const GOALS: &[Goal] = &[
     at_least("consensus/knee/durable-encrypted-4", 5.0),
     at_least("ledger/transfers", 0.7),
     at_most("ledger/p50-at-half", 1.0),
+    at_least("kv/puts-by-256", 5.0),
+    at_least("kv/embedded-puts-by-256", 10.0),
+    at_least("kv/gets-by-256", 3.0),
+    at_most("kv/put-by-1", 0.8),
+    at_most("kv/watch-p99", 1.0),
+    at_most("kv/idle-100-groups", 1.0),
     at_least("cdn/hits-1k", 1.0),
     at_least("cdn/hits-64k", 1.0),
     at_least("cdn/hits-10m", 0.9),
@@ -104,8 +110,8 @@ pub const GOALS: &[Goal] = &[
 /// One figure of one subject.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger` or
-    /// `cdn`.
+    /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger`,
+    /// `kv` or `cdn`.
     pub work: String,
     /// The system under test.
     pub subject: String,

@@ -6,6 +6,7 @@ pub mod consensus;
 pub mod crdt;
 pub mod documents;
 pub mod gossip;
+pub mod kv;
 pub mod ledger;
 mod runs;
 pub mod service;

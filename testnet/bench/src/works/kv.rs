@@ -1,0 +1,66 @@
+//! A key-value store beside etcd: three durable members in a process each, with 256-byte values
+//! under 100,000 random keys.
+//!
+//! - **Puts** and **linearizable gets**: 256 clients, each with one call in flight, spread over all
+//!   members. Both systems get the same gRPC client, on the same cores as they are.
+//! - **One client**: the median time of a put, at each member in turn.
+//! - **Embedded**: 256 clients that call the library inside the members, against etcd's puts.
+//! - **Watches**: 10,000 watches of a key each on a follower, which takes 1,000 puts a second. The
+//!   time from when a put was due until its event arrives.
+//! - **Idle**: the processor time of the member that leads 100 further stores of three voters.
+//!
+//! etcd is found on the path or by `AETHER_ETCD`. Without it, the first goals have no row.
+
+mod client;
+pub mod member;
+pub mod trial;
+
+use trial::{Sample, Subject, Trial};
+
+use super::{
+    Effort,
+    runs::{self, Figure, Runs, compare, interleave},
+};
+use crate::{
+    process::fresh,
+    report::{Report, Row},
+};
+
+const WORK: &str = "kv";
+
+const PUTS: Figure<Sample> = ("puts", "puts/s", |sample| sample.puts);
+const EMBEDDED: Figure<Sample> = ("embedded", "puts/s", |sample| sample.embedded);
+const GETS: Figure<Sample> = ("gets", "gets/s", |sample| sample.gets);
+const MEDIAN: Figure<Sample> = ("median", "ms, median", |sample| sample.median_ms);
+const WATCH: Figure<Sample> = ("watch", "ms, 99 %", |sample| sample.watch_ms);
+const IDLE: Figure<Sample> = ("idle", "% of a core", |sample| sample.idle_percent);
+
+/// Runs all benchmarks of the store.
+pub async fn measure(effort: Effort, report: &mut Report) {
+    let runs = |subject| Runs::new(WORK, Trial { subject, seconds: effort.seconds(), seed: 0 });
+    let mut both = [Subject::Aether, Subject::Etcd].map(runs);
+    interleave(effort.runs, &mut both).await;
+    let [aether, etcd] = &both;
+    let conditions = format!("3 members, durable, 256 B values, {}", effort.describe());
+    for (metric, ours, theirs) in [
+        ("puts-by-256", PUTS, PUTS),
+        ("embedded-puts-by-256", EMBEDDED, PUTS),
+        ("gets-by-256", GETS, GETS),
+        ("put-by-1", MEDIAN, MEDIAN),
+    ] {
+        let base = etcd.row("etcd", metric, &conditions, theirs);
+        compare(report, base, [aether.row("aether", metric, &conditions, ours)]);
+    }
+    for (metric, figure, allowed) in [("watch-p99", WATCH, 100.0), ("idle-100-groups", IDLE, 2.0)] {
+        let base = Row::new(WORK, "allowed", metric, figure.1, Some(allowed));
+        compare(report, Some(base), [aether.row("aether", metric, &conditions, figure)]);
+    }
+}
+
+impl runs::Trial for Trial {
+    type Sample = Sample;
+
+    async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
+        fresh(WORK, &Self { seed, ..self.clone() }).await
+    }
+}

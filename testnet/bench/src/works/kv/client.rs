@@ -1,0 +1,98 @@
+//! A minimal gRPC client for etcd's API, and a closed loop of calls.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_kv::rpc::{PutRequest, RangeRequest};
+use anyhow::ensure;
+use bytes::Bytes;
+use http::Request;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use peer_sample::now;
+use prost::Message;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use tokio::{net::TcpStream, task::JoinSet};
+
+/// The number of distinct keys.
+const KEYS: u32 = 100_000;
+/// The size of a value, in bytes.
+const VALUE: usize = 256;
+
+pub(super) fn random_key(draw: &mut ChaCha8Rng) -> Bytes {
+    format!("bench/{:08}", draw.next_u32() % KEYS).into()
+}
+
+pub(super) fn random_put(draw: &mut ChaCha8Rng) -> PutRequest {
+    let mut value = vec![0; VALUE];
+    draw.fill_bytes(&mut value);
+    PutRequest { key: random_key(draw), value: value.into(), ..PutRequest::default() }
+}
+
+/// A connection to one member.
+#[derive(Clone, Debug)]
+pub(super) struct Client {
+    sender: SendRequest<Full<Bytes>>,
+    port: u16,
+    _connection: Arc<JoinSet<hyper::Result<()>>>,
+}
+
+impl Client {
+    pub(super) async fn connect(port: u16) -> anyhow::Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) =
+            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(connection);
+        Ok(Self { sender, port, _connection: Arc::new(tasks) })
+    }
+
+    pub(super) async fn put(self, request: PutRequest) -> anyhow::Result<()> {
+        self.call("Put", &request).await
+    }
+
+    pub(super) async fn get(self, key: Bytes) -> anyhow::Result<()> {
+        self.call("Range", &RangeRequest { key, ..RangeRequest::default() }).await
+    }
+
+    async fn call(mut self, method: &str, message: &impl Message) -> anyhow::Result<()> {
+        let mut body = [&[0][..], &u32::try_from(message.encoded_len())?.to_be_bytes()].concat();
+        message.encode(&mut body)?;
+        let url = format!("http://127.0.0.1:{}/etcdserverpb.KV/{method}", self.port);
+        let request = Request::post(url).header("content-type", "application/grpc");
+        let request = request.header("te", "trailers").body(Full::new(body.into()))?;
+        let (head, body) = self.sender.send_request(request).await?.into_parts();
+        let body = body.collect().await?;
+        let status = body.trailers().and_then(|trailers| trailers.get("grpc-status"));
+        ensure!(status.is_some_and(|it| it == "0"), "{method} failed: {:?}", head.headers);
+        Ok(())
+    }
+}
+
+/// Keeps one call in flight per client, and returns the calls per second after a warm-up.
+pub(super) async fn rate<C: Clone + Send + 'static, F>(
+    clients: impl Iterator<Item = C>,
+    (seconds, seed): (u64, u64),
+    call: fn(C, &mut ChaCha8Rng) -> F,
+) -> anyhow::Result<f64>
+where
+    F: Future<Output = anyhow::Result<()>> + Send + 'static,
+{
+    let counted = now() + Duration::from_secs(1);
+    let (end, mut tasks) = (counted + Duration::from_secs(seconds), JoinSet::new());
+    for (number, client) in (0..).zip(clients) {
+        let (mut draw, mut count) = (ChaCha8Rng::seed_from_u64(seed), 0_u32);
+        draw.set_stream(number);
+        tasks.spawn(async move {
+            while now() < end {
+                call(client.clone(), &mut draw).await?;
+                count += u32::from((counted..end).contains(&now()));
+            }
+            anyhow::Ok(count)
+        });
+    }
+    let calls: u32 = tasks.join_all().await.into_iter().sum::<anyhow::Result<_>>()?;
+    Ok(f64::from(calls) / seconds as f64)
+}

@@ -1,0 +1,171 @@
+//! A single run: three members of one system, and the loads on them.
+
+use std::{net::TcpListener, path::Path, process::Stdio, time::Duration};
+
+use anyhow::Context as _;
+use futures::future::try_join_all;
+use peer_sample::{Latencies, now};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::process::{Child, Command};
+
+use super::{
+    client::{Client, random_key, random_put, rate},
+    member::Ask,
+};
+use crate::{process::JsonProcess, works::runs};
+
+const MEMBERS: usize = 3;
+const CLIENTS: usize = 256;
+/// The connections per member. etcd is faster with several.
+const CONNECTIONS: usize = 4;
+const IDLE_STORES: usize = 100;
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The parameters of one run, passed to a fresh process of this program.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The system to measure.
+    pub subject: Subject,
+    /// The duration of each load, in seconds.
+    pub seconds: u64,
+    /// The seed for keys and values.
+    pub seed: u64,
+}
+
+/// The system to measure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Subject {
+    /// A store of Aether.
+    Aether,
+    /// etcd, with its defaults.
+    Etcd,
+}
+
+/// The measurements of one run. The last three are 0 for etcd.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Sample {
+    /// Puts per second by gRPC.
+    pub puts: f64,
+    /// Linearizable gets per second by gRPC.
+    pub gets: f64,
+    /// The median time of a lone put.
+    pub median_ms: f64,
+    /// Puts per second through the library.
+    pub embedded: f64,
+    /// The 99th percentile of the time to a watch's event.
+    pub watch_ms: f64,
+    /// The share of a core that idle stores cost their leader.
+    pub idle_percent: f64,
+}
+
+impl runs::Sample for Sample {
+    const TROUBLE: &'static str = "did nothing";
+
+    fn is_clean(&self) -> bool {
+        self.puts > 0.0 && self.gets > 0.0
+    }
+
+    fn summary(&self) -> String {
+        let Self { puts, gets, median_ms, embedded, .. } = self;
+        format!(
+            "{puts:.0} puts/s, {gets:.0} gets/s, one in {median_ms:.2} ms, embedded {embedded:.0}"
+        )
+    }
+}
+
+/// Runs one trial.
+pub async fn run(trial: &Trial) -> anyhow::Result<Sample> {
+    let folder = tempfile::tempdir_in(".")?;
+    if trial.subject == Subject::Etcd {
+        let (_servers, ports) = start_etcd(folder.path())?;
+        return by_grpc(trial, &ports).await;
+    }
+    let mut members = Vec::new();
+    for index in 0..MEMBERS {
+        let data = serde_json::to_string(&folder.path().join(index.to_string()))?;
+        let mut command = Command::new(std::env::current_exe()?);
+        members.push(JsonProcess::start(command.args(["kv", "--host", &data]))?);
+    }
+    create(&mut members, "bench").await?;
+    let ports = try_join_all(members.iter_mut().map(|member| ask(member, Ask::Door))).await?;
+    let (mut sample, seconds, seed) = (by_grpc(trial, &ports).await?, trial.seconds, trial.seed);
+    let put = |(index, member)| {
+        let clients = (CLIENTS + index) / MEMBERS;
+        ask::<f64>(member, Ask::Put { clients, seconds, seed: seed * 4 + index as u64 })
+    };
+    sample.embedded = try_join_all(members.iter_mut().enumerate().map(put)).await?.iter().sum();
+    sample.watch_ms = ask(&mut members[1], Ask::Watch(seconds)).await?;
+    for number in 0..IDLE_STORES {
+        create(&mut members, &format!("idle-{number}")).await?;
+    }
+    sample.idle_percent = ask(&mut members[0], Ask::Idle(seconds)).await?;
+    try_join_all(members.into_iter().map(JsonProcess::end)).await?;
+    Ok(sample)
+}
+
+async fn ask<T: DeserializeOwned>(member: &mut JsonProcess, ask: Ask) -> anyhow::Result<T> {
+    member.tell(&ask).await?;
+    member.hear(TIMEOUT).await
+}
+
+async fn create(members: &mut [JsonProcess], name: &str) -> anyhow::Result<()> {
+    let ticket: String = ask(&mut members[0], Ask::Create(name.to_owned())).await?;
+    let join = members[1..].iter_mut().map(|member| ask::<()>(member, Ask::Join(ticket.clone())));
+    try_join_all(join).await.map(drop)
+}
+
+/// Starts etcd's processes, which are killed on drop, and returns their client ports.
+fn start_etcd(folder: &Path) -> anyhow::Result<(Vec<Child>, Vec<u16>)> {
+    let free = (0..2 * MEMBERS).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let free: Vec<TcpListener> = free.collect::<Result<_, _>>()?;
+    let ports = free.into_iter().map(|listener| Ok(listener.local_addr()?.port()));
+    let ports: Vec<u16> = ports.collect::<anyhow::Result<_>>()?;
+    let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
+    let all: Vec<String> = (0..MEMBERS).map(|it| format!("{it}={}", url(MEMBERS + it))).collect();
+    let start = |index: usize| {
+        let (client, peer) = (url(index), url(MEMBERS + index));
+        Command::new(std::env::var_os("AETHER_ETCD").unwrap_or_else(|| "etcd".into()))
+            .args(["--name", &index.to_string(), "--initial-cluster", &all.join(",")])
+            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+            .arg("--data-dir")
+            .arg(folder.join(index.to_string()))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .context("there is no etcd: install Debian's etcd-server, or set AETHER_ETCD")
+    };
+    Ok(((0..MEMBERS).map(start).collect::<Result<_, _>>()?, ports[..MEMBERS].to_vec()))
+}
+
+async fn by_grpc(trial: &Trial, ports: &[u16]) -> anyhow::Result<Sample> {
+    let (mut draw, mut connections) = (ChaCha8Rng::seed_from_u64(trial.seed), Vec::new());
+    for port in ports.iter().cycle().take(MEMBERS * CONNECTIONS) {
+        let ready = async {
+            loop {
+                if let Ok(client) = Client::connect(*port).await
+                    && client.clone().put(random_put(&mut draw)).await.is_ok()
+                {
+                    return client;
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        connections.push(tokio::time::timeout(TIMEOUT, ready).await.context("it didn't start")?);
+    }
+    let (mut lone, end) = (Latencies::new()?, now() + Duration::from_secs(trial.seconds));
+    for client in connections.iter().cycle().take_while(|_| now() < end) {
+        let sent = now();
+        client.clone().put(random_put(&mut draw)).await?;
+        lone.record(sent.elapsed())?;
+    }
+    let clients = || connections.iter().cycle().take(CLIENTS).cloned();
+    let effort = (trial.seconds, trial.seed);
+    let puts = rate(clients(), effort, |client, draw| client.put(random_put(draw))).await?;
+    let gets = rate(clients(), effort, |client, draw| client.get(random_key(draw))).await?;
+    Ok(Sample { puts, gets, median_ms: lone.millis(0.5), ..Sample::default() })
+}
