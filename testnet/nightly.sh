@@ -9,6 +9,8 @@
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk
+#   store     300 histories of a key-value store        AETHER_HISTORIES
+#             under faults, with clock jumps if there is faketime; and 200 kills of all its members
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
@@ -50,6 +52,15 @@ values() {
 kills() {
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --nodes 2 --stages kills &&
         ./apps/node/tests/kills.sh 40
+}
+
+store() {
+    local status=0 jumps=0
+    if command -v faketime >/dev/null; then jumps=1; else echo "no faketime: no clock jumps"; fi
+    AETHER_HISTORIES=${AETHER_HISTORIES:-300} AETHER_CLOCK_JUMPS=$jumps \
+        ./testnet/run.sh --stages store || status=1
+    AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
+    return "$status"
 }
 
 tour() {
@@ -95,10 +106,12 @@ bench() {
 }
 
 parts=("$@")
-[[ ${#parts[@]} -gt 0 ]] || parts=(seeds values kills tour networks systems compat soak fuzz mutants bench)
+[[ ${#parts[@]} -gt 0 ]] ||
+    parts=(seeds values kills store tour networks systems compat soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | tour | networks | systems | compat | soak | fuzz | mutants | bench) ;;
+        seeds | values | kills | store | tour | networks | systems | compat) ;;
+        soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
 done

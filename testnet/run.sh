@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Builds the node and the lab, starts nodes on this machine, and takes the tour:
 #
-#   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep]
-#                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,flood,churn] [--data FOLDER]
+#   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
+#                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
+#                            edge,flood,churn,outage]
 #
 # The stage `maps` writes 20,000 keys to one map through all nodes, one of which is killed in the
 # middle, and shows that all end with the same and with all that was acknowledged; AETHER_MAPS_KEYS
@@ -23,6 +24,15 @@
 # The stage `pay` has four nodes keep a ledger, and a hundred accounts make 1,000 payments through all
 # nodes while one is killed. It shows that each payment took effect once, that no coin was made or
 # lost, and that bad transactions are refused; AETHER_PAYMENTS says another number of payments.
+#
+# The stage `store` has clients use a key-value store while its members are killed, stopped and
+# replaced. It shows that their histories, of 1,000 operations on one key each, are linearizable and
+# that no lease ends early; AETHER_HISTORIES says how many histories at least. AETHER_CLOCK_JUMPS=1
+# makes the members' clocks jump too, and needs faketime.
+#
+# The stage `outage`, which runs only when named, kills all members of a store at once under that
+# load, three times unless AETHER_KILLS says another number. It shows that nothing acknowledged is
+# lost and nothing applied twice.
 #
 # The stage `flood` attacks one node as strangers may, and shows that its memory stays under
 # network.max_memory and that the others are served; AETHER_FLOOD_SECONDS makes its turns longer.

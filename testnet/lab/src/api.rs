@@ -9,6 +9,7 @@ mod groups;
 mod ledgers;
 mod maps;
 mod sites;
+mod stores;
 
 use std::{collections::VecDeque, path::Path, time::Duration};
 
@@ -16,6 +17,7 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
+pub(crate) use self::stores::StoreStatus;
 pub use self::{
     documents::Document,
     groups::{Accused, Agreed, Group, GroupStatus},

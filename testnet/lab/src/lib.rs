@@ -50,6 +50,7 @@ mod progress;
 mod report;
 mod sse;
 mod stages;
+mod store;
 mod traffic;
 mod workers;
 

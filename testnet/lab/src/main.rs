@@ -31,7 +31,7 @@ struct Args {
     /// Leave the nodes running after the tour, until Ctrl-C
     #[arg(long)]
     keep: bool,
-    /// Stages to run [default: all; churn with 25 nodes or more, flood on Linux]
+    /// Stages to run [default: all but outage; churn with 25 nodes or more, flood on Linux]
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     stages: Vec<Stage>,
     /// Keep data folders and logs in this folder, which should be empty

@@ -8,11 +8,13 @@ mod flood;
 mod form;
 mod kills;
 mod maps;
+mod outage;
 mod pay;
 mod publish;
 mod restart;
 mod serve;
 mod spread;
+mod store;
 mod typing;
 
 use std::time::Duration;
@@ -56,12 +58,18 @@ pub enum Stage {
     Agree,
     /// Accounts of a ledger pay each other through all nodes, and a validator is killed.
     Pay,
+    /// Clients of a key-value store see linearizable histories while its members are killed,
+    /// suspended and replaced.
+    Store,
     /// Three nodes serve a site from their caches; the origin fails, then one of the nodes.
     Edge,
     /// A malicious peer floods one node in every way it can, and the mesh keeps working.
     Flood,
     /// A fifth of the nodes are killed with SIGKILL and restarted, three times.
     Churn,
+    /// All members of a key-value store are repeatedly killed at once, and lose nothing. Runs only
+    /// when named.
+    Outage,
 }
 
 impl Stage {
@@ -71,8 +79,8 @@ impl Stage {
         // Measuring a process's memory requires Linux.
         let flood = cfg!(target_os = "linux").then_some(Self::Flood);
         let usual = [Self::Form, Self::Publish, Self::Restart, Self::Serve, Self::Spread];
-        let state = [Self::Maps, Self::Type, Self::Kills, Self::Agree, Self::Pay, Self::Edge];
-        usual.into_iter().chain(state).chain(flood).chain(churn).collect()
+        let state = [Self::Maps, Self::Type, Self::Kills, Self::Agree, Self::Pay, Self::Store];
+        usual.into_iter().chain(state).chain([Self::Edge]).chain(flood).chain(churn).collect()
     }
 
     /// Returns the stage's name, in lower case.
@@ -88,9 +96,11 @@ impl Stage {
             Self::Kills => "kills",
             Self::Agree => "agree",
             Self::Pay => "pay",
+            Self::Store => "store",
             Self::Edge => "edge",
             Self::Flood => "flood",
             Self::Churn => "churn",
+            Self::Outage => "outage",
         }
     }
 
@@ -108,9 +118,11 @@ impl Stage {
             Self::Kills => kills::run(lab).await,
             Self::Agree => agree::run(lab).await,
             Self::Pay => pay::run(lab).await,
+            Self::Store => store::run(lab).await,
             Self::Edge => edge::run(lab).await,
             Self::Flood => flood::run(lab).await,
             Self::Churn => churn::run(lab).await,
+            Self::Outage => outage::run(lab).await,
         }
     }
 }
@@ -162,8 +174,13 @@ async fn wait_for(
 
 /// Returns the number of kills from the environment, or else the stage's default.
 fn kills(usually: usize) -> Result<usize> {
-    match std::env::var(KILLS_VARIABLE) {
-        Ok(text) => text.parse().with_context(|| format!("{KILLS_VARIABLE} is no number")),
+    setting(KILLS_VARIABLE, usually)
+}
+
+/// Returns the number in an environment variable, or else the stage's default.
+fn setting(variable: &str, usually: usize) -> Result<usize> {
+    match std::env::var(variable) {
+        Ok(text) => text.parse().with_context(|| format!("{variable} is no number")),
         Err(_) => Ok(usually),
     }
 }
@@ -189,6 +206,8 @@ mod tests {
         let state = [Stage::Maps, Stage::Type, Stage::Kills, Stage::Agree, Stage::Pay];
         assert!(state.iter().all(|stage| Stage::tour(5).contains(stage)));
         assert_eq!(Stage::tour(5).contains(&Stage::Flood), cfg!(target_os = "linux"));
+        assert!(Stage::tour(2).contains(&Stage::Store));
+        assert!(!Stage::tour(50).contains(&Stage::Outage));
         assert_eq!(Stage::tour(50).last(), Some(&Stage::Churn));
     }
 

@@ -1,0 +1,136 @@
+//! A trial of the key-value store: clients use it while a stage injects faults, and what they saw
+//! is checked afterwards.
+//!
+//! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
+//!   wall clocks.
+//! - [`doors`]: etcd's JSON API, through whichever member answers.
+//! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
+//! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
+
+mod clocks;
+mod doors;
+mod history;
+mod holders;
+mod lease;
+mod members;
+mod registers;
+
+use std::{cell::Cell, fs, time::Duration};
+
+use anyhow::{Context as _, Result};
+use futures::future::try_join_all;
+
+use self::{doors::Doors, holders::Holders, registers::Registers};
+pub(crate) use self::{members::Members, registers::HISTORY};
+use crate::{
+    lab::{Lab, now},
+    progress::unless_stalled,
+    report::float,
+};
+
+/// The number of concurrent clients of the keys, and of the leases.
+const CLIENTS: usize = 12;
+const HOLDERS: usize = 3;
+
+/// The interval for polling the clients' progress.
+const POLL: Duration = Duration::from_millis(10);
+
+/// The clients, and what they have seen.
+pub(crate) struct Load {
+    doors: Doors,
+    registers: Registers,
+    holders: Holders,
+    is_over: Cell<bool>,
+}
+
+impl Load {
+    /// Returns the number of operations on keys that were answered.
+    pub(crate) fn answered(&self) -> usize {
+        self.registers.answered()
+    }
+
+    /// Waits until this many more operations are answered.
+    pub(crate) async fn advance(&self, operations: usize) {
+        let wanted = self.answered() + operations;
+        while self.answered() < wanted {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
+
+/// Founds a store, puts it under load until `faults` returns, reports the checks, and deletes it.
+pub(crate) async fn trial(
+    lab: &mut Lab,
+    stage: &str,
+    faults: impl AsyncFnOnce(&mut Members<'_>, &Load) -> Result<()>,
+) -> Result<()> {
+    let (timeout, started) = (lab.timeout(), now());
+    let load = Load {
+        doors: Doors::new(u64::try_from(lab.draw(1 << 30))?)?,
+        registers: Registers::default(),
+        holders: Holders::default(),
+        is_over: Cell::new(false),
+    };
+    let mut members = Members::found(lab, &load.doors).await?;
+    members.lab.report.time(stage, "founded", started.elapsed());
+
+    let started = now();
+    let keys = async {
+        let faults = async {
+            faults(&mut members, &load).await?;
+            load.is_over.set(true);
+            Ok(())
+        };
+        let clients = (0..CLIENTS).map(|_| load.registers.run(&load.doors, &load.is_over));
+        futures::try_join!(faults, try_join_all(clients))?;
+        load.registers.read_all(&load.doors).await
+    };
+    let holders = try_join_all((0..HOLDERS).map(|_| load.holders.run(&load.doors, &load.is_over)));
+    let all = async { futures::try_join!(keys, holders) };
+    let ended = unless_stalled(timeout, || load.answered(), all).await;
+    let took = started.elapsed();
+    // A node that has died explains more than the clients' errors.
+    members.lab.cluster.check()?;
+    let last = load.doors.last_failure();
+    ended.with_context(|| format!("no progress for {timeout:?}; the last failure: {last}"))??;
+
+    let term = members.status(members.nodes().start).await?.term;
+    members.dissolve().await?;
+    lab.report.measure(stage, "terms", float(term), "");
+    report_keys(lab, stage, &load, took).await?;
+    let leases = load.holders.take();
+    lab.report.measure(stage, "leases that ran out", float(leases.len()), "");
+    let renewals = leases.iter().map(|lease| lease.renewals.len() - 1).sum();
+    lab.report.measure(stage, "renewals", float(renewals), "");
+    let early = leases.iter().filter(|lease| lease.has_ended_early());
+    let early = early.inspect(|lease| println!("  {lease:?}")).count();
+    lab.report.none(stage, "leases that ended early", early);
+    Ok(())
+}
+
+async fn report_keys(lab: &mut Lab, stage: &str, load: &Load, took: Duration) -> Result<()> {
+    let (report, answered) = (&mut lab.report, float(load.answered()));
+    report.measure(stage, "operations", answered, "");
+    let rate = answered / took.as_secs_f64().max(0.001);
+    report.measure(stage, "rate, with all that happened", rate, "operations/s");
+    let counts = load.registers.counts();
+    report.measure(stage, "writes retried for want of an answer", float(counts.retried), "");
+    report.measure(stage, "writes repeated after their answer", float(counts.repeated), "");
+    report.none(stage, "repeats with another answer", counts.contradicted);
+
+    let (started, mut full, mut wrong) = (now(), 0, 0);
+    for (key, history) in load.registers.take().into_iter().enumerate() {
+        full += usize::from(history.len() >= HISTORY);
+        let check = move || (!history.is_linearizable()).then(|| history.to_string());
+        if let Some(text) = tokio::task::spawn_blocking(check).await? {
+            let file = lab.cluster.folder().join(format!("{stage}-history{key}.txt"));
+            fs::write(&file, text)?;
+            println!("  not linearizable: {} (kept with --data)", file.display());
+            wrong += 1;
+        }
+    }
+    report.measure(stage, &format!("histories of {HISTORY} operations"), float(full), "");
+    report.none(stage, "histories not linearizable", wrong);
+    report.time(stage, "checked", started.elapsed());
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! A client for etcd's JSON API that tries random members until one answers.
+
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail};
+use rand_chacha::{
+    ChaCha12Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
+use reqwest::StatusCode;
+use serde_json::Value;
+
+use crate::{api::Api, lab::now};
+
+/// The timeout of a first attempt. The n-th has n times as long, for the sake of slow machines.
+const TIMEOUT: Duration = Duration::from_millis(500);
+const MAX_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between attempts.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A successful response.
+pub(super) struct Reply {
+    pub(super) body: Value,
+    /// When the attempt that got it was sent.
+    pub(super) sent: Instant,
+    pub(super) is_retried: bool,
+}
+
+/// The doors that clients know of.
+pub(super) struct Doors {
+    http: reqwest::Client,
+    urls: RefCell<BTreeMap<usize, String>>,
+    rng: RefCell<ChaCha12Rng>,
+    last_failure: RefCell<String>,
+}
+
+impl Doors {
+    pub(super) fn new(seed: u64) -> Result<Self> {
+        let rng = RefCell::new(ChaCha12Rng::seed_from_u64(seed));
+        let last_failure = RefCell::new("none".to_owned());
+        Ok(Self { http: Api::client()?, urls: RefCell::default(), rng, last_failure })
+    }
+
+    pub(super) fn open(&self, node: usize, url: String) {
+        self.urls.borrow_mut().insert(node, url);
+    }
+
+    /// Keeps new attempts away from a node, and returns the URL that they used.
+    pub(super) fn close(&self, node: usize) -> Option<String> {
+        self.urls.borrow_mut().remove(&node)
+    }
+
+    /// Returns the nodes whose doors are open.
+    pub(super) fn nodes(&self) -> Vec<usize> {
+        self.urls.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn last_failure(&self) -> String {
+        self.last_failure.borrow().clone()
+    }
+
+    /// Returns a random number below `bound`, which must be small.
+    pub(super) fn draw(&self, bound: usize) -> usize {
+        self.rng.borrow_mut().next_u32() as usize % bound.max(1)
+    }
+
+    /// Sends a request until it is answered: through `node` if given, and with `id` as its
+    /// idempotency key. Fails if the store refuses it for good.
+    pub(super) async fn call(
+        &self,
+        node: Option<usize>,
+        (path, body): (&str, Value),
+        id: Option<usize>,
+    ) -> Result<Reply> {
+        let mut timeout = TIMEOUT;
+        loop {
+            let nodes = self.nodes();
+            let node = node.or_else(|| nodes.get(self.draw(nodes.len())).copied());
+            let url = node.and_then(|node| self.urls.borrow().get(&node).cloned());
+            if let Some(url) = url {
+                let mut call = self.http.post(format!("{url}/v3/{path}")).timeout(timeout);
+                if let Some(id) = id {
+                    call = call.header("idempotency-key", id);
+                }
+                let sent = now();
+                match attempt(call.body(body.to_string())).await? {
+                    Ok(body) => return Ok(Reply { body, sent, is_retried: timeout > TIMEOUT }),
+                    Err(why) => *self.last_failure.borrow_mut() = format!("{url}, {path}: {why}"),
+                }
+                timeout = MAX_TIMEOUT.min(timeout + TIMEOUT);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Sends a request once. The inner error is a reason to try again.
+async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Value, String>> {
+    let answer = async {
+        let response = call.header("content-type", "application/json").send().await?;
+        anyhow::Ok((response.status(), response.text().await?))
+    };
+    let (status, text) = match answer.await {
+        Ok(answer) => answer,
+        Err(error) => return Ok(Err(format!("{error:#}"))),
+    };
+    match status {
+        StatusCode::OK => {}
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => return Ok(Err(text)),
+        _ => bail!("a door answers {status}: {text}"),
+    }
+    let body: Value =
+        serde_json::from_str(&text).with_context(|| format!("a door answers {text:?}"))?;
+    // A stream reports its errors in the body.
+    Ok(if body.get("error").is_some() { Err(text) } else { Ok(body) })
+}
+
+/// Parses a 64-bit field, which is a string, and absent if it is 0.
+pub(super) fn number<T: std::str::FromStr>(field: &Value) -> Result<T> {
+    let text = if field.is_null() { Some("0") } else { field.as_str() };
+    text.and_then(|text| text.parse().ok()).with_context(|| format!("{field} is no number"))
+}

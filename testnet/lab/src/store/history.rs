@@ -1,0 +1,190 @@
+//! What clients saw of one key, and whether that is linearizable (Wing and Gong 1993, Lowe 2017).
+//!
+//! Every operation returns the key's previous value and version, and the version counts the puts.
+//! So the operation after a write shows whether that was lost or applied twice. Clients retry until
+//! they are answered, so no outcome is unknown.
+
+use std::fmt;
+
+use todc_utils::{
+    linearizability::{
+        WGLChecker,
+        history::{self, Action},
+    },
+    specifications::Specification,
+};
+
+/// The state of a key. Both numbers are 0 if it is absent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Register {
+    pub(super) value: u64,
+    /// The number of puts since the key was created.
+    pub(super) version: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Read,
+    Put(u64),
+    /// Compare-and-swap: adds one if the key has this value.
+    Increment(u64),
+    Delete,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Response {
+    /// The key's state before the request.
+    pub(super) found: Register,
+    /// Whether an increment's comparison held.
+    pub(super) is_swapped: bool,
+}
+
+impl Specification for Register {
+    type State = Self;
+    type Operation = (Request, Response);
+
+    fn init() -> Self {
+        Self::default()
+    }
+
+    fn apply((request, response): &Self::Operation, found: &Self) -> (bool, Self) {
+        let put = |value| Self { value, version: found.version + 1 };
+        let is_swapped = found.version > 0 && *request == Request::Increment(found.value);
+        let next = match *request {
+            Request::Put(value) => put(value),
+            Request::Increment(value) if is_swapped => put(value + 1),
+            Request::Read | Request::Increment(_) => *found,
+            Request::Delete => Self::default(),
+        };
+        (*response == Response { found: *found, is_swapped }, next)
+    }
+}
+
+/// Calls and responses in real-time order.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    operations: Vec<(Request, Option<Response>)>,
+    /// An operation's number, with its response unless this is its call.
+    events: Vec<(usize, Option<Response>)>,
+}
+
+impl History {
+    /// Returns the number of operations.
+    pub(super) fn len(&self) -> usize {
+        self.operations.len()
+    }
+
+    /// Records a request that is about to be sent, and returns its number.
+    pub(super) fn call(&mut self, request: Request) -> usize {
+        self.events.push((self.len(), None));
+        self.operations.push((request, None));
+        self.len() - 1
+    }
+
+    pub(super) fn answer(&mut self, operation: usize, response: Response) {
+        self.operations[operation].1 = Some(response);
+        self.events.push((operation, Some(response)));
+    }
+
+    /// Takes time and memory that are quadratic in the length, at least.
+    pub(super) fn is_linearizable(&self) -> bool {
+        let actions = self.events.iter().map(|&(number, event)| {
+            let (request, response) = self.operations[number];
+            let done = (request, response.expect("clients retry until they are answered"));
+            (number, if event.is_some() { Action::Response(done) } else { Action::Call(done) })
+        });
+        let check = WGLChecker::<Register>::is_linearizable;
+        self.events.is_empty() || check(history::History::from_actions(actions.collect()))
+    }
+}
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.events.iter().try_for_each(|(number, event)| match event {
+            None => writeln!(f, "{number} calls {:?}", self.operations[*number].0),
+            Some(response) => writeln!(f, "{number} gets {response:?}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Bug {
+        StaleRead,
+        LostWrite,
+        DoubleApply,
+        /// A repeated increment is run again, and reports that its comparison failed.
+        ForgottenAnswer,
+    }
+
+    fn response(value: u64, version: u64) -> Response {
+        Response { found: Register { value, version }, is_swapped: false }
+    }
+
+    fn serve(request: Request, state: &mut Register) -> Response {
+        let is_swapped = state.version > 0 && request == Request::Increment(state.value);
+        let response = Response { found: *state, is_swapped };
+        *state = Register::apply(&(request, response), state).1;
+        response
+    }
+
+    /// Runs rounds of four concurrent requests on a store that shows the bug once.
+    fn history(bug: Option<Bug>) -> History {
+        let (mut history, mut state) = (History::default(), Register::default());
+        let mut stale = state;
+        for round in 1..=30 {
+            let (bug, before) = (bug.filter(|_| round == 20), state);
+            let last = if round % 7 == 0 { Request::Delete } else { Request::Put(100 * round) };
+            let increment = Request::Increment(state.value);
+            let requests = [Request::Read, increment, increment, last];
+            // The order of the calls is the opposite of that in which they take effect.
+            let mut calls: Vec<_> = requests.iter().rev().map(|it| history.call(*it)).collect();
+            calls.reverse();
+            for (at, (request, call)) in requests.into_iter().zip(calls).enumerate() {
+                let response = match (bug, at) {
+                    (Some(Bug::StaleRead), 0) => serve(request, &mut stale),
+                    (Some(Bug::LostWrite), 3) => serve(request, &mut { state }),
+                    (Some(Bug::DoubleApply), 3) => [(); 2].map(|()| serve(request, &mut state))[0],
+                    (Some(Bug::ForgottenAnswer), 1) => {
+                        [(); 2].map(|()| serve(request, &mut state))[1]
+                    }
+                    _ => serve(request, &mut state),
+                };
+                history.answer(call, response);
+            }
+            stale = before;
+        }
+        history
+    }
+
+    #[test]
+    fn a_correct_store_passes() {
+        assert!(history(None).is_linearizable());
+        assert!(History::default().is_linearizable());
+    }
+
+    #[test]
+    fn each_planted_bug_is_found() {
+        for bug in [Bug::StaleRead, Bug::LostWrite, Bug::DoubleApply, Bug::ForgottenAnswer] {
+            assert!(!history(Some(bug)).is_linearizable(), "{bug:?}");
+        }
+    }
+
+    #[test]
+    fn a_read_may_miss_a_write_only_until_another_has_seen_it() {
+        let (old, new) = (response(0, 0), response(7, 1));
+        for (reads, is_linearizable) in [([old, new], true), ([new, old], false)] {
+            let mut history = History::default();
+            let put = history.call(Request::Put(7));
+            for response in reads {
+                let read = history.call(Request::Read);
+                history.answer(read, response);
+            }
+            history.answer(put, old);
+            assert_eq!(history.is_linearizable(), is_linearizable, "{history}");
+        }
+    }
+}

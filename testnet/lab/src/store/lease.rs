@@ -1,0 +1,43 @@
+//! What the holder of a lease saw, and whether the store kept its promise: a lease lasts for its
+//! time to live after any acknowledged renewal was sent.
+
+use std::time::Duration;
+
+/// The life of a lease. Times count from any fixed moment.
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) ttl: Duration,
+    /// When the grant and each acknowledged renewal were sent.
+    pub(super) renewals: Vec<Duration>,
+    /// When the first answer arrived that the lease is gone. It ended no later.
+    pub(super) gone: Duration,
+}
+
+impl Lease {
+    pub(super) fn has_ended_early(&self) -> bool {
+        self.renewals.iter().any(|sent| self.gone < *sent + self.ttl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn has_ended_early(renewals: &[u64], gone: u64) -> bool {
+        let renewals = renewals.iter().copied().map(Duration::from_millis).collect();
+        let (ttl, gone) = (Duration::from_secs(2), Duration::from_millis(gone));
+        Lease { ttl, renewals, gone }.has_ended_early()
+    }
+
+    #[test]
+    fn a_lease_may_end_late() {
+        assert!(!has_ended_early(&[0], 2000));
+        assert!(!has_ended_early(&[0, 700], 9000));
+    }
+
+    #[test]
+    fn a_lease_that_ends_early_is_found() {
+        assert!(has_ended_early(&[0], 1999));
+        assert!(has_ended_early(&[0, 700, 1400], 2800), "the last renewal was ignored");
+    }
+}

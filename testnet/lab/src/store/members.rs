@@ -1,0 +1,200 @@
+//! The nodes that hold the store, and what can happen to them.
+
+use std::{ops::Range, time::Duration};
+
+use anyhow::{Context as _, Result, bail};
+
+use super::{
+    clocks::{self, Clocks},
+    doors::Doors,
+};
+use crate::{
+    api::{Api, StoreStatus},
+    lab::{Lab, now},
+};
+
+/// The number of voters and of all members, if the lab has that many nodes.
+const VOTERS: usize = 3;
+const MEMBERS: usize = 4;
+
+/// The most that a clock is wrong, in seconds. The store remembers an idempotency key for an hour
+/// of its leaders' time, so two clocks must differ by less.
+const MAX_SKEW: usize = 20 * 60;
+
+/// The interval for polling a node.
+const POLL: Duration = Duration::from_millis(50);
+/// The time in which clients send requests to a suspended member before it resumes.
+const QUEUEING: Duration = Duration::from_millis(200);
+
+/// The members of the store: the lab's last nodes, so that the seed is spared if possible.
+pub(crate) struct Members<'a> {
+    pub(crate) lab: &'a mut Lab,
+    doors: &'a Doors,
+    clocks: Option<Clocks>,
+}
+
+impl<'a> Members<'a> {
+    /// Restarts the nodes with doors, and has them found the store.
+    pub(super) async fn found(lab: &'a mut Lab, doors: &'a Doors) -> Result<Self> {
+        let mut members = Self { lab, doors, clocks: Clocks::from_env()? };
+        let all: Vec<usize> = members.nodes().collect();
+        members.reset_clocks()?;
+        members.kill(&all)?;
+        members.launch(&all).await?;
+        members.api(all[0])?.create_store(members.voters()).await?;
+        for &node in &all[1..] {
+            members.api(node)?.join_store(members.api(all[0])?).await?;
+        }
+        members.settle().await?;
+        Ok(members)
+    }
+
+    /// Deletes the store, and restores the nodes' settings for their next start.
+    pub(super) async fn dissolve(self) -> Result<()> {
+        for node in self.nodes() {
+            self.api(node)?.forget_store().await?;
+            self.lab.cluster.configure(node, &[]);
+        }
+        self.reset_clocks()
+    }
+
+    pub(crate) fn nodes(&self) -> Range<usize> {
+        self.lab.nodes().saturating_sub(MEMBERS)..self.lab.nodes()
+    }
+
+    fn voters(&self) -> usize {
+        self.nodes().len().min(VOTERS)
+    }
+
+    /// Whether the store works without one of its voters.
+    pub(crate) fn tolerates_a_fault(&self) -> bool {
+        self.voters() >= 3
+    }
+
+    fn api(&self, node: usize) -> Result<&Api> {
+        self.lab.cluster.nodes()[node].api()
+    }
+
+    pub(super) async fn status(&self, node: usize) -> Result<StoreStatus> {
+        let status = self.api(node)?.store_status().await?;
+        match &status.error {
+            Some(error) => bail!("the store has stopped on node{node}: {error}"),
+            None => Ok(status),
+        }
+    }
+
+    /// Waits until all nodes are members, enough of them vote and one leads, and opens their doors.
+    /// Returns the leader, and the other voters.
+    pub(crate) async fn settle(&mut self) -> Result<(usize, Vec<usize>)> {
+        let started = now();
+        loop {
+            self.lab.cluster.check()?;
+            let (mut leaders, mut followers, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+            for node in self.nodes() {
+                let status = self.status(node).await?;
+                if let Some(me) = status.me() {
+                    self.doors.open(node, door(&status)?);
+                    leaders.extend(me.is_leader.then_some(node));
+                    followers.extend((me.is_voter && !me.is_leader).then_some(node));
+                }
+                seen.push(status);
+            }
+            let is_whole = |it: &StoreStatus| it.me().is_some() && it.members.len() == seen.len();
+            if let [leader] = leaders[..]
+                && followers.len() + 1 == self.voters()
+                && seen.iter().all(is_whole)
+            {
+                return Ok((leader, followers));
+            }
+            if started.elapsed() > self.lab.timeout() {
+                bail!("the members haven't settled after {:?}: {seen:?}", self.lab.timeout());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Kills nodes at once, with SIGKILL.
+    pub(crate) fn kill(&mut self, nodes: &[usize]) -> Result<()> {
+        nodes.iter().for_each(|node| drop(self.doors.close(*node)));
+        self.lab.kill(nodes)
+    }
+
+    /// Restarts killed members, and lets clients at them before they have caught up.
+    pub(crate) async fn restart(&mut self, nodes: &[usize]) -> Result<()> {
+        self.launch(nodes).await?;
+        for &node in nodes {
+            self.doors.open(node, door(&self.status(node).await?)?);
+        }
+        Ok(())
+    }
+
+    /// Starts nodes, given in ascending order.
+    async fn launch(&mut self, nodes: &[usize]) -> Result<()> {
+        for &node in nodes {
+            let all = self.lab.cluster.nodes();
+            let mut settings = vec![("AETHER_KV__ETCD", "127.0.0.1:0".to_owned())];
+            settings.extend(self.clocks.iter().flat_map(|clocks| clocks.settings(&all[node])));
+            if node == 0 {
+                // The seed of the others has none itself, and nobody knows its new address.
+                let running = all.iter().filter(|other| other.pid().is_some());
+                let seed = running.filter_map(|other| other.addresses.first()).next_back();
+                settings.extend(seed.map(|seed| ("AETHER_NETWORK__SEEDS", seed.clone())));
+            }
+            self.lab.cluster.configure(node, &settings);
+        }
+        let (seed, others) = nodes.split_at(usize::from(nodes.first() == Some(&0)));
+        let timeout = self.lab.timeout();
+        self.lab.cluster.launch(seed, timeout).await?;
+        self.lab.cluster.launch(others, timeout).await
+    }
+
+    /// Suspends a member during `meanwhile`. When it resumes, requests are waiting that were sent
+    /// after all that it has missed.
+    pub(crate) async fn suspend(&self, node: usize, meanwhile: impl Future) -> Result<()> {
+        self.lab.cluster.stop(node)?;
+        let url = self.doors.close(node).context("a member has a door")?;
+        meanwhile.await;
+        self.doors.open(node, url);
+        tokio::time::sleep(QUEUEING).await;
+        self.lab.cluster.go_on(node)
+    }
+
+    /// Has the member `by` remove a node, dead or alive. The learner, if any, takes its place.
+    pub(crate) async fn remove(&self, node: usize, by: usize) -> Result<()> {
+        let (started, peer) = (now(), &self.lab.cluster.nodes()[node].peer);
+        loop {
+            match self.api(by)?.remove_store_member(peer).await {
+                Err(_) if started.elapsed() < self.lab.timeout() => tokio::time::sleep(POLL).await,
+                removed => return removed,
+            }
+        }
+    }
+
+    /// Has a removed node delete its copy and join again, with a ticket from the member `by`.
+    pub(crate) async fn rejoin(&mut self, node: usize, by: usize) -> Result<()> {
+        self.doors.close(node);
+        if self.lab.cluster.nodes()[node].pid().is_none() {
+            self.launch(&[node]).await?;
+        }
+        self.api(node)?.forget_store().await?;
+        self.api(node)?.join_store(self.api(by)?).await
+    }
+
+    /// Makes a member's clock jump, if the environment asks for that. Returns whether it did.
+    pub(crate) fn jump_clock(&mut self, node: usize) -> Result<bool> {
+        if self.clocks.is_some() {
+            let seconds = i64::try_from(self.lab.draw(2 * MAX_SKEW))? - i64::try_from(MAX_SKEW)?;
+            clocks::set(&self.lab.cluster.nodes()[node], seconds)?;
+        }
+        Ok(self.clocks.is_some())
+    }
+
+    fn reset_clocks(&self) -> Result<()> {
+        let mut faked = self.nodes().filter(|_| self.clocks.is_some());
+        faked.try_for_each(|node| clocks::set(&self.lab.cluster.nodes()[node], 0))
+    }
+}
+
+fn door(status: &StoreStatus) -> Result<String> {
+    status.doors.first().cloned().context("a member has a door")
+}
