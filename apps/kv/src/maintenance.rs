@@ -131,9 +131,13 @@ impl LeaseTimers {
             // Read after the snapshot was taken, so that it is later than each renewal in it.
             let (now, term) = (self.clock.now(), status.is_leader().then_some(status.term));
             let due = snapshot.read(|view| self.lock().tick(view, now, term)).unwrap_or_default();
+            let index = snapshot.index();
             drop(snapshot);
             join_all(due.into_iter().map(|expiry| submit(&group, Op::Expire(expiry)))).await;
             tokio::time::sleep(LEASE_TICK).await;
+            if self.lock().leases.is_empty() {
+                let _ = group.wait_for(|status| status.applied > index).await;
+            }
         }
     }
 }
@@ -143,7 +147,13 @@ impl LeaseTimers {
 pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
     let (clock, mut samples) = (Clock::start(), VecDeque::<(Time, i64)>::new());
     let (mut old, mut previous, mut is_warned) = (0, 0, false);
+    let (mut applied, mut is_tight) = (0, false);
     while let Ok(status) = group.status() {
+        // After a round in which nothing was written, only the history's age can make work.
+        if std::mem::replace(&mut applied, status.applied) == status.applied && !is_tight {
+            let written = group.wait_for(|status| status.applied > applied);
+            let _ = tokio::time::timeout(history / STEPS, written).await;
+        }
         tokio::time::sleep(COMPACTION_TICK).await;
         let (now, Ok(meta)) = (clock.now(), group.query_local(|_, view| view.meta())) else {
             continue;
@@ -155,7 +165,7 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
             old = *revision;
             samples.pop_front();
         }
-        let is_tight = meta.size > meta.quota / 4 * 3;
+        is_tight = meta.size > meta.quota / 4 * 3;
         let is_worth_it = meta.superseded > meta.quota / 16 || meta.size > meta.quota / 16 * 15;
         let recent = std::mem::replace(&mut previous, meta.revision);
         let through = if is_tight && is_worth_it { recent } else { old };
@@ -163,7 +173,7 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
         if !std::mem::replace(&mut is_warned, is_filling) && is_filling {
             tracing::warn!(store = group.name(), meta.size, meta.quota, "a store nears its quota");
         }
-        if !status.is_leader() {
+        if !group.status().is_ok_and(|status| status.is_leader()) {
             continue;
         }
         if through > meta.compacted && meta.superseded > 0 {

@@ -4,18 +4,20 @@
 //! sends one frame per peer, and starts a commit unless one is under way. What arrives during a
 //! commit shares the next, whichever group it is for.
 
+mod commit;
 mod opening;
+mod tables;
 mod witness;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io, mem, thread,
+    mem, thread,
     time::Duration,
 };
 
 use aether_core::{Protocol as _, PublicKey, Time, wire::Reader};
 use aether_mesh::{Clock, Incoming, Node};
-use aether_store::{Batch, CommitError, Durability, Ticket};
+use aether_store::{Batch, CommitError, Durability};
 use futures::future::OptionFuture;
 use tokio::{
     runtime,
@@ -25,23 +27,19 @@ use tokio::{
 };
 
 pub(super) use self::opening::{Admin, Opened, Target};
-use self::{opening::Deferred, witness::Witness};
+use self::{commit::Commit, opening::Deferred, tables::Done, witness::Witness};
 use super::{
     error::OpenError,
     links::{self, Envelope, Event, Greeting, Links},
     proposals::Reply,
     proto::{Input, Mark, ReplicaId},
-    published::Snapshot,
     reads::Waiter,
     replica::{Io, Replica, ReplicaRun},
-    storage::{Head, Slot, Storage, Table},
+    storage::{Slot, Storage},
     ticket::{Invitation, Secret},
     transfer,
 };
-use crate::{
-    env::{random_number, wall},
-    error::SubmitError,
-};
+use crate::{env::wall, error::SubmitError};
 
 /// The resolution of all timers.
 const TICK: Duration = Duration::from_millis(50);
@@ -72,25 +70,6 @@ pub(super) enum GroupRequest {
     Read(Waiter),
     Input(Box<Input>),
     Close(opening::Notify),
-}
-
-/// The result of a background task.
-#[derive(Debug)]
-enum Done {
-    Fetched { slot: Slot, run: ReplicaRun, table: Table, result: io::Result<(u64, Head)> },
-    Purged,
-}
-
-/// The commit under way.
-#[derive(Debug)]
-struct Commit {
-    ticket: Ticket,
-    started: Time,
-    /// The disk's mark after it.
-    mark: Mark,
-    syncs: Vec<(Slot, ReplicaRun, u64)>,
-    garbage: Vec<Table>,
-    deferred: Vec<Deferred>,
 }
 
 #[derive(Debug)]
@@ -237,18 +216,6 @@ impl Host {
         })
     }
 
-    /// Stops all groups, and writes what they have left.
-    async fn finish(&mut self) {
-        while let Some(slot) = self.replicas.keys().next().copied() {
-            self.close(slot, SubmitError::Closed);
-        }
-        if let Some(commit) = self.commit.take() {
-            let _ = commit.ticket.await;
-        }
-        let batch = mem::take(&mut self.io.batch);
-        let _ = self.io.storage.store.commit(batch, Durability::Synced).await;
-    }
-
     fn for_all(&mut self, mut act: impl FnMut(&mut Replica, Time)) {
         let now = self.clock.now();
         self.replicas.values_mut().for_each(|replica| act(replica, now));
@@ -337,27 +304,6 @@ impl Host {
         false
     }
 
-    fn serve_snapshot(&self, group: &Secret, reply: oneshot::Sender<Snapshot>) {
-        let replica = self.slots.get(group).and_then(|slot| self.replicas.get(slot));
-        let snapshot = |it: &Replica| Snapshot::new(&self.io.storage, &it.published.borrow()).ok();
-        if let Some(snapshot) = replica.and_then(snapshot) {
-            let _ = reply.send(snapshot);
-        }
-    }
-
-    fn on_done(&mut self, done: Done) {
-        let Done::Fetched { slot, run, table, result } = done else { return };
-        let now = self.clock.now();
-        self.fetching.remove(&run);
-        match (self.replica(slot, run), result) {
-            (Some(replica), Ok((term, head))) => replica.on_snapshot(now, term, head),
-            (_, result) => {
-                tracing::debug!(error = ?result.err(), "a snapshot was not fetched");
-                self.io.discard(table);
-            }
-        }
-    }
-
     fn on_tick(&mut self) {
         let now = self.clock.now();
         let unused = self.replicas.iter().filter(|(_, replica)| replica.published.is_closed());
@@ -368,11 +314,13 @@ impl Host {
             self.next_mark = now + MARK_INTERVAL;
         }
         for (slot, replica) in &mut self.replicas {
-            replica.on_tick(now, &mut self.io.links);
             if is_mark_due {
                 replica.show_mark(&mut self.io.links);
             }
-            self.dirty.insert(*slot);
+            if !replica.is_resting(now) {
+                replica.on_tick(now, &mut self.io.links);
+                self.dirty.insert(*slot);
+            }
         }
         self.io.links.prune(now);
         self.is_write_due = true;
@@ -396,87 +344,5 @@ impl Host {
         if self.commit.is_none() {
             self.start_commit(now);
         }
-    }
-
-    fn fetch(&mut self, slot: Slot, source: PublicKey) {
-        let Some(replica) = self.replicas.get(&slot) else { return };
-        let (run, group, table) = (replica.run, replica.group.secret, random_number());
-        if self.fetching.insert(run) {
-            let (node, storage) = (self.node.clone(), self.io.storage.clone());
-            self.tasks.spawn(async move {
-                let result =
-                    Box::pin(transfer::fetch(&node, &storage, (source, group), table)).await;
-                if result.is_err() {
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                }
-                Done::Fetched { slot, run, table, result }
-            });
-        }
-    }
-
-    /// Commits the pending writes. State waits for a sync or a tick, as it can be rebuilt.
-    fn start_commit(&mut self, now: Time) {
-        let io = &mut self.io;
-        let needs_sync = !io.syncs.is_empty() || !self.deferred.is_empty();
-        if !mem::take(&mut self.is_write_due) && !needs_sync {
-            return;
-        }
-        for (slot, replica) in &mut self.replicas {
-            replica.executor.write(&io.storage, *slot, &mut io.batch);
-        }
-        let mark = self.witness.write(needs_sync, &io.storage, &mut io.batch);
-        if io.batch.is_empty() && io.garbage.is_empty() {
-            return;
-        }
-        let mut batch = mem::take(&mut io.batch);
-        batch.wait_for_room();
-        let durability = if needs_sync { Durability::Synced } else { Durability::Buffered };
-        let (syncs, garbage) = (mem::take(&mut io.syncs), mem::take(&mut io.garbage));
-        let (ticket, deferred) =
-            (io.storage.store.commit(batch, durability), mem::take(&mut self.deferred));
-        self.commit = Some(Commit { ticket, started: now, mark, syncs, garbage, deferred });
-    }
-
-    fn on_committed(&mut self, result: Result<(), CommitError>) {
-        let Some(Commit { mark, syncs, garbage, deferred, .. }) = self.commit.take() else {
-            return;
-        };
-        self.refusal = result.clone().err();
-        if let Err(error) = result {
-            while let Some(slot) = self.replicas.keys().next().copied() {
-                self.on_stopped(slot, error.clone().into());
-            }
-            // Nothing that follows a lost write may reach the disk.
-            (self.io.batch, self.io.syncs) = (Batch::new(), Vec::new());
-            return deferred.into_iter().for_each(|it| it.fail(&error));
-        }
-        self.witness.on_committed(mark);
-        for replica in self.replicas.values_mut() {
-            if replica.executor.on_committed() {
-                replica.publish();
-            }
-        }
-        let now = self.clock.now();
-        for (slot, run, serial) in syncs {
-            if let Some(replica) = self.replica(slot, run) {
-                replica.raft.handle(now, Input::Synced(serial));
-            }
-        }
-        garbage.into_iter().for_each(|table| self.purge(table));
-        deferred.into_iter().for_each(|it| self.resume(it));
-    }
-
-    /// Deletes a table in the background. After an error, the next start does.
-    fn purge(&mut self, table: Table) {
-        let storage = self.io.storage.clone();
-        self.tasks.spawn(async move {
-            let mut cursor = Some(Vec::new());
-            while let Some(after) = cursor {
-                let storage = storage.clone();
-                let purged = tokio::task::spawn_blocking(move || storage.purge(table, &after));
-                cursor = purged.await.ok().and_then(Result::ok).flatten();
-            }
-            Done::Purged
-        });
     }
 }

@@ -102,6 +102,10 @@ impl Proposals {
         Self { me, last: (new_session(), 0), queue, queued_bytes: 0, inflight }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty() && self.inflight.is_empty()
+    }
+
     pub(super) fn submit(&mut self, command: Vec<u8>, reply: Reply, max_bytes: usize) {
         if self.queued_bytes + command.len() > max_bytes {
             return drop(reply.send(Err(SubmitError::Busy)));

@@ -30,6 +30,10 @@ impl Reads {
         Self { id, asked: None, queued: Vec::new(), indexed: VecDeque::new() }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.asked.is_none() && self.queued.is_empty() && self.indexed.is_empty()
+    }
+
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.queued.push(waiter);
     }

@@ -64,6 +64,8 @@ pub(super) struct Replica {
     /// A fetched snapshot that the protocol is deciding on.
     fetched: Option<Head>,
     next_join: Time,
+    /// The end of the log at the last tick.
+    ticked_log_end: u64,
 }
 
 impl Replica {
@@ -92,6 +94,7 @@ impl Replica {
             addressed: None,
             fetched: None,
             next_join: now,
+            ticked_log_end: 0,
         })
     }
 
@@ -105,10 +108,19 @@ impl Replica {
         self.fetched = Some(head);
     }
 
+    /// Whether a tick would do nothing.
+    pub(super) fn is_resting(&self, now: Time) -> bool {
+        let is_due = self.raft.poll_timeout().is_some_and(|at| at <= now);
+        let is_waiting = !self.proposals.is_empty() || !self.reads.is_empty();
+        let has_grown = self.raft.log().indexes().end > self.ticked_log_end;
+        !is_due && !is_waiting && !has_grown && self.raft.leader().is_some()
+    }
+
     /// Does what is due by the clock.
     pub(super) fn on_tick(&mut self, now: Time, links: &mut Links) {
         self.raft.handle(now, Input::Timeout);
         self.raft.handle(now, Input::Compact);
+        self.ticked_log_end = self.raft.log().indexes().end;
         self.proposals.prune();
         self.reads.prune();
         for data in self.proposals.resend(now, false) {

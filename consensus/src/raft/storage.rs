@@ -34,7 +34,7 @@ use super::{
     ticket::Invitation,
 };
 
-/// The keyspaces in which a node stores its Raft groups. They are of use only complete and together.
+/// The keyspaces in which a node stores its Raft groups. They are of use only complete.
 pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
 const VERSION: u8 = 1;
 

@@ -88,7 +88,7 @@ pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, S
     })
 }
 
-/// Reports whether the store is nearly full. That alarm needs no disarming: it ends when there is room.
+/// Reports whether the store is nearly full. That alarm ends by itself when there is room.
 pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse, Status> {
     if request.action == ACTIVATE {
         return Err(etcd(Code::Unimplemented, "alarms can't be raised by hand here"));

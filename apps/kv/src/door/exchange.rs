@@ -113,7 +113,8 @@ fn buffers() -> BufferSettings {
 
 /// Parses JSON values as they arrive, one after the other. An empty body counts as `{}`.
 fn json_values(body: Incoming) -> impl Stream<Item = Result<Value, Status>> {
-    let next = |(mut body, mut buffer, is_first): (BodyDataStream<Incoming>, Vec<u8>, bool)| async move {
+    type State = (BodyDataStream<Incoming>, Vec<u8>, bool);
+    let next = |(mut body, mut buffer, is_first): State| async move {
         loop {
             let mut values = serde_json::Deserializer::from_slice(&buffer).into_iter::<Value>();
             // Parsing starts over with each chunk, so it waits for one that could end an object.
@@ -194,7 +195,9 @@ fn line<R: Wire>(message: Result<R, Status>) -> Result<Frame<Bytes>, Infallible>
         Err(status) => {
             let (code, http) = (i32::from(status.code()), http_status(status.code()).as_u16());
             let message = status.message();
-            json!({"error": {"code": code, "grpc_code": code, "http_code": http, "message": message}})
+            json!({"error": {
+                "code": code, "grpc_code": code, "http_code": http, "message": message,
+            }})
         }
     };
     Ok(Frame::data(format!("{value}\n").into()))

@@ -58,7 +58,9 @@ async fn next(stream: &mut BufReader<TcpStream>) -> Value {
 #[tokio::test]
 async fn calls_have_the_shapes_of_etcds_gateway() {
     let client = Client::new(Door::new(single().await)).await;
-    let kv = json!({"key": "YQ==", "create_revision": "2", "mod_revision": "2", "version": "1", "lease": "7"});
+    let kv = json!({
+        "key": "YQ==", "create_revision": "2", "mod_revision": "2", "version": "1", "lease": "7",
+    });
     let error = |code: u8, text: &str| json!({"error": text, "message": text, "code": code});
     for (path, body, status, expected) in [
         ("lease/grant", r#"{"TTL": 600, "ID": "7"}"#, 200, json!({"ID": "7", "TTL": "600"})),
@@ -102,7 +104,10 @@ async fn a_watch_stream_reports_events_refusals_and_progress() {
     let mut stream = client.send("/v3/watch", "", requests).await.1;
     let empty = "mvcc: watcher range is empty";
     for expected in [
-        json!({"header": "3", "watch_id": "-1", "created": true, "canceled": true, "cancel_reason": empty}),
+        json!({
+            "header": "3", "watch_id": "-1", "created": true, "canceled": true,
+            "cancel_reason": empty,
+        }),
         json!({"header": "3", "created": true}),
         json!({"header": "3", "canceled": true, "compact_revision": "3"}),
         json!({"header": "3", "watch_id": "1", "created": true}),

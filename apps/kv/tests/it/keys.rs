@@ -55,9 +55,8 @@ async fn every_retained_revision_reads_as_it_was_and_compaction_frees_the_rest()
         assert!(found.unwrap().kvs.iter().eq(states[revision as usize].values()), "at {revision}");
     }
     let at = |revision| store.range(RangeRequest { revision, ..RangeRequest::key("a") });
-    assert!(
-        matches!(at(compacted - 1).await, Err(Error::Compacted { revision }) if revision == compacted)
-    );
+    let early = at(compacted - 1).await;
+    assert!(matches!(early, Err(Error::Compacted { revision }) if revision == compacted));
     assert!(matches!(at(states.len() as i64).await, Err(Error::FutureRevision)));
     assert!(matches!(store.compact(compacted).await, Err(Error::Compacted { .. })));
 

@@ -243,7 +243,10 @@ pub(super) struct Leaving {
 
 /// Leaves a store, and deletes this node's copy of it.
 #[utoipa::path(delete, path = "/v1/stores/{store}", params(("store" = String, Path), Leaving),
-    responses((status = 204), (status = 504, description = "Too few voters are up.", body = Problem)))]
+    responses(
+        (status = 204),
+        (status = 504, description = "Too few voters are up.", body = Problem),
+    ))]
 pub(super) async fn leave(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -288,7 +291,10 @@ pub(super) async fn recover(
 /// Sets the size at which a store refuses puts. Deletions still work then.
 #[utoipa::path(put, path = "/v1/stores/{store}/quota", params(("store" = String, Path)),
     request_body = KvQuota,
-    responses((status = 204), (status = 504, description = "Too few voters are up.", body = Problem)))]
+    responses(
+        (status = 204),
+        (status = 504, description = "Too few voters are up.", body = Problem),
+    ))]
 pub(super) async fn set_quota(
     State(api): State<Api>,
     Path(name): Path<String>,

@@ -79,14 +79,8 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let mut signals = Signals::catch()?;
     let node = spawn(settings, |_| ()).await.map_err(hint)?;
     let ending = node.store().ending();
-    let spaces = Spaces::open(&node).await.context("can't open the spaces").map_err(hint)?;
-    let options = Options { archives: settings.groups.archive, ..Options::default() };
-    let groups =
-        Groups::open(&node, options).await.context("can't open the groups").map_err(hint)?;
-    let stores = Stores::open(&node).await.context("can't open the stores").map_err(hint)?;
-    let doors = Doors::open(&stores, &settings.kv).await?;
-    let site = site::start(&node, &spaces, &settings.cdn).await?;
-    let (served, urls) = (site.as_ref().map(|site| site.url.clone()), doors.urls.clone());
+    let (shared, doors) = open_components(&node, settings).await?;
+    let (groups, served) = (shared.groups.clone(), shared.site.as_ref().map(|it| it.url.clone()));
     let key = identity::load(&settings.data.join(KEY))?;
     let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
         .context("it isn't known which tokens of the interface are revoked")?;
@@ -95,14 +89,6 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let (stop, stopping) = Shutdown::new();
     #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let founding = tokio::spawn(groups.clone().run(stopping.clone()));
-    let shared = Components {
-        node: node.clone(),
-        spaces,
-        groups: groups.clone(),
-        stores,
-        doors: urls,
-        site,
-    };
     let router = api::router(shared, interface.clone(), &settings.api, stopping.clone());
     #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let server = tokio::spawn(api::serve(listener, router, tls, stopping));
@@ -141,6 +127,19 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     }
     anyhow::ensure!(!again, "told to stop twice, so what was not sent yet is lost");
     Ok(ending)
+}
+
+/// Opens what runs on the node besides the mesh.
+async fn open_components(node: &Node, settings: &Settings) -> anyhow::Result<(Components, Doors)> {
+    let spaces = Spaces::open(node).await.context("can't open the spaces").map_err(hint)?;
+    let options = Options { archives: settings.groups.archive, ..Options::default() };
+    let groups =
+        Groups::open(node, options).await.context("can't open the groups").map_err(hint)?;
+    let stores = Stores::open(node).await.context("can't open the stores").map_err(hint)?;
+    let doors = Doors::open(&stores, &settings.kv).await?;
+    let site = site::start(node, &spaces, &settings.cdn).await?;
+    let (node, urls) = (node.clone(), doors.urls.clone());
+    Ok((Components { node, spaces, groups, stores, doors: urls, site }, doors))
 }
 
 /// Adds a hint to an error that a repair might fix.

@@ -55,7 +55,10 @@ pub(in crate::api) async fn put(
 /// Deletes a key, if it exists.
 #[utoipa::path(delete, path = "/v1/stores/{store}/keys/{key}",
     params(("store" = String, Path), ("key" = String, Path)),
-    responses((status = 204), (status = 504, description = "The outcome is unknown.", body = Problem)))]
+    responses(
+        (status = 204),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+    ))]
 pub(in crate::api) async fn remove(
     State(api): State<Api>,
     Path((name, key)): Path<(String, String)>,

@@ -1,0 +1,78 @@
+//! Work on whole tables in the background: serving, fetching and deleting them.
+
+use std::{io, time::Duration};
+
+use aether_core::PublicKey;
+use tokio::sync::oneshot;
+
+use super::Host;
+use crate::{
+    env::random_number,
+    raft::{
+        published::Snapshot,
+        replica::{Replica, ReplicaRun},
+        storage::{Head, Slot, Table},
+        ticket::Secret,
+        transfer,
+    },
+};
+
+/// The result of a background task.
+#[derive(Debug)]
+pub(super) enum Done {
+    Fetched { slot: Slot, run: ReplicaRun, table: Table, result: io::Result<(u64, Head)> },
+    Purged,
+}
+
+impl Host {
+    pub(super) fn serve_snapshot(&self, group: &Secret, reply: oneshot::Sender<Snapshot>) {
+        let replica = self.slots.get(group).and_then(|slot| self.replicas.get(slot));
+        let snapshot = |it: &Replica| Snapshot::new(&self.io.storage, &it.published.borrow()).ok();
+        if let Some(snapshot) = replica.and_then(snapshot) {
+            let _ = reply.send(snapshot);
+        }
+    }
+
+    pub(super) fn fetch(&mut self, slot: Slot, source: PublicKey) {
+        let Some(replica) = self.replicas.get(&slot) else { return };
+        let (run, group, table) = (replica.run, replica.group.secret, random_number());
+        if self.fetching.insert(run) {
+            let (node, storage) = (self.node.clone(), self.io.storage.clone());
+            self.tasks.spawn(async move {
+                let result =
+                    Box::pin(transfer::fetch(&node, &storage, (source, group), table)).await;
+                if result.is_err() {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+                Done::Fetched { slot, run, table, result }
+            });
+        }
+    }
+
+    pub(super) fn on_done(&mut self, done: Done) {
+        let Done::Fetched { slot, run, table, result } = done else { return };
+        let now = self.clock.now();
+        self.fetching.remove(&run);
+        match (self.replica(slot, run), result) {
+            (Some(replica), Ok((term, head))) => replica.on_snapshot(now, term, head),
+            (_, result) => {
+                tracing::debug!(error = ?result.err(), "a snapshot was not fetched");
+                self.io.discard(table);
+            }
+        }
+    }
+
+    /// Deletes a table in the background. After an error, the next start does.
+    pub(super) fn purge(&mut self, table: Table) {
+        let storage = self.io.storage.clone();
+        self.tasks.spawn(async move {
+            let mut cursor = Some(Vec::new());
+            while let Some(after) = cursor {
+                let storage = storage.clone();
+                let purged = tokio::task::spawn_blocking(move || storage.purge(table, &after));
+                cursor = purged.await.ok().and_then(Result::ok).flatten();
+            }
+            Done::Purged
+        });
+    }
+}
