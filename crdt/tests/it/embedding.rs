@@ -30,10 +30,10 @@ fn spaces_outlive_the_runtime_that_opened_them() {
     let spaces = Runtime::new().unwrap().block_on(Spaces::open(&one)).unwrap();
     main.block_on(async {
         let space = spaces.create("space").await.unwrap();
-        space.map::<String, u8>("ages").put("ada", &36).await.unwrap();
+        space.map::<String, u8>("ages").put(&"ada".to_owned(), &36).await.unwrap();
         let ticket = space.ticket().await.unwrap().to_string();
         let joined = Spaces::open(&other).await.unwrap().join(&ticket).await.unwrap();
         let ages = joined.map::<String, u8>("ages");
-        until("it is replicated", async || ages.get("ada").unwrap() == Some(36)).await;
+        until("it is replicated", async || ages.get(&"ada".to_owned()).unwrap() == Some(36)).await;
     });
 }
