@@ -138,7 +138,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Mended<R> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncReadExt as _;
+    use tokio::io::AsyncReadExt;
 
     use super::*;
 
@@ -159,7 +159,8 @@ mod tests {
         {
             for cut in 0..sent.len() {
                 let (mut read, (front, back)) = (Vec::new(), sent.split_at(cut));
-                Mended::new(front.chain(back)).read_to_end(&mut read).await.unwrap();
+                let pieces = AsyncReadExt::chain(front, back);
+                Mended::new(pieces).read_to_end(&mut read).await.unwrap();
                 assert_eq!(read, expected, "cut at {cut}");
             }
         }
