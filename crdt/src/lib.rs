@@ -16,9 +16,9 @@
 //! let space = spaces.create("guests").await?;
 //! println!("join with {}", space.ticket().await?);
 //!
-//! let ages = space.map::<String, u32>("ages");
-//! ages.put(&"ada".to_owned(), &36).await?;
-//! assert_eq!(ages.get(&"ada".to_owned())?, Some(36));
+//! let ages = space.map::<String, u32>("ages").borrowed();
+//! ages.put("ada", &36).await?;
+//! assert_eq!(ages.get("ada")?, Some(36));
 //! # Ok(())
 //! # }
 //! # }
@@ -100,7 +100,9 @@ pub use self::{
         Patches, Revision,
     },
     log::proto::space::{Mode, Role},
-    maps::{Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch, WriteError},
+    maps::{
+        AsKey, Changed, Counter, Key, LookupError, Map, MapBatch, Register, Set, Watch, WriteError,
+    },
     partitioned::{
         CopyState, ParseCursorError, PartitionCopy, PartitionError, PartitionMember,
         PartitionStatus, PartitionedMap, ScanCursor, ScanPage,

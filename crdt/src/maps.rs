@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::{
     counter::Counter,
-    key::Key,
+    key::{AsKey, Key},
     map::{Map, MapBatch},
     register::Register,
     set::Set,

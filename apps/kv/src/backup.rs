@@ -121,6 +121,9 @@ impl Store {
     /// The group doesn't answer. The stream ends with an error if a row can't be read.
     pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         let (snapshot, (sender, mut chunks)) = (self.0.group.snapshot().await?, mpsc::channel(2));
+        if snapshot.read(|view| view.meta().is_restoring)? {
+            return Err(Error::Incomplete);
+        }
         self.0.runtime.spawn_blocking(move || {
             // The end is sent only if every row was read.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
@@ -132,7 +135,7 @@ impl Store {
     /// Creates a new store from a backup, for other nodes to join. Keys keep their revisions, and
     /// leases start anew. The store's revision leaps far ahead and all history is compacted, so
     /// that watchers and caches of the old store start over. If it fails, nothing is left;
-    /// after a crash, a store that refuses all calls.
+    /// after a crash, a store that refuses reads, transactions and backups.
     ///
     /// # Errors
     /// The backup is damaged, the node has a store of that name, or storage fails.

@@ -121,7 +121,7 @@ impl Door {
             async move { Ok::<_, Infallible>(routes::route(store, (scheme, local), request).await) }
         });
         // gRPC clients leave a member only if they can't connect. Others are told the reason.
-        let store = (self.store)().ok();
+        let store = (self.store)().ok().filter(|store| store.0.group.status().is_ok());
         if store.is_none() {
             builder = builder.http1_only();
         }

@@ -34,7 +34,7 @@
 //! - [`Watch`]: the changes from a revision on.
 //! - [`Lease`], [`Lock`] and [`Fence`]: keys that end with their owner; locks and elections.
 //! - [`Setting`]: a typed value that is watched.
-//! - [`Door`]: the server for etcd's clients.
+//! - `Door`: the server for etcd's clients.
 //!
 //! The state machine and its row layout are in `machine`. `maintenance` expires leases and
 //! compacts.

@@ -161,6 +161,8 @@ impl Store {
                 (claim.is_kept, claim.queued_at) = (false, None);
                 return Ok(claim);
             };
+            // It is known to wait now, whichever request put it first.
+            claim.is_kept = false;
             self.deletion_of([&key, &before.key], done.revision()).await?;
         }
     }

@@ -118,6 +118,7 @@ impl LeaseTimers {
     }
 
     /// Returns the time that a lease has left by this member's timer.
+    #[cfg(feature = "door")]
     pub(crate) fn remaining(&self, id: i64, lease: &LeaseRow) -> Duration {
         match self.lock().leases.get(&id).filter(|(timed, _)| timed == lease) {
             Some((_, deadline)) => deadline.since(self.clock.now()),

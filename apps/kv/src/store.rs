@@ -73,6 +73,7 @@ pub struct Store(pub(crate) Arc<Inner>);
 pub(crate) struct Inner {
     pub(crate) group: RaftGroup<Machine>,
     pub(crate) hub: Arc<Hub>,
+    #[cfg(feature = "door")]
     pub(crate) timers: Arc<LeaseTimers>,
     pub(crate) runtime: Handle,
     /// Closes when the member stops. Unlike the group's status, it wakes nobody before.
@@ -182,6 +183,7 @@ impl Store {
                 .map_or(0, |it| u64::from_be_bytes(*it)),
             group,
             hub,
+            #[cfg(feature = "door")]
             timers,
             runtime,
             stopped,

@@ -64,6 +64,7 @@ impl Filter {
 
 /// What a [`Watcher`] has to report.
 #[derive(Debug)]
+#[cfg_attr(not(feature = "door"), expect(dead_code, reason = "only the door reads all fields"))]
 pub(crate) enum Update {
     /// Whole revisions for a watch, which has now seen everything through `revision`.
     Events { id: i64, events: Vec<Event>, revision: i64 },

@@ -12,6 +12,31 @@ pub trait Key: Sized {
     fn from_key(bytes: &[u8]) -> Option<Self>;
 }
 
+/// A form in which keys of type `K` are passed: `K` itself, or `str` and `[u8]` after
+/// [`Map::borrowed`](super::Map::borrowed).
+pub trait AsKey<K> {
+    /// Encodes the key as `K` would.
+    fn key_bytes(&self) -> Vec<u8>;
+}
+
+impl<K: Key> AsKey<K> for K {
+    fn key_bytes(&self) -> Vec<u8> {
+        self.to_key()
+    }
+}
+
+impl AsKey<String> for str {
+    fn key_bytes(&self) -> Vec<u8> {
+        self.as_bytes().to_vec()
+    }
+}
+
+impl AsKey<Vec<u8>> for [u8] {
+    fn key_bytes(&self) -> Vec<u8> {
+        self.to_vec()
+    }
+}
+
 impl Key for String {
     fn to_key(&self) -> Vec<u8> {
         self.as_bytes().to_vec()

@@ -4,7 +4,7 @@ use std::{fmt, marker::PhantomData, ops::Bound, ops::RangeBounds};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Key, LookupError, Watch, WriteError, decode, encode};
+use super::{AsKey, Key, LookupError, Watch, WriteError, decode, encode};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -22,25 +22,38 @@ use crate::{
 ///
 /// Keys are limited to 1,024 bytes and values to about a million. The map holds nothing in memory,
 /// whatever its size. Reads use the local replica and block on disk I/O on a cache miss.
-#[derive(Clone)]
-pub struct Map<K, V> {
+pub struct Map<K, V, Q: ?Sized = K> {
     space: Space,
     collection: Collection,
-    types: PhantomData<fn() -> (K, V)>,
+    types: PhantomData<fn(&Q) -> (K, V)>,
 }
 
 impl<K, V> Map<K, V> {
     pub(crate) const fn new(space: Space, collection: Collection) -> Self {
         Self { space, collection, types: PhantomData }
     }
+
+    /// Returns the same map, taking its keys in a borrowed form: `get("ada")` if they are strings.
+    ///
+    /// The form belongs to the handle, not to each call, so that `get(&name.into())` still has one
+    /// meaning.
+    pub fn borrowed<Q: AsKey<K> + ?Sized>(self) -> Map<K, V, Q> {
+        Map { space: self.space, collection: self.collection, types: PhantomData }
+    }
 }
 
-impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
+impl<K, V, Q: ?Sized> Clone for Map<K, V, Q> {
+    fn clone(&self) -> Self {
+        Self { space: self.space.clone(), collection: self.collection, types: PhantomData }
+    }
+}
+
+impl<K: Key, V: Serialize + DeserializeOwned, Q: AsKey<K> + ?Sized> Map<K, V, Q> {
     /// Sets the value of a key. Returns once locally durable, after one shared disk sync.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn put(&self, key: &K, value: &V) -> Result<(), WriteError> {
+    pub async fn put(&self, key: &Q, value: &V) -> Result<(), WriteError> {
         self.write(self.batch().put(key, value)?).await
     }
 
@@ -49,12 +62,12 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn remove(&self, key: &K) -> Result<(), WriteError> {
+    pub async fn remove(&self, key: &Q) -> Result<(), WriteError> {
         self.write(self.batch().remove(key)?).await
     }
 
     /// Starts a batch of changes to this map.
-    pub fn batch(&self) -> MapBatch<K, V> {
+    pub fn batch(&self) -> MapBatch<K, V, Q> {
         MapBatch { collection: self.collection, edits: Vec::new(), types: PhantomData }
     }
 
@@ -63,7 +76,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn write(&self, batch: MapBatch<K, V>) -> Result<(), WriteError> {
+    pub async fn write(&self, batch: MapBatch<K, V, Q>) -> Result<(), WriteError> {
         if !batch.edits.is_empty() {
             self.space.edit(batch.edits).await?;
         }
@@ -74,9 +87,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn get(&self, key: &K) -> Result<Option<V>, LookupError> {
+    pub fn get(&self, key: &Q) -> Result<Option<V>, LookupError> {
         let (store, names) = (self.space.storage(), self.space.feeds());
-        let alive = map::find(&self.collection, &key.to_key(), store)?;
+        let alive = map::find(&self.collection, &key.key_bytes(), store)?;
         alive.last(store, names)?.map(|latest| decode(&latest)).transpose()
     }
 
@@ -84,7 +97,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn all(&self, key: &K) -> Result<Vec<V>, LookupError> {
+    pub fn all(&self, key: &Q) -> Result<Vec<V>, LookupError> {
         self.elements(key)?.iter().map(|element| decode(&element.value)).collect()
     }
 
@@ -142,7 +155,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     fn scan(
         &self,
         keys: Keys<'_>,
-    ) -> impl Iterator<Item = Result<(K, V), LookupError>> + use<'_, K, V> {
+    ) -> impl Iterator<Item = Result<(K, V), LookupError>> + use<'_, K, V, Q> {
         let (store, names) = (self.space.storage(), self.space.feeds());
         map::scan(&self.collection, keys, store).filter_map(|item| {
             let latest = item.and_then(|(key, alive)| Ok((key, alive.last(store, names)?)));
@@ -155,34 +168,33 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         })
     }
 
-    fn elements(&self, key: &K) -> Result<Vec<Element>, LookupError> {
-        let key = key.to_key();
+    fn elements(&self, key: &Q) -> Result<Vec<Element>, LookupError> {
+        let key = key.key_bytes();
         Ok(map::get(&self.collection, &key, self.space.storage(), self.space.feeds())?)
     }
 }
 
-impl<K, V> fmt::Debug for Map<K, V> {
+impl<K, V, Q: ?Sized> fmt::Debug for Map<K, V, Q> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Map").field("space", &self.space).finish_non_exhaustive()
     }
 }
 
 /// A batch of changes to a map, written together by [`Map::write`].
-#[derive(Clone)]
-pub struct MapBatch<K, V> {
+pub struct MapBatch<K, V, Q: ?Sized = K> {
     collection: Collection,
     edits: Vec<Edit>,
-    types: PhantomData<fn() -> (K, V)>,
+    types: PhantomData<fn(&Q) -> (K, V)>,
 }
 
-impl<K: Key, V: Serialize> MapBatch<K, V> {
+impl<K: Key, V: Serialize, Q: AsKey<K> + ?Sized> MapBatch<K, V, Q> {
     /// Sets the value of a key.
     ///
     /// # Errors
     /// The key or the value is too large, or can't be encoded.
-    pub fn put(mut self, key: &K, value: &V) -> Result<Self, WriteError> {
+    pub fn put(mut self, key: &Q, value: &V) -> Result<Self, WriteError> {
         let action = Action::Put(encode(value)?);
-        self.edits.push(Edit::new(self.collection, key.to_key(), action)?);
+        self.edits.push(Edit::new(self.collection, key.key_bytes(), action)?);
         Ok(self)
     }
 
@@ -190,8 +202,8 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     ///
     /// # Errors
     /// The key is too long.
-    pub fn remove(mut self, key: &K) -> Result<Self, WriteError> {
-        self.edits.push(Edit::new(self.collection, key.to_key(), Action::Remove)?);
+    pub fn remove(mut self, key: &Q) -> Result<Self, WriteError> {
+        self.edits.push(Edit::new(self.collection, key.key_bytes(), Action::Remove)?);
         Ok(self)
     }
 
@@ -206,7 +218,13 @@ impl<K: Key, V: Serialize> MapBatch<K, V> {
     }
 }
 
-impl<K, V> fmt::Debug for MapBatch<K, V> {
+impl<K, V, Q: ?Sized> Clone for MapBatch<K, V, Q> {
+    fn clone(&self) -> Self {
+        Self { collection: self.collection, edits: self.edits.clone(), types: PhantomData }
+    }
+}
+
+impl<K, V, Q: ?Sized> fmt::Debug for MapBatch<K, V, Q> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MapBatch").field("edits", &self.edits.len()).finish_non_exhaustive()
     }

@@ -2,7 +2,7 @@
 
 use std::{fmt, marker::PhantomData};
 
-use super::{Key, LookupError, Watch, WriteError};
+use super::{AsKey, Key, LookupError, Watch, WriteError};
 use crate::{
     log::proto::{
         entry::Collection,
@@ -14,25 +14,35 @@ use crate::{
 
 /// An observed-remove set in a space. A removal only affects additions that its node has observed,
 /// so a concurrent addition wins.
-#[derive(Clone)]
-pub struct Set<K> {
+pub struct Set<K, Q: ?Sized = K> {
     space: Space,
     collection: Collection,
-    types: PhantomData<fn() -> K>,
+    types: PhantomData<fn(&Q) -> K>,
 }
 
 impl<K> Set<K> {
     pub(crate) const fn new(space: Space, collection: Collection) -> Self {
         Self { space, collection, types: PhantomData }
     }
+
+    /// Returns the same set, taking its keys in a [borrowed form](super::Map::borrowed).
+    pub fn borrowed<Q: AsKey<K> + ?Sized>(self) -> Set<K, Q> {
+        Set { space: self.space, collection: self.collection, types: PhantomData }
+    }
 }
 
-impl<K: Key> Set<K> {
+impl<K, Q: ?Sized> Clone for Set<K, Q> {
+    fn clone(&self) -> Self {
+        Self { space: self.space.clone(), collection: self.collection, types: PhantomData }
+    }
+}
+
+impl<K: Key, Q: AsKey<K> + ?Sized> Set<K, Q> {
     /// Adds an element. Returns once locally durable.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn insert(&self, element: &K) -> Result<(), WriteError> {
+    pub async fn insert(&self, element: &Q) -> Result<(), WriteError> {
         self.edit(element, Action::Put(Vec::new())).await
     }
 
@@ -40,12 +50,12 @@ impl<K: Key> Set<K> {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn remove(&self, element: &K) -> Result<(), WriteError> {
+    pub async fn remove(&self, element: &Q) -> Result<(), WriteError> {
         self.edit(element, Action::Remove).await
     }
 
-    async fn edit(&self, element: &K, action: Action) -> Result<(), WriteError> {
-        let edit = Edit::new(self.collection, element.to_key(), action)?;
+    async fn edit(&self, element: &Q, action: Action) -> Result<(), WriteError> {
+        let edit = Edit::new(self.collection, element.key_bytes(), action)?;
         self.space.edit(vec![edit]).await?;
         Ok(())
     }
@@ -54,8 +64,8 @@ impl<K: Key> Set<K> {
     ///
     /// # Errors
     /// See [`LookupError`].
-    pub fn contains(&self, element: &K) -> Result<bool, LookupError> {
-        let key = element.to_key();
+    pub fn contains(&self, element: &Q) -> Result<bool, LookupError> {
+        let key = element.key_bytes();
         Ok(!map::find(&self.collection, &key, self.space.storage())?.is_empty())
     }
 
@@ -74,7 +84,7 @@ impl<K: Key> Set<K> {
     }
 }
 
-impl<K> fmt::Debug for Set<K> {
+impl<K, Q: ?Sized> fmt::Debug for Set<K, Q> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Set").field("space", &self.space).finish_non_exhaustive()
     }

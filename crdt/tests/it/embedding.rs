@@ -22,6 +22,18 @@ async fn a_closure_that_panics_is_reported_as_that() {
     document.view(|_| ()).await.unwrap();
 }
 
+#[tokio::test]
+async fn borrowed_and_owned_keys_name_the_same_elements() {
+    let spaces = Spaces::open(&node("borrowing", None).await).await.unwrap();
+    let space = spaces.create("space").await.unwrap();
+    space.map::<String, u8>("ages").borrowed().put("ada", &36).await.unwrap();
+    assert_eq!(space.map::<String, u8>("ages").get(&"ada".into()).unwrap(), Some(36));
+    space.set::<Vec<u8>>("seen").insert(&vec![1]).await.unwrap();
+    assert!(space.set::<Vec<u8>>("seen").borrowed::<[u8]>().contains(&[1]).unwrap());
+    space.counter::<String>("votes").borrowed().add("yes", 2).await.unwrap();
+    assert_eq!(space.counter::<String>("votes").get(&"yes".into()).unwrap(), 2);
+}
+
 #[test]
 fn spaces_outlive_the_runtime_that_opened_them() {
     let main = Runtime::new().unwrap();

@@ -10,6 +10,7 @@ mod compaction;
 mod document;
 #[cfg(feature = "net")]
 mod documents;
+#[cfg(feature = "net")]
 mod embedding;
 mod hostile;
 mod mutants;
