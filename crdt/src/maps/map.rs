@@ -14,6 +14,9 @@ use crate::{
     replication::Space,
 };
 
+/// A marker for the types of a map, which holds none of their values.
+type Types<K, V, Q> = PhantomData<fn(&Q) -> (K, V)>;
+
 /// A replicated map in a space.
 ///
 /// A put or removal only replaces the values that its node has observed, so concurrent writes are
@@ -25,7 +28,7 @@ use crate::{
 pub struct Map<K, V, Q: ?Sized = K> {
     space: Space,
     collection: Collection,
-    types: PhantomData<fn(&Q) -> (K, V)>,
+    types: Types<K, V, Q>,
 }
 
 impl<K, V> Map<K, V> {
@@ -184,7 +187,7 @@ impl<K, V, Q: ?Sized> fmt::Debug for Map<K, V, Q> {
 pub struct MapBatch<K, V, Q: ?Sized = K> {
     collection: Collection,
     edits: Vec<Edit>,
-    types: PhantomData<fn(&Q) -> (K, V)>,
+    types: Types<K, V, Q>,
 }
 
 impl<K: Key, V: Serialize, Q: AsKey<K> + ?Sized> MapBatch<K, V, Q> {
