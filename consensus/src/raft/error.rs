@@ -3,6 +3,7 @@
 use aether_core::wire::WireError;
 use aether_store::{CommitError, KeyspaceError, ReadError};
 
+use super::proto::ConfigError;
 use crate::founding::ticket::TicketError;
 
 /// An error founding, joining or reopening a Raft group.
@@ -21,6 +22,9 @@ pub enum OpenError {
         /// The number.
         voters: u8,
     },
+    /// The options are out of bounds. Nothing was stored.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     /// The text is not a ticket of a Raft group.
     #[error("this is no ticket of a Raft group or a store: those begin with \"raft-\"")]
     NoTicket,

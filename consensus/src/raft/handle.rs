@@ -189,6 +189,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
+        options.raft.check()?;
         let machine = Arc::new(machine);
         let erased = Arc::clone(&machine);
         let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;

@@ -27,6 +27,7 @@
 //! leader replaces its former self through ordinary membership changes. [`Lineage`] detects a
 //! restored backup.
 
+mod config;
 mod lineage;
 mod log;
 mod membership;
@@ -37,11 +38,10 @@ mod replica;
 #[cfg(feature = "net")]
 pub(crate) use self::log::{read_bytes, write_bytes};
 pub use self::{
+    config::{Config, ConfigError},
     lineage::{Lineage, Mark},
     log::{Base, Entry, Log, LogId, Payload},
     membership::{MAX_MEMBERS, Membership, ReplicaId},
     message::{Body, Change, Message},
-    replica::{
-        Config, HardState, Input, Output, Raft, Replication, Role, Stored, StoredError, Write,
-    },
+    replica::{HardState, Input, Output, Raft, Replication, Role, Stored, StoredError, Write},
 };

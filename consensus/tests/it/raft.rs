@@ -166,6 +166,16 @@ async fn a_late_member_starts_from_a_snapshot_with_rows_of_several_mib() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_group_is_founded_with_bad_options() {
+    let mesh = Mesh::new("raft-options", 1).await;
+    let raft = Config { heartbeat: Duration::ZERO, ..Config::default() };
+    let options = Options { raft, ..options() };
+    let found = RaftGroup::found(mesh.node(0), "counter", 1, Counter, options).await;
+    assert!(matches!(found, Err(OpenError::Config(_))), "{:?}", found.err());
+    assert!(raft::list(mesh.node(0)).await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_panic_stops_only_its_own_group() {
     let mesh = Mesh::new("raft-panic", 1).await;
     let found = async |name| RaftGroup::found(mesh.node(0), name, 1, Values, options()).await;

@@ -14,11 +14,10 @@ use std::{
 
 use aether_core::{Protocol, Time};
 
-pub use self::types::{
-    Config, HardState, Input, Output, Replication, Role, Stored, StoredError, Write,
-};
+pub use self::types::{HardState, Input, Output, Replication, Role, Stored, StoredError, Write};
 use self::{persistence::Disk, reads::PendingRead};
 use super::{
+    config::Config,
     log::{Log, Payload},
     membership::ReplicaId,
     message::{Body, Message},

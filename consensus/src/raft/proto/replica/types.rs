@@ -1,48 +1,12 @@
-//! A replica's settings, inputs and outputs.
+//! A replica's stored state, inputs and outputs.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use crate::raft::proto::{
     log::{Base, Entry, Log, Payload},
     membership::{Membership, ReplicaId},
     message::{Change, Message},
 };
-
-/// Timing and bounds. The members of a group should have the same timing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Config {
-    /// The interval between a leader's heartbeats. Default: 100 ms.
-    pub heartbeat: Duration,
-    /// The silence after which a leader is presumed dead. Each replica waits a random time between
-    /// once and twice this. Must exceed a round trip plus two syncs. Default: 1 s.
-    pub election: Duration,
-    /// The bytes of entries at which an append is full. Default: 512 KiB.
-    pub max_append: u64,
-    /// The unacknowledged bytes per follower at which the leader pauses. Default: 4 MiB.
-    pub max_inflight: u64,
-    /// The uncommitted or unsynced bytes at which the leader drops proposals. Default: 32 MiB.
-    pub max_uncommitted: u64,
-    /// The bytes of applied entries retained, so that a member that was away needs no snapshot.
-    /// Default: 4 MiB.
-    pub retain: u64,
-    /// The bytes retained at most for a member that is catching up. If the log grows by more while
-    /// it fetches a snapshot, it needs another. Default: 256 MiB.
-    pub max_retain: u64,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            heartbeat: Duration::from_millis(100),
-            election: Duration::from_secs(1),
-            max_append: 512 << 10,
-            max_inflight: 4 << 20,
-            max_uncommitted: 32 << 20,
-            retain: 4 << 20,
-            max_retain: 256 << 20,
-        }
-    }
-}
 
 /// The state that a replica persists besides its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
