@@ -4,7 +4,8 @@ use aether_consensus::SubmitError;
 
 use crate::machine::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 
-/// An error of a call to a store. Except for [`Group`](Self::Group), the call changed nothing.
+/// An error of a call to a store or a sharded map. Except for [`Group`](Self::Group) and
+/// [`Unavailable`](Self::Unavailable), the call changed nothing.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -69,6 +70,15 @@ pub enum Error {
     #[error("the value doesn't fit the setting's type: {reason}")]
     Type {
         /// The reason.
+        reason: String,
+    },
+    /// A shard doesn't own the key. Calls wait for the one that does, and never return this.
+    #[error("the key is on its way to another shard")]
+    Moving,
+    /// No replica of a shard has answered in time. The outcome is unknown.
+    #[error("the shard doesn't answer, and the outcome is unknown: {reason}")]
+    Unavailable {
+        /// The reason for which the last attempt failed.
         reason: String,
     },
     /// The group failed to answer. Unless the cause says otherwise, the outcome is unknown.

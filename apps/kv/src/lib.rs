@@ -34,6 +34,7 @@
 //! - [`Watch`]: the changes from a revision on.
 //! - [`Lease`], [`Lock`] and [`Fence`]: keys that end with their owner; locks and elections.
 //! - [`Setting`]: a typed value that is watched.
+//! - [`ShardedMap`]: more data than one store writes, spread over many.
 //! - `Door`: the server for etcd's clients.
 //!
 //! The state machine and its row layout are in `machine`. `maintenance` expires leases and
@@ -47,6 +48,7 @@ mod machine;
 mod maintenance;
 pub mod rpc;
 mod setting;
+pub mod sharded;
 mod store;
 mod watch;
 
@@ -64,6 +66,7 @@ pub use self::{
     lock::{Fence, Lock},
     machine::{MAX_KEY, MAX_OPS, MAX_REQUEST},
     setting::Setting,
+    sharded::ShardedMap,
     store::{Options, Status, Store},
     watch::Watch,
 };

@@ -4,6 +4,7 @@ mod compaction;
 mod leases;
 pub(crate) mod range;
 pub(crate) mod rows;
+pub(crate) mod shard;
 pub(crate) mod txn;
 mod validate;
 
@@ -13,15 +14,18 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use self::rows::{Meta, Rows as _, Writer};
 pub use self::validate::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 pub(crate) use self::{
     compaction::has_garbage,
-    validate::{check_key, validate},
+    validate::{check_id, check_key, validate},
+};
+use self::{
+    rows::{Meta, Rows as _, Writer},
+    shard::{Handoff, Points},
 };
 use crate::{
     error::Error,
-    rpc::{KeyValue, PutRequest, ResponseHeader, TxnRequest, TxnResponse},
+    rpc::{DeleteRangeRequest, KeyValue, PutRequest, ResponseHeader, TxnRequest, TxnResponse},
 };
 
 const REQUEST: Domain = Domain::new("aether 2026-12 kv request v1");
@@ -32,8 +36,11 @@ pub(crate) struct Command {
     /// The id under which the result is remembered, if the client may repeat the request.
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) once: Bytes,
-    #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18, 19")]
     pub(crate) op: Option<Op>,
+    /// The point that the store must own, if it is a shard.
+    #[prost(uint32, optional, tag = "14")]
+    pub(crate) point: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -67,6 +74,20 @@ pub(crate) enum Op {
     /// leave behind by a put.
     #[prost(message, tag = "13")]
     Skip(()),
+    /// Makes a new store a shard with these points.
+    #[prost(message, tag = "15")]
+    Own(Points),
+    /// Puts the keys of a sorted list, up to the first that the shard doesn't own.
+    #[prost(message, tag = "16")]
+    Load(Import),
+    /// Gives up the shard's lowest points, but keeps their keys.
+    #[prost(message, tag = "17")]
+    Release(Points),
+    #[prost(message, tag = "18")]
+    Adopt(Handoff),
+    /// Deletes keys that another shard has adopted.
+    #[prost(message, tag = "19")]
+    Discard(DeleteRangeRequest),
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -123,6 +144,7 @@ impl StateMachine for Machine {
         // Skipping it would make this member's state differ from the others'.
         let op = command.op.expect("the log has a command of a later release: upgrade this node");
         let mut writer = Writer::new(state);
+        command.point.map_or(Ok(()), |point| writer.meta.check_owner(point))?;
         let result = match command.once.is_empty() {
             true => run(context, op, &mut writer),
             false => run_once(context, &command.once, op, &mut writer),
@@ -148,6 +170,11 @@ fn run(context: &Context<'_>, op: Op, writer: &mut Writer<'_, '_>) -> Result<Txn
             writer.meta.revision += 1;
             writer.meta.compacted = writer.meta.revision;
         }
+        Op::Own(points) => _ = writer.meta.points.get_or_insert(points),
+        Op::Load(Import { kvs, .. }) => return shard::load(writer, kvs),
+        Op::Release(points) => shard::release(writer, points),
+        Op::Adopt(handoff) => shard::adopt(writer, handoff, context.time),
+        Op::Discard(range) => shard::discard(writer, &range),
         Op::Import(Import { leases, kvs }) => {
             writer.meta.is_restoring = true;
             leases.into_iter().try_for_each(|grant| leases::grant(writer, grant))?;

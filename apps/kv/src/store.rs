@@ -14,7 +14,9 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use crate::{
     error::Error,
-    machine::{Command, MAX_REQUEST, Machine, Op, check_key, rows::Rows as _, txn, validate},
+    machine::{
+        Command, MAX_REQUEST, Machine, Op, check_id, check_key, rows::Rows as _, txn, validate,
+    },
     maintenance::{self, LeaseTimers},
     rpc::{KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse},
     watch::Hub,
@@ -22,8 +24,6 @@ use crate::{
 
 /// The prefix of the names of Raft groups that are stores.
 const PREFIX: &str = "kv/";
-/// The maximum length of a request id.
-const MAX_ID: usize = 256;
 
 /// A member's options for a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +84,10 @@ pub(crate) struct Inner {
     _tasks: JoinSet<()>,
 }
 
-pub(crate) fn group_name(name: &str) -> Result<String, OpenError> {
+pub(crate) fn group_name(prefix: &str, name: &str) -> Result<String, OpenError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let is_name = (1..=48).contains(&name.len()) && name.chars().all(is_plain);
-    is_name.then(|| [PREFIX, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
+    is_name.then(|| [prefix, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
 }
 
 /// Opening, and the members.
@@ -104,7 +104,8 @@ impl Store {
         options: Options,
     ) -> Result<Self, OpenError> {
         let group =
-            RaftGroup::found(node, &group_name(name)?, voters, Machine, options.group).await;
+            RaftGroup::found(node, &group_name(PREFIX, name)?, voters, Machine, options.group)
+                .await;
         Ok(Self::start(node, group?, options))
     }
 
@@ -122,7 +123,8 @@ impl Store {
     /// # Errors
     /// The node is in no such store, the store is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let group = RaftGroup::reopen(node, &group_name(name)?, Machine, options.group).await?;
+        let group =
+            RaftGroup::reopen(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
         Ok(Self::start(node, group, options))
     }
 
@@ -133,7 +135,8 @@ impl Store {
     /// # Errors
     /// The node is in no such store, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
-        let group = RaftGroup::recover(node, &group_name(name)?, Machine, options.group).await?;
+        let group =
+            RaftGroup::recover(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
         let store = Self::start(node, group, options);
         store.submit(Op::Leap(0)).await.map_err(|_| OpenError::Closed)?;
         Ok(store)
@@ -145,7 +148,7 @@ impl Store {
     /// # Errors
     /// The node is in no such store, or has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
-        raft::forget(node, &group_name(name)?).await
+        raft::forget(node, &group_name(PREFIX, name)?).await
     }
 
     /// Returns the names of a node's stores.
@@ -357,10 +360,8 @@ impl Store {
     }
 
     async fn submit_once(&self, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
-        if !(1..=MAX_ID).contains(&id.len()) {
-            return Err(Error::Invalid("a request id has 1 to 256 bytes"));
-        }
-        let command = Command { once: Bytes::copy_from_slice(id), op: Some(op) };
+        check_id(id)?;
+        let command = Command { once: Bytes::copy_from_slice(id), op: Some(op), point: None };
         self.0.group.submit(&command).await?.reply
     }
 

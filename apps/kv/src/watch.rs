@@ -12,8 +12,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Notify;
 
-pub(crate) use self::hub::Hub;
-use self::hub::{WatchKey, read_history};
+use self::hub::WatchKey;
+pub(crate) use self::hub::{Hub, read_history};
 use crate::{
     error::Error,
     machine::rows::Rows as _,
@@ -33,7 +33,7 @@ pub(crate) fn covers(start: &[u8], end: &[u8], key: &[u8]) -> bool {
     }
 }
 
-fn revision_of(event: &Event) -> i64 {
+pub(crate) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 

@@ -25,6 +25,12 @@ pub enum OpenError {
     /// The options are out of bounds. Nothing was stored.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// Something that is built on groups refuses its settings.
+    #[error("{reason}")]
+    Invalid {
+        /// The reason.
+        reason: &'static str,
+    },
     /// The text is not a ticket of a Raft group.
     #[error("this is no ticket of a Raft group or a store: those begin with \"raft-\"")]
     NoTicket,

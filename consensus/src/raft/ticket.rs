@@ -78,6 +78,20 @@ impl Ticket {
         &self.invitation.name
     }
 
+    /// Returns the group's id.
+    pub fn id(&self) -> GroupId {
+        self.invitation.secret.id()
+    }
+
+    /// Returns a ticket for the same group that names these members instead, and no addresses. It
+    /// serves nodes that are in the mesh already.
+    #[must_use]
+    pub fn through(&self, members: impl IntoIterator<Item = PublicKey>) -> Self {
+        let contacts = members.into_iter().take(MAX_CONTACTS).collect();
+        let invitation = Invitation { contacts, ..self.invitation.clone() };
+        Self { mesh: self.mesh, invitation, seeds: Vec::new() }
+    }
+
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let mesh = MeshId::from_hash(Hash::from_bytes(reader.array().ok()?));
         Some(Self { mesh, invitation: Invitation::read(reader).ok()?, seeds: read_seeds(reader)? })

@@ -38,6 +38,7 @@ impl From<Error> for Status {
             Error::LongKey | Error::Invalid(_) | Error::ReusedId | Error::Type { .. } => {
                 return etcd(Code::InvalidArgument, error);
             }
+            Error::Moving | Error::Unavailable { .. } => return etcd(Code::Unavailable, error),
             Error::Group(cause) => match cause {
                 SubmitError::Expired => (Code::Unavailable, "request timed out"),
                 SubmitError::Busy => (Code::ResourceExhausted, "too many requests"),

@@ -61,6 +61,7 @@ pub(super) fn purge(writer: &mut Writer<'_, '_>, time: u64) {
         let Some((time, id)) = key[1..].split_first_chunk() else { continue };
         let len = writer.get(&result_key(id)).map_or(0, |row| row.len());
         writer.meta.size = writer.meta.size.saturating_sub(OVERHEAD + len as u64);
+        writer.meta.remembered = writer.meta.remembered.saturating_sub(OVERHEAD + len as u64);
         writer.meta.forgotten = u64::from_be_bytes(*time);
         writer.state.remove(&result_key(id));
         writer.state.remove(&key);

@@ -21,12 +21,16 @@ use aether_consensus::{State, View};
 use bytes::Bytes;
 use prost::Message;
 
+use super::shard::Points;
 use crate::{error::Error, rpc::KeyValue};
 
 const META: &[u8] = b"m";
 const DEFAULT_QUOTA: u64 = 8 << 30;
 /// The bytes charged per record or lease besides keys and values.
 pub(super) const OVERHEAD: u64 = 64;
+
+/// The lowest number within a revision of records that were moved, not changed. Watches skip them.
+const MOVED: u64 = 1 << 62;
 
 /// The place of a change in the history: its revision, and its number within that.
 pub(crate) type Position = (i64, u64);
@@ -57,12 +61,21 @@ pub(crate) struct Meta {
     pub(crate) superseded: u64,
     #[prost(uint64)]
     pub(crate) quota: u64,
-    /// A counter that numbers renewals and imported records.
+    /// A counter that numbers renewals and moved records.
     #[prost(uint64)]
     pub(crate) serial: u64,
     /// Whether a backup is only partly imported.
     #[prost(bool)]
     pub(crate) is_restoring: bool,
+    /// The points that the store owns, if it is a shard.
+    #[prost(message, optional)]
+    pub(crate) points: Option<Points>,
+    /// The revision of the shard that this one was split from, when it last adopted keys of that.
+    #[prost(int64)]
+    pub(crate) inherited: i64,
+    /// The part of `size` that is responses.
+    #[prost(uint64)]
+    pub(crate) remembered: u64,
 }
 
 impl Meta {
@@ -73,6 +86,11 @@ impl Meta {
     /// Checks that there is room for more bytes.
     pub(super) const fn admit(&self, bytes: u64) -> Result<(), Error> {
         if self.size.saturating_add(bytes) > self.quota { Err(Error::NoSpace) } else { Ok(()) }
+    }
+
+    /// Checks that this is the shard that owns a point.
+    pub(crate) fn check_owner(&self, point: u32) -> Result<(), Error> {
+        if self.points.is_some_and(|it| it.contains(point)) { Ok(()) } else { Err(Error::Moving) }
     }
 
     /// Checks that a revision can be read.
@@ -112,6 +130,10 @@ impl Version {
 
     pub(crate) const fn is_live(&self) -> bool {
         self.version > 0
+    }
+
+    pub(crate) const fn is_moved(&self) -> bool {
+        self.sub >= MOVED
     }
 
     pub(crate) const fn with(&self, key: Bytes, value: Bytes) -> KeyValue {
@@ -313,10 +335,17 @@ impl<'s, 'a> Writer<'s, 'a> {
         self.write(Record { key, value: Bytes::new(), version, previous: Some(previous) });
     }
 
-    /// Adds a key of a backup, with its old revisions.
+    /// Deletes a key that lives on in another shard.
+    pub(super) fn discard(&mut self, key: Bytes, previous: Version) {
+        let (mod_revision, sub) = (self.next_position().0, MOVED + self.next_serial());
+        let version = Version { mod_revision, sub, ..Version::default() };
+        self.write(Record { key, value: Bytes::new(), version, previous: Some(previous) });
+    }
+
+    /// Adds a key of a backup or of another shard, with its old revisions.
     pub(super) fn import(&mut self, kv: KeyValue) {
         let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
-        let sub = self.next_serial();
+        let sub = MOVED + self.next_serial();
         let version = Version { create_revision, mod_revision, sub, version, lease, size: 0 };
         self.write(Record { key, value, version, previous: None });
     }
@@ -341,6 +370,7 @@ impl<'s, 'a> Writer<'s, 'a> {
     /// Stores the result of a request that may be repeated.
     pub(super) fn remember(&mut self, id: &[u8], time: u64, row: Vec<u8>) {
         self.meta.size += OVERHEAD + row.len() as u64;
+        self.meta.remembered += OVERHEAD + row.len() as u64;
         self.state.put(&result_key(id), row);
         self.state.put(&result_time_key(time, id), Vec::new());
     }

@@ -31,6 +31,14 @@ pub(crate) const fn check_key(key: &[u8]) -> Result<(), Error> {
     }
 }
 
+/// Checks the id of a request that is to count once.
+pub(crate) const fn check_id(id: &[u8]) -> Result<(), Error> {
+    match id.len() {
+        1..=256 => Ok(()),
+        _ => Err(Error::Invalid("a request id has 1 to 256 bytes")),
+    }
+}
+
 /// Checks a transaction, and returns whether any branch of it writes.
 pub(crate) fn validate(request: &TxnRequest) -> Result<bool, Error> {
     if request.encoded_len() > MAX_REQUEST {

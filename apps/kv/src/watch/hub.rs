@@ -33,7 +33,7 @@ type Events = (Vec<Arc<Event>>, i64);
 
 /// Reads some of the events in a range of revisions, for one watch or for the cache. A revision
 /// that is too large for that counts as compacted, so that a watcher reads the state again.
-pub(super) fn read_history(
+pub(crate) fn read_history(
     rows: &impl Rows,
     revisions: RangeInclusive<i64>,
     filter: Option<&Filter>,
@@ -50,7 +50,7 @@ pub(super) fn read_history(
             return Ok((events, revision - 1));
         }
         (last, scanned) = (revision, scanned + record.version.size);
-        if filter.is_some_and(|filter| !filter.covers(&record.key)) {
+        if record.version.is_moved() || filter.is_some_and(|it| !it.covers(&record.key)) {
             continue;
         }
         let previous =

@@ -7,5 +7,6 @@ mod backups;
 mod door;
 mod keys;
 mod leases;
+mod sharded;
 mod support;
 mod watches;

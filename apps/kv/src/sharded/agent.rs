@@ -1,0 +1,321 @@
+//! The tasks that bring a node's groups in line with the table.
+//!
+//! They remember nothing: each round compares the table with what is there, and takes one step.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use aether_consensus::{
+    SubmitError,
+    raft::{self, OpenError, RaftGroup, Ticket},
+};
+use aether_mesh::{
+    Clock, Node, PeerId,
+    identity::{peer_id, public_key},
+};
+use tokio::task::JoinSet;
+
+use super::{
+    replica::Replica,
+    router::{Router, preferred_leader},
+    split,
+    table::{Report, Secret, Shard, Table},
+};
+use crate::{
+    error::Error,
+    machine::{Machine, Op, shard::Points},
+    maintenance::submit,
+};
+
+/// The pause between two rounds for a shard that is changing, and for one that is settled.
+const ROUND: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The interval at which calls return to nodes that had failed, and leadership to where it belongs.
+const RETURN: Duration = Duration::from_secs(15);
+
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error(transparent)]
+    Store(#[from] Error),
+    #[error(transparent)]
+    Group(#[from] SubmitError),
+}
+
+/// Returns the name of a shard's group.
+fn group_name(directory: &str, number: usize) -> String {
+    format!("{directory}/{number}")
+}
+
+/// Returns the numbers of the shards that a node stores of a map.
+async fn stored_shards(node: &Node, directory: &str) -> Result<Vec<usize>, OpenError> {
+    let number = |name: &String| name.strip_prefix(directory)?.strip_prefix('/')?.parse().ok();
+    Ok(raft::list(node).await?.iter().filter_map(number).collect::<Vec<usize>>())
+}
+
+/// Deletes a node's copies of a map's shards.
+pub(super) async fn forget_shards(node: &Node, directory: &str) -> Result<(), OpenError> {
+    for number in stored_shards(node, directory).await? {
+        match raft::forget(node, &group_name(directory, number)).await {
+            Ok(()) | Err(OpenError::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Opens the stored shards, which then work whether or not the directory has a majority.
+pub(super) async fn open_shards(router: &Router) -> Result<(), OpenError> {
+    let (node, directory) = (&router.node, router.directory.group.name());
+    for number in stored_shards(node, directory).await? {
+        let name = group_name(directory, number);
+        match RaftGroup::reopen(node, &name, Machine, router.options.group).await {
+            Ok(group) => set_replica(router, number, Some(group)),
+            Err(OpenError::Corrupt) => {
+                tracing::warn!(shard = name, "a shard's copy is damaged, and is fetched again");
+                raft::forget(node, &name).await?;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn set_replica(router: &Router, number: usize, group: Option<RaftGroup<Machine>>) {
+    let mut replicas = router.replicas.write().unwrap_or_else(PoisonError::into_inner);
+    let replica = |group| Replica::new(group, router.options.history, router.node.runtime());
+    match group {
+        Some(group) => replicas.insert(number, Arc::new(replica(group))),
+        None => replicas.remove(&number),
+    };
+}
+
+/// Runs a node's agent until the directory stops there.
+pub(super) async fn run(router: Arc<Router>) {
+    let (directory, clock) = (&router.directory, Clock::start());
+    // After a crash, this node's table may be older than its groups.
+    while directory.current().await.is_err() && directory.group.status().is_ok() {}
+    let (mut shards, mut forgiven) = (JoinSet::new(), clock.now());
+    while let Ok(table) = directory.table() {
+        for number in shards.len()..table.shards.len() {
+            shards.spawn(run_shard(Arc::clone(&router), number));
+        }
+        if let Err(error) = plan(&router, &table).await {
+            tracing::debug!(map = directory.group.name(), %error, "the table was not updated");
+        }
+        if clock.now() >= forgiven + RETURN {
+            forgiven = clock.now();
+            router.forgive();
+        }
+        directory.changed(table.epoch, ROUND.1).await;
+    }
+    shards.shutdown().await;
+    if matches!(directory.group.status(), Err(SubmitError::Removed)) {
+        // Normally none is left, but a node that was down has missed its removal from them.
+        let _ = forget_shards(&router.node, directory.group.name()).await;
+    }
+}
+
+/// Starts moves and sees drained nodes off, if this node leads the directory.
+async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
+    let directory = &router.directory;
+    if !directory.group.status()?.is_leader() || table.epoch == 0 {
+        return Ok(());
+    }
+    let mut next = table.clone();
+    next.plan(&directory.members()?);
+    if next != *table {
+        return directory.update(|table| directory.members().map(|it| table.plan(&it))).await;
+    }
+    if table.drained().is_some()
+        && let Some(node) = directory.current().await?.drained().as_ref().and_then(public_key)
+    {
+        directory.group.remove(&node).await?;
+    }
+    Ok(())
+}
+
+async fn run_shard(router: Arc<Router>, number: usize) {
+    let (clock, me) = (Clock::start(), router.node.id());
+    let mut next_claim = clock.now();
+    while let Ok(table) = router.directory.table() {
+        let shard = &table.shards[number];
+        let agent = Agent { router: &router, table: &table, number, shard, me };
+        let may_claim = shard.is_settled() && clock.now() >= next_claim;
+        let mut step = Box::pin(agent.step()).await;
+        if may_claim && step.is_ok() {
+            next_claim = clock.now() + RETURN;
+            step = agent.claim_leadership().await;
+        }
+        if let Err(error) = &step {
+            tracing::debug!(shard = agent.name(), %error, "a step failed");
+            tokio::time::sleep(ROUND.1).await;
+        }
+        let is_busy = !shard.is_settled() && shard.involves(&me);
+        router.directory.changed(table.epoch, if is_busy { ROUND.0 } else { ROUND.1 }).await;
+    }
+}
+
+/// One node's round for one shard.
+struct Agent<'a> {
+    router: &'a Router,
+    table: &'a Table,
+    number: usize,
+    shard: &'a Shard,
+    me: PeerId,
+}
+
+impl Agent<'_> {
+    fn name(&self) -> String {
+        group_name(self.router.directory.group.name(), self.number)
+    }
+
+    async fn report(&self, report: Report) -> Result<(), StepError> {
+        Ok(self.router.directory.report(self.number, report).await?)
+    }
+
+    async fn step(&self) -> Result<(), StepError> {
+        let Some(Secret(ticket)) = &self.shard.ticket else { return self.found().await };
+        let Some(replica) = self.router.replica(self.number) else {
+            return if self.shard.wants(&self.me) {
+                self.join(ticket.parse()?).await
+            } else {
+                Ok(())
+            };
+        };
+        let status = match replica.group.status() {
+            Err(SubmitError::Removed) => {
+                set_replica(self.router, self.number, None);
+                return Ok(());
+            }
+            status => status?,
+        };
+        let members: BTreeSet<PeerId> =
+            status.membership.members().map(|id| peer_id(&id.node)).collect();
+        // A node that was away while it was replaced may have nobody left to tell it so.
+        let is_forgotten = status.leader.is_none()
+            && self.shard.joining.contains(&self.me)
+            && members.len() > 1
+            && members.iter().all(|node| *node == self.me || !self.shard.involves(node));
+        let is_rival = ticket.parse::<Ticket>()?.id() != replica.group.id();
+        if !self.shard.involves(&self.me) || is_forgotten || is_rival {
+            set_replica(self.router, self.number, None);
+            return Ok(raft::forget(&self.router.node, &self.name()).await?);
+        }
+        if self.shard.joining.contains(&self.me) {
+            self.catch_up(&replica).await
+        } else if !status.is_leader() {
+            Ok(())
+        } else if self.shard.is_splitting {
+            self.fill(&replica).await
+        } else if self.shard.joining.is_empty() {
+            self.lead(&replica, &members).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Founds the shard's group, if that falls to this node. Of two that do, the table takes one.
+    async fn found(&self) -> Result<(), StepError> {
+        let leads = |number| {
+            let replica = self.router.replica(number);
+            replica.is_some_and(|it| it.group.status().is_ok_and(|status| status.is_leader()))
+        };
+        if !self.shard.wants(&self.me) || !self.shard.parent.is_none_or(leads) {
+            return Ok(());
+        }
+        let (node, options) = (&self.router.node, self.router.options.group);
+        let group = match self.router.replica(self.number) {
+            Some(replica) => replica.group.clone(),
+            None => {
+                RaftGroup::found(node, &self.name(), self.table.replicas, Machine, options).await?
+            }
+        };
+        set_replica(self.router, self.number, Some(group.clone()));
+        let (start, end) = (self.shard.points.start, self.shard.points.end);
+        let end = if self.shard.is_splitting { start } else { end };
+        submit(&group, Op::Own(Points { start, end })).await?;
+        let ticket = group.ticket(node).await.map_err(OpenError::from)?.through([]);
+        self.report(Report::Founded(self.me, Secret(ticket.to_string()))).await
+    }
+
+    async fn join(&self, ticket: Ticket) -> Result<(), StepError> {
+        let members = self.shard.replicas.iter().chain(&self.shard.leaving);
+        let ticket = ticket.through(members.filter(|it| **it != self.me).filter_map(public_key));
+        let group = RaftGroup::join(&self.router.node, &ticket, Machine, self.router.options.group);
+        set_replica(self.router, self.number, Some(group.await?));
+        Ok(())
+    }
+
+    /// Notes in the table that this node has the shard, once it has caught up.
+    async fn catch_up(&self, replica: &Replica) -> Result<(), StepError> {
+        let status = replica.group.status()?;
+        let (me, membership) = (&status.me, &status.membership);
+        let is_full = membership.voters.len() >= membership.target.into();
+        if !(membership.voters.contains(me) || membership.learners.contains(me) && is_full) {
+            return Ok(());
+        }
+        replica.group.snapshot().await?;
+        self.report(Report::Fetched(self.me)).await
+    }
+
+    /// Takes over the shard's keys from its parent, once they are as safe here as there.
+    async fn fill(&self, replica: &Replica) -> Result<(), StepError> {
+        let voters = replica.group.status()?.membership.voters.clone();
+        let votes = |node: &PeerId| voters.iter().any(|id| peer_id(&id.node) == *node);
+        let nodes = || self.shard.replicas.iter().chain(&self.shard.joining);
+        let is_whole = nodes().all(|node| votes(node) || self.table.draining.contains(node));
+        let parent = self.shard.parent.and_then(|number| self.router.replica(number));
+        let Some(parent) = parent.filter(|_| is_whole && 2 * voters.len() > nodes().count()) else {
+            return Ok(());
+        };
+        let points = Points { start: self.shard.points.start, end: self.shard.points.end };
+        tokio::select! {
+            done = Box::pin(split::run(&parent, replica, points)) => done?,
+            _ = replica.group.wait_for(|status| !status.is_leader()) => return Ok(()),
+        }
+        self.report(Report::Filled).await
+    }
+
+    /// Removes members that the table doesn't want, and splits the shard if it is too large.
+    async fn lead(&self, replica: &Replica, members: &BTreeSet<PeerId>) -> Result<(), StepError> {
+        if !members.is_superset(&self.shard.replicas) {
+            return Ok(());
+        }
+        if let Some(extra) = members.difference(&self.shard.replicas).next().and_then(public_key) {
+            // To a stale table, a node that is joining looks like one too many.
+            if self.router.directory.current().await?.shards[self.number] == *self.shard {
+                replica.group.remove(&extra).await?;
+            }
+            return Ok(());
+        }
+        if !self.shard.leaving.is_empty() {
+            return self.report(Report::Moved(self.shard.clone())).await;
+        }
+        let meta = replica.meta()?;
+        let is_large =
+            meta.size.saturating_sub(meta.superseded + meta.remembered) > self.table.split_size;
+        if is_large && self.table.clone().split(self.number).is_ok() {
+            // The size is that of these points, so it says nothing once they have changed.
+            let is_same = |table: &Table| table.shards[self.number] == *self.shard;
+            let split = |table: &mut Table| Ok(is_same(table) && table.split(self.number).is_ok());
+            self.router.directory.update(split).await?;
+        }
+        Ok(())
+    }
+
+    async fn claim_leadership(&self) -> Result<(), StepError> {
+        let is_mine = preferred_leader(self.number, self.shard) == Some(self.me);
+        let Some(replica) = self.router.replica(self.number).filter(|_| is_mine) else {
+            return Ok(());
+        };
+        let status = replica.group.status()?;
+        if status.leader.is_some_and(|leader| leader != status.me) {
+            replica.group.transfer_leadership(&status.me.node).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,125 @@
+//! The group that holds a map's table, and whose members are the map's nodes.
+//!
+//! Its state machine only compares and swaps a text. Whoever changes the table computes the next
+//! one, so the rules of placement may differ between releases. Version 1 of the rows: `epoch`, and
+//! `table` as JSON.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use aether_consensus::{Context, State, StateMachine, SubmitError, raft::RaftGroup};
+use aether_mesh::{PeerId, identity::peer_id};
+
+use super::table::{Report, Table};
+use crate::error::Error;
+
+const EPOCH: &[u8] = b"epoch";
+const TABLE: &[u8] = b"table";
+
+#[derive(Debug)]
+pub(super) struct Register;
+
+impl StateMachine for Register {
+    /// The next epoch, and its table.
+    type Command = (u64, String);
+    /// Whether that was the next epoch.
+    type Reply = bool;
+
+    fn apply(&self, _: &Context<'_>, (epoch, table): (u64, String), state: &mut State<'_>) -> bool {
+        let is_next = epoch == state.read::<u64>(EPOCH).unwrap_or(0) + 1;
+        if is_next {
+            state.write(EPOCH, &epoch);
+            state.put(TABLE, table.into_bytes());
+        }
+        is_next
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Directory {
+    pub(super) group: RaftGroup<Register>,
+    /// The table, and an index of the log through which it is current.
+    cached: Mutex<(u64, Arc<Table>)>,
+    /// The reports that wait for the next change, and the turn to make it.
+    reports: Mutex<Vec<(usize, Report)>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Directory {
+    pub(super) fn new(group: RaftGroup<Register>) -> Self {
+        Self { group, cached: Mutex::default(), reports: Mutex::default(), turn: ().into() }
+    }
+
+    /// Returns this node's copy of the table.
+    pub(super) fn table(&self) -> Result<Arc<Table>, Error> {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.group.status()?.applied != cached.0 {
+            let snapshot = self.group.local_snapshot()?;
+            let table =
+                snapshot.read(|view| view.get(TABLE))?.map(|it| serde_json::from_slice(&it));
+            let unknown = |_| SubmitError::Read { reason: "a later release wrote it".to_owned() };
+            *cached = (
+                snapshot.index(),
+                Arc::new(table.transpose().map_err(unknown)?.unwrap_or_default()),
+            );
+        }
+        Ok(Arc::clone(&cached.1))
+    }
+
+    /// Returns the current table. Linearizable.
+    pub(super) async fn current(&self) -> Result<Arc<Table>, Error> {
+        self.group.snapshot().await?;
+        self.table()
+    }
+
+    /// Returns the group's members, as this node knows them.
+    pub(super) fn members(&self) -> Result<BTreeSet<PeerId>, Error> {
+        Ok(self.group.status()?.membership.members().map(|id| peer_id(&id.node)).collect())
+    }
+
+    /// Waits until the table is past an epoch or the members change, or at most for `patience`.
+    pub(super) async fn changed(&self, epoch: u64, patience: Duration) {
+        let Ok(applied) = self.group.status().map(|status| status.applied) else { return };
+        if self.table().is_ok_and(|table| table.epoch == epoch) {
+            let changed = self.group.wait_for(|status| status.applied != applied);
+            let _ = tokio::time::timeout(patience, changed).await;
+        }
+    }
+
+    /// Enters a report on a shard, in one change with all others that wait. It may get lost, and
+    /// is then due again in the agent's next round.
+    pub(super) async fn report(&self, number: usize, report: Report) -> Result<(), Error> {
+        let waiting = || self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting().push((number, report));
+        let _turn = self.turn.lock().await;
+        let reports = std::mem::take(&mut *waiting());
+        let enter = |table: &mut Table| {
+            reports.iter().for_each(|(number, report)| table.shards[*number].enter(report));
+            Ok(())
+        };
+        if reports.is_empty() { Ok(()) } else { self.update(enter).await }
+    }
+
+    /// Changes the table atomically. `change` runs again if another change came first.
+    pub(super) async fn update<T>(
+        &self,
+        mut change: impl FnMut(&mut Table) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        loop {
+            let current = self.current().await?;
+            let mut next = Table::clone(&current);
+            let result = change(&mut next)?;
+            if next == *current {
+                return Ok(result);
+            }
+            next.epoch = current.epoch + 1;
+            let text = serde_json::to_string(&next).expect("a table has a form in JSON");
+            if self.group.submit(&(next.epoch, text)).await?.reply {
+                return Ok(result);
+            }
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Taking a request to a replica of its shard, and again until one has served it.
+//!
+//! Between nodes a request is a call of the service `aether.map.ID`, whose argument and reply are
+//! protobuf.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError, RwLock},
+    time::Duration,
+};
+
+use aether_consensus::SubmitError;
+use aether_mesh::{Call, CallFailed, Client, Failure, Node, PeerId, Service};
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    directory::Directory,
+    replica::{Replica, Request, Response},
+    table::Shard,
+};
+use crate::{error::Error, store::Options};
+
+const ENDPOINT: &str = "shard/1";
+/// The maximum calls of other nodes that a node serves at once.
+const MAX_CALLS: u32 = 16_384;
+/// The first pause between two rounds of attempts, and the longest.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+
+/// The errors that cross the wire, by their code. All others are a reason to ask another replica.
+const CODES: [Error; 8] = [
+    Error::Moving,
+    Error::NoSpace,
+    Error::TooLarge,
+    Error::KeyNotFound,
+    Error::LargeResponse,
+    Error::ReusedId,
+    Error::Unrecorded,
+    Error::FutureRevision,
+];
+const COMPACTED: u32 = 100;
+const UNAVAILABLE: u32 = 101;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Envelope {
+    #[prost(uint64, tag = "1")]
+    shard: u64,
+    #[prost(oneof = "Request", tags = "2, 3, 4, 5")]
+    request: Option<Request>,
+}
+
+/// The shard that a request is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target {
+    Owner(u32),
+    Shard(usize),
+}
+
+/// One node's part in a map.
+#[derive(Debug)]
+pub(super) struct Router {
+    pub(super) node: Node,
+    pub(super) options: Options,
+    pub(super) directory: Directory,
+    /// The shards that are open on this node. Only the agent changes them.
+    pub(super) replicas: RwLock<BTreeMap<usize, Arc<Replica>>>,
+    pub(super) client: Client,
+    /// The node that last served each shard, after another had failed to.
+    fallbacks: Mutex<BTreeMap<usize, PeerId>>,
+}
+
+fn unavailable(reason: impl ToString) -> Error {
+    Error::Unavailable { reason: reason.to_string() }
+}
+
+fn to_failure(error: &Error) -> Failure {
+    let is_same = |known: &Error| std::mem::discriminant(known) == std::mem::discriminant(error);
+    match (error, (0..).zip(CODES).find(|(_, known)| is_same(known))) {
+        (_, Some((code, _))) => Failure::new(code, ""),
+        (Error::Compacted { revision }, _) => Failure::new(COMPACTED, revision.to_string()),
+        (Error::Unavailable { reason }, _) => Failure::new(UNAVAILABLE, reason),
+        _ => Failure::new(UNAVAILABLE, error.to_string()),
+    }
+}
+
+fn from_failure(failed: CallFailed) -> Error {
+    let CallFailed::Service(Failure { code, message }) = failed else { return unavailable(failed) };
+    match (CODES.get(code as usize), message.parse()) {
+        (Some(error), _) => error.clone(),
+        (None, Ok(revision)) if code == COMPACTED => Error::Compacted { revision },
+        _ => unavailable(message),
+    }
+}
+
+impl Router {
+    pub(super) fn new(node: &Node, directory: Directory, options: Options) -> Self {
+        let id = directory.group.id().to_string();
+        let client = node.client(&format!("aether.map.{}", &id[..id.len().min(26)]));
+        let (replicas, fallbacks) = (RwLock::default(), Mutex::default());
+        Self { node: node.clone(), options, directory, replicas, client, fallbacks }
+    }
+
+    pub(super) fn replica(&self, number: usize) -> Option<Arc<Replica>> {
+        self.replicas.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
+    }
+
+    /// Returns the service by which the map's other nodes reach this node's replicas.
+    pub(super) fn service(self: &Arc<Self>) -> Service {
+        let router = Arc::downgrade(self);
+        Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, move |call: Call<Bytes>| {
+            let router = router.upgrade();
+            async move {
+                let router = router.ok_or_else(|| unavailable("the map is closed there"));
+                let served = async { router?.serve_peer(call).await };
+                let response = served.await.map_err(|error| to_failure(&error))?;
+                Ok(Bytes::from(response.encode_to_vec()))
+            }
+        })
+    }
+
+    async fn serve_peer(&self, call: Call<Bytes>) -> Result<Response, Error> {
+        // Only a holder of the ticket gets into the table.
+        if !self.directory.table()?.nodes.contains(&call.caller) {
+            return Err(unavailable("this node is not known as one of the map's"));
+        }
+        let Envelope { shard, request } = Envelope::decode(call.value).map_err(unavailable)?;
+        let request = request.ok_or_else(|| unavailable("the other node needs an upgrade"))?;
+        self.serve(usize::try_from(shard).map_err(unavailable)?, &request).await
+    }
+
+    async fn serve(&self, number: usize, request: &Request) -> Result<Response, Error> {
+        let replica = self.replica(number).ok_or_else(|| unavailable("its copy has moved"))?;
+        let status = replica.group.status().map_err(unavailable)?;
+        if !status.membership.contains(&status.me) {
+            return Err(unavailable("its copy is still being fetched"));
+        }
+        replica.serve(request).await.map_err(|error| match error {
+            Error::Group(SubmitError::Store(cause)) => unavailable(cause),
+            Error::Group(cause) => unavailable(cause),
+            error => error,
+        })
+    }
+
+    /// The time that one replica gets. Within a call's time, a majority of five can be tried.
+    pub(super) fn patience(&self) -> Duration {
+        self.options.group.timeout / 3
+    }
+
+    async fn attempt(
+        &self,
+        node: PeerId,
+        number: usize,
+        request: &Request,
+    ) -> Result<Response, Error> {
+        let silent = |_| unavailable("no majority of its nodes was reached in time");
+        if node == self.node.id() {
+            return timeout(self.patience(), self.serve(number, request)).await.map_err(silent)?;
+        }
+        let envelope = Envelope { shard: number as u64, request: Some(request.clone()) };
+        let call = self.client.call::<Bytes>(ENDPOINT, &Bytes::from(envelope.encode_to_vec()));
+        let reply = call.peer(&node).deadline(self.patience()).await.map_err(from_failure)?;
+        Response::decode(reply).map_err(unavailable)
+    }
+
+    /// Returns the nodes to ask for a shard, best first.
+    fn candidates(&self, number: usize, shard: &Shard) -> Vec<PeerId> {
+        let fallbacks = self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner);
+        let (fallback, leader) = (fallbacks.get(&number).copied(), preferred_leader(number, shard));
+        let mut nodes: Vec<PeerId> = shard.replicas.iter().copied().collect();
+        nodes.sort_by_key(|it| (Some(*it) != fallback, *it != self.node.id(), Some(*it) != leader));
+        nodes.extend(shard.leaving.iter().chain(&shard.joining));
+        nodes
+    }
+
+    /// Asks a shard's nodes in turn, until one answers. `failure` keeps the last reason for none to.
+    async fn ask(
+        &self,
+        (number, shard): (usize, &Shard),
+        request: &Request,
+        failure: &mut Option<Error>,
+    ) -> Option<Result<Response, Error>> {
+        for (rank, node) in self.candidates(number, shard).into_iter().enumerate() {
+            match self.attempt(node, number, request).await {
+                Err(error @ Error::Unavailable { .. }) => *failure = Some(error),
+                answer => {
+                    if rank > 0 {
+                        let mut known =
+                            self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner);
+                        known.insert(number, node);
+                    }
+                    return Some(answer);
+                }
+            }
+        }
+        None
+    }
+
+    /// Forgets which nodes have failed, so that calls return to the nearest.
+    pub(super) fn forgive(&self) {
+        self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    /// Has a request served, within the time of a call.
+    pub(super) async fn call(&self, target: Target, request: Request) -> Result<Response, Error> {
+        let (mut failure, mut backoff) = (None, BACKOFF.0);
+        let rounds = async {
+            loop {
+                let table = self.directory.table()?;
+                let numbers: Vec<usize> = match target {
+                    Target::Owner(point) => table.owners(point).collect(),
+                    Target::Shard(number) => vec![number],
+                };
+                for number in numbers {
+                    match self.ask((number, &table.shards[number]), &request, &mut failure).await {
+                        None | Some(Err(Error::Moving)) => {}
+                        // An attempt that failed may still find room.
+                        Some(Err(error @ (Error::NoSpace | Error::TooLarge)))
+                            if failure.is_some() =>
+                        {
+                            return Err(unavailable(error));
+                        }
+                        Some(answer) => return answer,
+                    }
+                }
+                sleep(backoff).await;
+                backoff = BACKOFF.1.min(2 * backoff);
+            }
+        };
+        match timeout(self.options.group.timeout, Box::pin(rounds)).await {
+            Ok(answer) => answer,
+            Err(_) if self.directory.table()?.epoch == 0 => {
+                Err(unavailable("this node has not heard from the map's other nodes yet"))
+            }
+            Err(_) => Err(failure.unwrap_or_else(|| unavailable(Error::Moving))),
+        }
+    }
+}
+
+/// Returns the replica that is to lead a shard, so that leaders are spread like replicas.
+pub(super) fn preferred_leader(number: usize, shard: &Shard) -> Option<PeerId> {
+    shard.replicas.iter().nth(number.checked_rem(shard.replicas.len())?).copied()
+}

@@ -1,0 +1,223 @@
+//! Maps in shards.
+
+use std::{collections::BTreeMap, pin::pin};
+
+use aether_kv::{
+    Error, ShardedMap,
+    rpc::{Compare, EventType, KeyValue, RangeRequest, RequestOp, TxnRequest},
+    sharded::{Layout, MAX_SHARDS, Table},
+};
+use aether_mesh::Node;
+use futures::{
+    FutureExt as _, TryStreamExt as _,
+    future::{join_all, try_join_all},
+};
+
+use crate::support::{node, options, soon, text, until};
+
+type Member = (Node, ShardedMap);
+
+fn layout(shards: u32, replicas: u8) -> Layout {
+    Layout { shards, replicas, ..Layout::default() }
+}
+
+async fn join(map: &ShardedMap) -> Member {
+    let (node, ticket) = (node().await, map.ticket().await.unwrap());
+    let map = ShardedMap::join(&node, &ticket, options()).await.unwrap();
+    (node, map)
+}
+
+async fn settled(map: &ShardedMap, nodes: usize, shards: usize) {
+    let holds =
+        |it: &Table| (it.nodes.len(), it.shards.len()) == (nodes, shards) && it.is_settled();
+    soon("it settles", map.wait_for(holds)).await.unwrap();
+}
+
+async fn cluster(nodes: usize, layout: Layout) -> Vec<Member> {
+    let first = node().await;
+    let map = ShardedMap::create(&first, "test", layout, options()).await.unwrap();
+    let mut all = vec![(first, map.clone())];
+    all.extend(join_all((1..nodes).map(|_| join(&map))).await);
+    settled(&map, nodes, layout.shards as usize).await;
+    all
+}
+
+async fn scan(map: &ShardedMap, prefix: &str) -> Vec<KeyValue> {
+    map.scan(prefix.as_bytes(), None).try_collect().await.unwrap()
+}
+
+fn pairs(count: usize) -> impl Iterator<Item = (String, String)> {
+    (0..count).map(|number| (format!("key/{number}"), number.to_string()))
+}
+
+/// Appends to some keys in turn until `work` is done, and checks that each append counted once.
+async fn append_during(map: &ShardedMap, work: impl Future<Output = ()>) {
+    let work = work.shared();
+    let append = async |client: usize| {
+        let (key, mut expected, mut revision) = (format!("log/{client}"), String::new(), 0);
+        while work.peek().is_none() {
+            let suffix = format!("{},", expected.len());
+            let first = map.append_once(&suffix, &key, &suffix).await?;
+            assert_eq!(map.append_once(&suffix, &key, &suffix).await?, first);
+            assert!(std::mem::replace(&mut revision, first) < first);
+            expected += &suffix;
+            assert_eq!(map.get(&key).await?.unwrap().value, expected);
+        }
+        Ok::<_, Error>(())
+    };
+    let (appended, ()) = tokio::join!(try_join_all((0..6).map(append)), work.clone());
+    appended.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_takes_every_call() {
+    let members = cluster(2, layout(4, 1)).await;
+    let (one, other) = (&members[0].1, &members[1].1);
+    assert_eq!(one.table().unwrap().load(&members[1].0.id()), 2);
+    one.put_all(pairs(3000).chain([("key/7".into(), "last".into())])).await.unwrap();
+    assert_eq!(other.get("key/7").await.unwrap().unwrap().value, "last");
+    assert!(other.delete("key/7").await.unwrap() && !one.delete("key/7").await.unwrap());
+    let all = scan(other, "").await;
+    assert_eq!((all.len(), scan(one, "key/29").await.len()), (2999, 111));
+    let rest: Vec<_> = one.scan(b"", Some(&all[1000].key)).try_collect().await.unwrap();
+    assert_eq!(rest, all[1001..]);
+
+    let puts = ["{ada}/b", "{ada}/a", "{ada}0"].map(|key| RequestOp::put(key, "1"));
+    let create = TxnRequest::new([Compare::created_at("{ada}/a", 0)], puts);
+    assert!(one.txn(create.clone()).await.unwrap().succeeded);
+    assert!(!other.txn(create).await.unwrap().succeeded);
+    assert_eq!(text(&scan(other, "{ada}/").await), "{ada}/a=1 {ada}/b=1");
+    for ops in [
+        vec![RequestOp::put("{a}", ""), RequestOp::put("{b}", "")],
+        vec![RangeRequest::prefix("{a}").into()],
+        vec![RequestOp::put_leased("a", "", 1)],
+        vec![],
+    ] {
+        assert!(matches!(one.txn(TxnRequest::new([], ops)).await, Err(Error::Invalid(_))));
+    }
+    one.append_once("id", "a", "x").await.unwrap();
+    for map in [one, other] {
+        assert!(matches!(map.append_once("id", "a", "y").await, Err(Error::ReusedId)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_move_to_a_new_node_and_off_a_drained_one_while_clients_write() {
+    let members = cluster(3, layout(4, 3)).await;
+    let ((first, drained), map) = (&members[0], &members[1].1);
+    map.put_all(pairs(500)).await.unwrap();
+    assert!(matches!(map.drain(first.id()).await, Err(Error::Invalid(_))));
+    let new = join(map).await;
+    let change = async {
+        settled(map, 4, 4).await;
+        assert_eq!(map.table().unwrap().load(&new.0.id()), 3);
+        drained.drain(first.id()).await.unwrap();
+        settled(map, 3, 4).await;
+    };
+    append_during(map, change).await;
+    assert_eq!(scan(&new.1, "key/").await.len(), 500);
+    let groups = async || aether_consensus::raft::list(first).await.unwrap();
+    until("it has deleted its copies", async || groups().await.is_empty()).await;
+    assert!(drained.is_removed() && drained.get("a").await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_go_around_a_dead_node_which_is_then_drained() {
+    let mut members = cluster(4, layout(4, 3)).await;
+    let (dead, stopped) = members.remove(0);
+    let map = &members[0].1;
+    let fail = async {
+        stopped.shutdown().await;
+        try_join_all(pairs(20).map(|(key, value)| map.put(key, value))).await.unwrap();
+        map.drain(dead.id()).await.unwrap();
+        settled(map, 3, 4).await;
+    };
+    append_during(map, fail).await;
+    let _returned = ShardedMap::open(&dead, "test", options()).await.unwrap();
+    let groups = async || aether_consensus::raft::list(&dead).await.unwrap();
+    until("it has learnt of it", async || groups().await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_keeps_keys_revisions_request_ids_and_the_order_of_events() {
+    let members = cluster(2, layout(1, 2)).await;
+    let (map, other) = (&members[0].1, &members[1].1);
+    map.put_all(pairs(5000)).await.unwrap();
+    // One point with more than a part of a piece holds, in either half.
+    let large =
+        (0..24).map(|it| (format!("{{{}}}/{it}", ["a", "b", "c", "d"][it % 4]), vec![7; 500_000]));
+    map.put_all(large).await.unwrap();
+    let append = async |key: usize| other.append_once("id", format!("once/{key}"), "x").await;
+    let first = try_join_all((0..20).map(append)).await.unwrap();
+    let (before, cursor) = (scan(map, "").await, map.cursor().await.unwrap());
+
+    let splits = async {
+        for (parent, shards) in [(0, 2), (1, 3), (0, 4)] {
+            assert_eq!(map.split(parent).await.unwrap(), shards - 1);
+            settled(map, 2, shards).await;
+        }
+    };
+    append_during(other, splits).await;
+    assert_eq!(try_join_all((0..20).map(append)).await.unwrap(), first);
+    let (logs, after): (Vec<_>, Vec<_>) =
+        scan(other, "").await.into_iter().partition(|kv| kv.key.starts_with(b"log/"));
+    assert!(after == before);
+
+    // Moving keys makes no events, and a watch may stop and resume anywhere.
+    let (mut cursor, mut versions) = (cursor, BTreeMap::new());
+    while logs.iter().any(|kv| versions.get(&kv.key) != Some(&kv.version)) {
+        let mut watch = other.watch("", cursor);
+        for event in soon("an event", watch.next()).await.unwrap() {
+            let (kind, kv) = (event.kind(), event.kv.unwrap());
+            assert!(kind == EventType::Put && kv.key.starts_with(b"log/"), "{:?}", kv.key);
+            assert_eq!(versions.insert(kv.key, kv.version).unwrap_or(0) + 1, kv.version);
+        }
+        cursor = watch.cursor().clone();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_follows_keys_into_a_shard_that_split_by_itself() {
+    let members = cluster(1, Layout { split_size: 150_000, ..layout(1, 1) }).await;
+    let map = &members[0].1;
+    let mut watch = map.watch("a/", map.cursor().await.unwrap());
+    let follow = async {
+        let mut seen = 0;
+        while seen < 20 {
+            seen += watch.next().await.unwrap().len();
+        }
+        assert_eq!(seen, 20);
+    };
+    let write = async {
+        map.put_all(pairs(2500)).await.unwrap();
+        settled(map, 1, 2).await;
+        map.put_all((0..20).map(|it| (format!("a/{it}"), ""))).await.unwrap();
+    };
+    soon("all events", async { tokio::join!(follow, write) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_works_with_the_most_shards_and_gets_no_more() {
+    let (_node, map) = cluster(1, layout(MAX_SHARDS, 1)).await.remove(0);
+    assert!(matches!(map.split(0).await, Err(Error::Invalid(_))));
+    map.put_all(pairs(1000)).await.unwrap();
+    assert_eq!(scan(&map, "").await.len(), 1000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_goes_on_after_each_stop() {
+    let (node, mut map) = cluster(1, layout(1, 1)).await.remove(0);
+    map.put_all(pairs(8000)).await.unwrap();
+    map.split(0).await.unwrap();
+    for patience in (0..).map(|round| std::time::Duration::from_millis(10 * round)) {
+        if tokio::time::timeout(patience, pin!(settled(&map, 1, 2))).await.is_ok() {
+            break;
+        }
+        map.shutdown().await;
+        map = ShardedMap::open(&node, "test", options()).await.unwrap();
+    }
+    assert_eq!(scan(&map, "").await.len(), 8000);
+    assert_eq!(ShardedMap::list(&node).await.unwrap(), ["test"]);
+    ShardedMap::forget(&node, "test").await.unwrap();
+    assert!(aether_consensus::raft::list(&node).await.unwrap().is_empty());
+}
