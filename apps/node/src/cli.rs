@@ -18,6 +18,7 @@ mod interface;
 mod ledgers;
 mod meshes;
 mod pmaps;
+mod shardmaps;
 mod spaces;
 mod stores;
 
@@ -37,6 +38,7 @@ pub(crate) use self::{
     },
     meshes::{AdminFolder, GrantArgs, Mesh},
     pmaps::{Pmap, PmapArgs, PmapCallArgs},
+    shardmaps::{KvMap, KvMapArgs},
     spaces::{
         Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
         MapWatchArgs, ScanArgs, Space,

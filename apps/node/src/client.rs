@@ -10,6 +10,7 @@ mod options;
 mod pmaps;
 mod presence;
 mod services;
+mod shardmaps;
 mod spaces;
 mod stores;
 

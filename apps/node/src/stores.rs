@@ -1,61 +1,82 @@
-//! The node's key-value stores, and the doors for etcd's clients.
+//! The node's key-value stores and sharded maps, and the doors for etcd's clients.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, PoisonError, RwLock},
 };
 
-use aether_kv::{Door, Options, Store};
+use aether_kv::{Door, OpenError, Options, ShardedMap, Store};
 use aether_mesh::Node;
 use anyhow::Context as _;
 use tokio::{net::TcpListener, sync::Mutex, task::JoinSet};
 
 use crate::{config::Kv, output::error_chain, tls};
 
-/// A store that is open, or the reason why it isn't.
-pub(crate) type Entry = Result<Store, String>;
+/// A store or map that is open, or the reason why it isn't.
+pub(crate) type Entry<T = Store> = Result<T, String>;
 
-/// All stores of the node, which are open for as long as it runs.
-#[derive(Clone, Debug, Default)]
+/// All stores and sharded maps of the node, which are open for as long as it runs.
+#[derive(Clone, Debug)]
 pub(crate) struct Stores {
-    entries: Arc<RwLock<BTreeMap<String, Entry>>>,
-    /// Held while a store is created, joined, recovered or left.
+    pub(crate) stores: Handles<Store>,
+    pub(crate) maps: Handles<ShardedMap>,
+    /// Held while one is created, joined, recovered or left.
     pub(crate) changing: Arc<Mutex<()>>,
 }
 
 impl Stores {
-    /// Opens the stores. One that is damaged doesn't keep the others from running.
+    /// Opens them all. One that is damaged doesn't keep the others from running.
     pub(crate) async fn open(node: &Node) -> anyhow::Result<Self> {
-        let stores = Self::default();
+        let (stores, maps) =
+            (Handles::new(Store::is_removed), Handles::new(ShardedMap::is_removed));
         for name in Store::list(node).await? {
-            let opened = Store::open(node, &name, Options::default()).await;
-            let entry = opened.map_err(|error| error_chain(&error));
-            if let Err(error) = &entry {
-                tracing::error!(store = name, error, "a store can't be opened");
-            }
-            stores.insert(name, entry);
+            stores.insert(&name, Store::open(node, &name, Options::default()).await);
         }
-        Ok(stores)
+        for name in ShardedMap::list(node).await? {
+            maps.insert(&name, ShardedMap::open(node, &name, Options::default()).await);
+        }
+        Ok(Self { stores, maps, changing: Arc::default() })
     }
 
-    pub(crate) fn insert(&self, name: String, entry: Entry) {
-        self.entries.write().unwrap_or_else(PoisonError::into_inner).insert(name, entry);
+    /// Whether a store or a map has stopped on this node.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.stores.all().iter().any(|(_, it)| !it.as_ref().is_ok_and(|it| it.status().is_ok()))
+            || self.maps.all().iter().any(|(_, it)| !it.as_ref().is_ok_and(|it| it.table().is_ok()))
+    }
+}
+
+/// Stores or maps by name, without those that have removed this node.
+#[derive(Clone, Debug)]
+pub(crate) struct Handles<T> {
+    entries: Arc<RwLock<BTreeMap<String, Entry<T>>>>,
+    is_removed: fn(&T) -> bool,
+}
+
+impl<T: Clone> Handles<T> {
+    fn new(is_removed: fn(&T) -> bool) -> Self {
+        Self { entries: Arc::default(), is_removed }
     }
 
-    pub(crate) fn remove(&self, name: &str) {
-        self.entries.write().unwrap_or_else(PoisonError::into_inner).remove(name);
+    pub(crate) fn insert(&self, name: &str, opened: Result<T, OpenError>) {
+        let entry = opened.map_err(|error| error_chain(&error));
+        if let Err(error) = &entry {
+            tracing::error!(name, error, "a store or sharded map can't be opened");
+        }
+        self.entries.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), entry);
     }
 
-    /// Returns a store, unless the node isn't in it or has been removed from it.
-    pub(crate) fn get(&self, name: &str) -> Option<Entry> {
+    pub(crate) fn remove(&self, name: &str) -> Option<Entry<T>> {
+        self.entries.write().unwrap_or_else(PoisonError::into_inner).remove(name)
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Entry<T>> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        let entry = entries.get(name)?.clone();
-        (!entry.as_ref().is_ok_and(Store::is_removed)).then_some(entry)
+        entries.get(name).filter(|it| !it.as_ref().is_ok_and(self.is_removed)).cloned()
     }
 
-    pub(crate) fn all(&self) -> Vec<(String, Entry)> {
+    pub(crate) fn all(&self) -> Vec<(String, Entry<T>)> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner).clone();
-        entries.into_iter().filter(|(_, it)| !it.as_ref().is_ok_and(Store::is_removed)).collect()
+        entries.into_iter().filter(|(_, it)| !it.as_ref().is_ok_and(self.is_removed)).collect()
     }
 }
 
@@ -82,7 +103,7 @@ impl Doors {
             })?;
             let scheme = if tls.is_some() { "https" } else { "http" };
             urls.push((name.clone(), format!("{scheme}://{}", listener.local_addr()?)));
-            let stores = stores.clone();
+            let stores = stores.stores.clone();
             let mut door =
                 Door::to(move || stores.get(&name).unwrap_or_else(|| Err(missing(&name))));
             if let Some(tls) = &tls {

@@ -7,7 +7,6 @@ use aether_store::CommitError;
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Api, Health};
-use crate::stores::Entry;
 
 /// Time after which an unresponsive node counts as stuck.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,9 +67,8 @@ pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
     {
         reasons.push(full.to_string());
     }
-    let has_stopped = |entry: &Entry| !entry.as_ref().is_ok_and(|store| store.status().is_ok());
-    if api.0.stores.all().iter().any(|(_, entry)| has_stopped(entry)) {
-        reasons.push("a store has stopped on this node".to_owned());
+    if api.0.stores.has_stopped() {
+        reasons.push("a store or sharded map has stopped on this node".to_owned());
     }
     // This route is unauthenticated, so the remedy is left to `aether status` and the log.
     if api.node().access().is_some_and(|access| !access.is_in) {

@@ -14,7 +14,7 @@ use super::{Api, Level};
 type Object = Map<String, Value>;
 
 /// The operation tags and their descriptions.
-const TAGS: [(&str, &str); 14] = [
+const TAGS: [(&str, &str); 15] = [
     ("access", "Membership of a closed mesh."),
     ("blobs", "Content-addressed storage."),
     ("cdn", "The sites that the node serves."),
@@ -26,6 +26,7 @@ const TAGS: [(&str, &str); 14] = [
     ("pmaps", "Maps partitioned among their members."),
     ("presence", "Ephemeral state that nodes share while they are online."),
     ("services", "Calls to other nodes."),
+    ("shardmaps", "Linearizable maps whose keys are spread over shards."),
     ("spaces", "Spaces, and the maps in them."),
     ("stores", "Key-value stores with one current truth."),
     ("topics", "Publish/subscribe messaging."),

@@ -7,7 +7,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, cdn, documents,
     explorer, form, groups, health, ledgers, limiter, media, node, openapi, pmaps, presence,
-    services, spaces, stores, topics,
+    services, shardmaps, spaces, stores, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
@@ -65,6 +65,10 @@ fn for_readers() -> OpenApiRouter<Api> {
         .routes(routes!(stores::show))
         .routes(routes!(stores::value))
         .routes(routes!(stores::backup))
+        .routes(routes!(shardmaps::list))
+        .routes(routes!(shardmaps::show))
+        .routes(routes!(shardmaps::page))
+        .routes(routes!(shardmaps::value))
         .routes(routes!(ledgers::list))
         .routes(routes!(ledgers::show))
         .routes(routes!(ledgers::genesis))
@@ -140,6 +144,12 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(stores::leave))
         .routes(routes!(stores::recover))
         .routes(routes!(stores::set_quota))
+        .routes(routes!(shardmaps::create))
+        .routes(routes!(shardmaps::join))
+        .routes(routes!(shardmaps::ticket))
+        .routes(routes!(shardmaps::drain))
+        .routes(routes!(shardmaps::split))
+        .routes(routes!(shardmaps::forget))
         .merge(founding())
         .merge(imports())
         .routes(routes!(access::revoke))
@@ -166,6 +176,7 @@ fn edits() -> OpenApiRouter<Api> {
         .routes(routes!(pmaps::put, pmaps::remove))
         .routes(routes!(groups::put, groups::remove))
         .routes(routes!(stores::put, stores::remove))
+        .routes(routes!(shardmaps::put, shardmaps::remove))
         .routes(routes!(groups::swap))
         .routes(routes!(groups::add))
         .routes(routes!(documents::splice))

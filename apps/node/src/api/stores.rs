@@ -5,7 +5,7 @@ mod keys;
 use std::collections::BTreeSet;
 
 use aether_consensus::SubmitError;
-use aether_kv::{Error, OpenError, Options, RestoreError, Store, Ticket};
+use aether_kv::{Error, OpenError, Options, RestoreError, ShardedMap, Store, Ticket};
 use aether_mesh::{
     Closed,
     identity::{peer_id, public_key},
@@ -28,7 +28,7 @@ use crate::{
 };
 
 fn find(api: &Api, name: &str) -> Result<Entry, Problem> {
-    api.0.stores.get(name).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing(name)))
+    api.0.stores.stores.get(name).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing(name)))
 }
 
 fn open(api: &Api, name: &str) -> Result<Store, Problem> {
@@ -47,6 +47,7 @@ impl From<Error> for Problem {
             Error::Group(SubmitError::Store(_)) | Error::NoSpace => {
                 StatusCode::INSUFFICIENT_STORAGE
             }
+            Error::Unavailable { .. } => StatusCode::GATEWAY_TIMEOUT,
             Error::Group(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };
@@ -61,6 +62,7 @@ impl From<OpenError> for Problem {
             OpenError::NotFound { .. } => StatusCode::NOT_FOUND,
             OpenError::Name { .. }
             | OpenError::Voters { .. }
+            | OpenError::Invalid { .. }
             | OpenError::NoTicket
             | OpenError::Ticket(_)
             | OpenError::Mesh => StatusCode::UNPROCESSABLE_ENTITY,
@@ -104,12 +106,15 @@ async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Prob
 /// Adds a store to the node's list, and describes it.
 async fn add(api: &Api, store: Store) -> Result<Json<KvStore>, Problem> {
     let name = store.name().to_owned();
-    api.0.stores.insert(name.clone(), Ok(store.clone()));
+    api.0.stores.stores.insert(&name, Ok(store.clone()));
     describe(api, name, Ok(store)).await.map(Json)
 }
 
 /// Runs a change of the list to its end, even if the client disconnects.
-async fn change<T: Send + 'static, F: Future<Output = Result<T, Problem>> + Send + 'static>(
+pub(super) async fn change<
+    T: Send + 'static,
+    F: Future<Output = Result<T, Problem>> + Send + 'static,
+>(
     api: Api,
     work: impl FnOnce(Api) -> F,
 ) -> Result<T, Problem> {
@@ -120,14 +125,14 @@ async fn change<T: Send + 'static, F: Future<Output = Result<T, Problem>> + Send
 
 fn check_unused(api: &Api, name: &str) -> Result<(), Problem> {
     let taken = format!("this node is in a store named {name} already");
-    api.0.stores.get(name).map_or(Ok(()), |_| Err(Problem::new(StatusCode::CONFLICT, taken)))
+    api.0.stores.stores.get(name).map_or(Ok(()), |_| Err(Problem::new(StatusCode::CONFLICT, taken)))
 }
 
 /// Lists the node's stores.
 #[utoipa::path(get, path = "/v1/stores", responses((status = 200, body = KvStores)))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<KvStores>, Problem> {
     let mut stores = Vec::new();
-    for (name, entry) in api.0.stores.all() {
+    for (name, entry) in api.0.stores.stores.all() {
         stores.push(describe(&api, name, entry).await?);
     }
     Ok(Json(KvStores { stores }))
@@ -195,6 +200,10 @@ pub(super) async fn join(
 ) -> Result<Json<KvStore>, Problem> {
     let join = async move |api: Api| {
         let ticket: Ticket = ticket.parse()?;
+        if ShardedMap::name_in(&ticket).is_ok() {
+            let why = "this is the ticket of a sharded map: use `aether kv map join`";
+            return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+        }
         match Store::join(api.node(), &ticket, Options::default()).await {
             // It is open already, and has noted the ticket's members.
             Err(OpenError::Taken) => add(&api, open(&api, Store::name_in(&ticket)?)?).await,
@@ -235,6 +244,7 @@ pub(super) async fn remove_member(
 }
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct Leaving {
     /// Delete the copy without telling the others, even if it is the last.
     #[serde(default)]
@@ -260,7 +270,7 @@ pub(super) async fn leave(
                 entry.map_err(Problem::busy)?.remove_member(&me).await?;
             }
         }
-        api.0.stores.remove(&name);
+        api.0.stores.stores.remove(&name);
         Ok(StatusCode::NO_CONTENT)
     };
     change(api, leave).await

@@ -9,6 +9,7 @@ mod groups;
 mod ledgers;
 mod pmaps;
 mod presence;
+mod shardmaps;
 mod spaces;
 mod stores;
 
@@ -39,6 +40,7 @@ pub use self::{
     },
     pmaps::{Level, NewPmap, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps},
     presence::{PresenceEvent, Present},
+    shardmaps::{NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps},
     spaces::{
         ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,
         SpaceCompacted, SpaceImported, SpaceMember, SpaceMembers, SpaceRole, SpaceStatus,

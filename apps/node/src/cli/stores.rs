@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{Remote, time};
+use super::{KvMap, Remote, time};
 use crate::config::DEFAULT_STORE;
 
 /// Arguments that select a store.
@@ -123,4 +123,7 @@ pub(crate) enum Kv {
     /// Writes that had not reached this node are lost, so choose the survivor with the highest
     /// revision. Other survivors must `leave --force` and join again.
     Recover(StoreArgs),
+    /// Create and use maps in shards, for more data than one store holds or writes
+    #[command(subcommand)]
+    Map(KvMap),
 }

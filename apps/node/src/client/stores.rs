@@ -13,7 +13,7 @@ impl Client {
         Ok(self.http.request(method, self.path(["v1", "stores"].iter().chain(rest).copied())?))
     }
 
-    async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
+    pub(super) async fn done(&self, request: RequestBuilder) -> Result<(), ClientError> {
         self.send(request.timeout(TIMEOUT)).await.map(drop)
     }
 

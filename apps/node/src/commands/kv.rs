@@ -1,5 +1,7 @@
 //! `aether kv`.
 
+mod maps;
+
 use std::{
     io::{self, IsTerminal as _, Read as _, Write as _},
     path::Path,
@@ -14,7 +16,7 @@ use indicatif::HumanBytes;
 
 use super::Connected;
 use crate::{
-    api::{KvMember, KvRestore, KvStore, NewKvStore},
+    api::{KvMember, KvRestore, KvStore, KvTicket, NewKvStore},
     cli::{Common, Kv, NewStoreArgs, Output, Remote, StoreArgs, TimedOut},
     output,
 };
@@ -40,17 +42,11 @@ pub(crate) async fn kv(common: &Common, command: Kv) -> anyhow::Result<()> {
         }
         Kv::List(_) => list(common, &node).await,
         Kv::Status(place) => show(common, &node.explain(client.store(&place.store).await)?),
-        Kv::Ticket(place) => print_ticket(common, &node, &place.store).await,
+        Kv::Ticket(place) => {
+            print_ticket(common, &node.explain(client.store_ticket(&place.store).await)?)
+        }
         Kv::Get { key, place } => {
-            let (value, mut out) = (client.store_value(&place.store, &key).await, io::stdout());
-            let value = node.explain(value)?;
-            match out.is_terminal() {
-                true => String::from_utf8_lossy(&value)
-                    .lines()
-                    .try_for_each(|it| output::line(&output::sanitize(it)))?,
-                false => out.write_all(&value).and_then(|()| out.flush())?,
-            }
-            Ok(())
+            print_value(&node.explain(client.store_value(&place.store, &key).await)?)
         }
         Kv::Put { key, value, place } => {
             let value = value.map_or_else(read_stdin, |value| Ok(value.into_bytes()))?;
@@ -67,6 +63,7 @@ pub(crate) async fn kv(common: &Common, command: Kv) -> anyhow::Result<()> {
             node.explain(client.set_store_quota(&place.store, bytes).await)
         }
         Kv::Backup { file, place } => back_up(&node, &place.store, &file).await,
+        Kv::Map(command) => maps::run(common, &node, command).await,
     }
 }
 
@@ -85,8 +82,32 @@ impl Kv {
             | Self::Leave { place, .. }
             | Self::Quota { place, .. }
             | Self::Backup { place, .. } => &place.remote,
+            Self::Map(command) => command.remote(),
         }
     }
+}
+
+fn print_value(value: &[u8]) -> anyhow::Result<()> {
+    let mut out = io::stdout();
+    match out.is_terminal() {
+        true => String::from_utf8_lossy(value)
+            .lines()
+            .try_for_each(|it| output::line(&output::sanitize(it)))?,
+        false => out.write_all(value).and_then(|()| out.flush())?,
+    }
+    Ok(())
+}
+
+fn print_ticket(common: &Common, ticket: &KvTicket) -> anyhow::Result<()> {
+    match common.output {
+        Output::Json => Ok(output::json(ticket)?),
+        Output::Table => Ok(output::line(&ticket.ticket)?),
+    }
+}
+
+/// Returns a ticket from the command line, or from stdin for `-`.
+fn read_ticket(argument: String) -> anyhow::Result<String> {
+    Ok(if argument == "-" { String::from_utf8(read_stdin()?)? } else { argument })
 }
 
 /// Reads stdin, but no more than it takes for the node to refuse it.
@@ -96,17 +117,9 @@ fn read_stdin() -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-async fn print_ticket(common: &Common, node: &Connected, store: &str) -> anyhow::Result<()> {
-    let ticket = node.explain(node.client.store_ticket(store).await)?;
-    match common.output {
-        Output::Json => Ok(output::json(&ticket)?),
-        Output::Table => Ok(output::line(&ticket.ticket)?),
-    }
-}
-
 /// Prints a new store's ticket, and what to do next.
 async fn invite(common: &Common, node: &Connected, store: &KvStore) -> anyhow::Result<()> {
-    print_ticket(common, node, &store.name).await?;
+    print_ticket(common, &node.explain(node.client.store_ticket(&store.name).await)?)?;
     if let others @ 1.. = store.wanted_voters.saturating_sub(1) {
         output::note(&format!(
             "the store works, with one copy: run `aether kv join TICKET` on {others} more nodes, \
@@ -128,8 +141,7 @@ async fn join(
     replace: Option<PeerId>,
     timeout: Duration,
 ) -> anyhow::Result<KvStore> {
-    let ticket = if ticket == "-" { String::from_utf8(read_stdin()?)? } else { ticket };
-    let name = node.explain(node.client.join_store(&ticket).await)?.name;
+    let name = node.explain(node.client.join_store(&read_ticket(ticket)?).await)?.name;
     let settled = async || loop {
         let store = node.explain(node.client.store(&name).await)?;
         let voters = store.members.iter().filter(|member| member.is_voter).count();

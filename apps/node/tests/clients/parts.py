@@ -10,6 +10,7 @@ LEFT_OUT = {
     "dialPeer": "connects to any address",
     "joinGroup": "dials the addresses in a ticket",
     "joinPmap": "dials the addresses in a ticket",
+    "joinShardmap": "dials the addresses in a ticket",
     "joinSpace": "dials the addresses in a ticket",
     "joinStore": "dials the addresses in a ticket",
     "restoreStore": "reads any file of the machine",

@@ -61,6 +61,39 @@ async fn a_store_survives_a_kill_and_its_backup_restores() {
     assert!(!ok(&node, &["list"]).contains("copy"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sharded_map_spreads_splits_and_is_drained_by_one_command() {
+    let (one, two) = (Node::start("shards", &[]).await, Node::start("shards", &[]).await);
+    assert!(failure(&kv(&one, &["map", "get", "carts", "a"]), 1).contains("kv map create"));
+    assert!(
+        failure(&kv(&one, &["map", "create", "carts", "--shards", "0"]), 1).contains("1 to 256")
+    );
+    let ticket = ok(&one, &["map", "create", "carts", "--shards", "2", "--replicas", "1"]);
+    for key in ["{ada}/tea", "{ada}/milk", "other"] {
+        ok(&one, &["map", "put", "carts", key, "1"]);
+    }
+    let old = one.client.status().await.unwrap().peer.to_string();
+    assert!(failure(&kv(&one, &["map", "drain", "carts", &old]), 1).contains("join another"));
+    assert!(failure(&kv(&two, &["join", &ticket]), 1).contains("kv map join"));
+    assert!(ok(&two, &["map", "join", &ticket]).contains("settled"));
+    ok(&two, &["map", "split", "carts", "0"]);
+    ok(&one, &["map", "drain", "carts", &old]);
+    assert!(!ok(&one, &["map", "list"]).contains("carts"));
+    assert_eq!(two.client.shardmap("carts").await.unwrap().shards.len(), 3);
+
+    let (data, Node { program, home, .. }) = (two.data(), two);
+    drop(program);
+    std::fs::remove_file(data.join("api.json")).unwrap();
+    let two = Node::start_in(home, "shards", &[]).await;
+    assert_eq!(ok(&two, &["map", "get", "carts", "other"]), "1");
+    let keys = ok(&two, &["map", "keys", "carts", "{ada}"]);
+    assert_eq!(keys.lines().collect::<Vec<_>>(), ["{ada}/milk", "{ada}/tea"]);
+    ok(&two, &["map", "delete", "carts", "other"]);
+    failure(&kv(&two, &["map", "get", "carts", "other"]), 1);
+    ok(&two, &["map", "forget", "carts"]);
+    assert!(!ok(&two, &["map", "list"]).contains("carts"));
+}
+
 #[test]
 fn a_door_for_other_machines_needs_a_decision() {
     let home = tempfile::tempdir().unwrap();

@@ -10,9 +10,9 @@ use futures::TryStreamExt as _;
 use super::open;
 use crate::api::{Api, Problem};
 
-type Binary<T> = ([(&'static str, &'static str); 1], T);
+pub(in crate::api) type Binary<T> = ([(&'static str, &'static str); 1], T);
 
-const fn binary<T>(body: T) -> Binary<T> {
+pub(in crate::api) const fn binary<T>(body: T) -> Binary<T> {
     ([("content-type", "application/octet-stream")], body)
 }
 

@@ -1,0 +1,222 @@
+//! Routes for sharded maps: their lifecycle, nodes and shards.
+
+mod keys;
+
+use std::collections::BTreeSet;
+
+use aether_kv::{
+    Error, OpenError, Options, ShardedMap, Store, Ticket,
+    sharded::{Layout, Shard},
+};
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+
+pub(super) use self::keys::*;
+use super::{
+    Api, KvTicket, NewShardmap, Problem, Shardmap, ShardmapNode, ShardmapShard, Shardmaps,
+    spaces::parse_peer, stores::change,
+};
+use crate::{output::error_chain, stores::Entry};
+
+fn find(api: &Api, name: &str) -> Result<Entry<ShardedMap>, Problem> {
+    let hint = "see `aether kv map create` and `aether kv map join`";
+    let missing = format!("this node is in no sharded map named {name}: {hint}");
+    api.0.stores.maps.get(name).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))
+}
+
+fn open(api: &Api, name: &str) -> Result<ShardedMap, Problem> {
+    find(api, name)?.map_err(Problem::busy)
+}
+
+/// Reports a change that the map's state doesn't allow as a conflict.
+fn conflict(error: Error) -> Problem {
+    match error {
+        Error::Invalid(why) => Problem::new(StatusCode::CONFLICT, why),
+        error => error.into(),
+    }
+}
+
+async fn describe(api: &Api, name: String, entry: Entry<ShardedMap>) -> Result<Shardmap, Problem> {
+    let table = match entry.and_then(|map| map.table().map_err(|it| error_chain(&it))) {
+        Ok(table) => table,
+        Err(error) => return Ok(Shardmap { name, error: Some(error), ..Shardmap::default() }),
+    };
+    let alive = api.node().members().await?.into_iter().filter(|member| !member.suspect);
+    let alive: BTreeSet<_> = alive.map(|member| member.peer).chain([api.node().id()]).collect();
+    let nodes = table.nodes.iter().map(|peer| ShardmapNode {
+        peer: *peer,
+        shards: table.load(peer),
+        is_draining: table.draining.contains(peer),
+        is_self: *peer == api.node().id(),
+        is_up: alive.contains(peer),
+    });
+    let shard = |shard: &Shard| ShardmapShard {
+        start: shard.points.start,
+        end: shard.points.end,
+        replicas: shard.replicas.iter().copied().collect(),
+        joining: shard.joining.iter().copied().collect(),
+        leaving: shard.leaving.iter().copied().collect(),
+        splitting_from: shard.parent.filter(|_| shard.is_splitting),
+    };
+    Ok(Shardmap {
+        name,
+        error: None,
+        epoch: table.epoch,
+        replicas: table.replicas,
+        is_settled: table.is_settled(),
+        nodes: nodes.collect(),
+        shards: table.shards.iter().map(shard).collect(),
+    })
+}
+
+/// Adds a map to the node's list, and describes it.
+async fn add(api: &Api, map: ShardedMap) -> Result<Json<Shardmap>, Problem> {
+    let name = map.name().to_owned();
+    api.0.stores.maps.insert(&name, Ok(map.clone()));
+    describe(api, name, Ok(map)).await.map(Json)
+}
+
+/// Stops what is left of a map that has drained this node, before another takes its name.
+async fn release(api: &Api, name: &str) {
+    if api.0.stores.maps.get(name).is_none()
+        && let Some(Ok(map)) = api.0.stores.maps.remove(name)
+    {
+        map.shutdown().await;
+    }
+}
+
+/// Lists the node's sharded maps.
+#[utoipa::path(get, path = "/v1/shardmaps", responses((status = 200, body = Shardmaps)))]
+pub(super) async fn list(State(api): State<Api>) -> Result<Json<Shardmaps>, Problem> {
+    let mut maps = Vec::new();
+    for (name, entry) in api.0.stores.maps.all() {
+        maps.push(describe(&api, name, entry).await?);
+    }
+    Ok(Json(Shardmaps { maps }))
+}
+
+/// Returns this node's view of a sharded map, without asking any other.
+#[utoipa::path(get, path = "/v1/shardmaps/{map}", params(("map" = String, Path)),
+    responses((status = 200, body = Shardmap)))]
+pub(super) async fn show(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<Json<Shardmap>, Problem> {
+    describe(&api, name.clone(), find(&api, &name)?).await.map(Json)
+}
+
+/// Creates a sharded map with all its shards on this node. It works at once.
+#[utoipa::path(post, path = "/v1/shardmaps", request_body = NewShardmap, responses(
+    (status = 200, body = Shardmap),
+    (status = 409, description = "The name is taken.", body = Problem),
+))]
+pub(super) async fn create(
+    State(api): State<Api>,
+    Json(NewShardmap { name, shards, replicas, split_size }): Json<NewShardmap>,
+) -> Result<Json<Shardmap>, Problem> {
+    let usual = Layout::default();
+    let layout = Layout {
+        shards: shards.unwrap_or(usual.shards),
+        replicas: replicas.unwrap_or(usual.replicas),
+        split_size: split_size.unwrap_or(usual.split_size),
+    };
+    let create = async move |api: Api| {
+        release(&api, &name).await;
+        if api.0.stores.maps.get(&name).is_some() {
+            let taken = format!("this node is in a sharded map named {name} already");
+            return Err(Problem::new(StatusCode::CONFLICT, taken));
+        }
+        add(&api, ShardedMap::create(api.node(), &name, layout, Options::default()).await?).await
+    };
+    change(api, create).await
+}
+
+/// Joins a sharded map. Returns at once; the node fetches its share in the background.
+#[utoipa::path(post, path = "/v1/shardmaps/join", request_body = KvTicket, responses(
+    (status = 200, body = Shardmap),
+    (status = 409, description = "The node is in another map of that name.", body = Problem),
+))]
+pub(super) async fn join(
+    State(api): State<Api>,
+    Json(KvTicket { ticket }): Json<KvTicket>,
+) -> Result<Json<Shardmap>, Problem> {
+    let join = async move |api: Api| {
+        let ticket: Ticket = ticket.parse()?;
+        if Store::name_in(&ticket).is_ok() {
+            let why = "this is the ticket of a store: use `aether kv join`";
+            return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+        }
+        let name = ShardedMap::name_in(&ticket)?;
+        release(&api, name).await;
+        match ShardedMap::join(api.node(), &ticket, Options::default()).await {
+            // It is open already, and has noted the ticket's members.
+            Err(OpenError::Taken) => add(&api, open(&api, name)?).await,
+            joined => add(&api, joined?).await,
+        }
+    };
+    change(api, join).await
+}
+
+/// Returns a ticket for joining a sharded map. Its holder can read and change everything in it.
+#[utoipa::path(get, path = "/v1/shardmaps/{map}/ticket", params(("map" = String, Path)),
+    responses((status = 200, body = KvTicket)))]
+pub(super) async fn ticket(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<Json<KvTicket>, Problem> {
+    Ok(Json(KvTicket { ticket: open(&api, &name)?.ticket().await?.to_string() }))
+}
+
+/// Starts to drain a node, dead or alive. It leaves the map when the others have all its shards.
+#[utoipa::path(post, path = "/v1/shardmaps/{map}/nodes/{peer}/drain",
+    params(("map" = String, Path), ("peer" = String, Path)),
+    responses(
+        (status = 202),
+        (status = 409, description = "No such node, or too few would be left.", body = Problem),
+        (status = 422, description = "That is no peer id.", body = Problem),
+        (status = 504, description = "Too few nodes are up.", body = Problem),
+    ))]
+pub(super) async fn drain(
+    State(api): State<Api>,
+    Path((name, peer)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.drain(parse_peer(&peer)?).await.map_err(conflict)?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Starts to split a shard in halves. The new one gets the next number.
+#[utoipa::path(post, path = "/v1/shardmaps/{map}/shards/{shard}/split",
+    params(("map" = String, Path), ("shard" = usize, Path)),
+    responses(
+        (status = 202),
+        (status = 409, description = "No such shard, or it is being moved.", body = Problem),
+        (status = 504, description = "Too few nodes are up.", body = Problem),
+    ))]
+pub(super) async fn split(
+    State(api): State<Api>,
+    Path((name, shard)): Path<(String, usize)>,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.split(shard).await.map_err(conflict)?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Deletes this node's part of a sharded map without telling the others, even if they lack it.
+#[utoipa::path(delete, path = "/v1/shardmaps/{map}", params(("map" = String, Path)),
+    responses((status = 204)))]
+pub(super) async fn forget(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Problem> {
+    let forget = async move |api: Api| {
+        if let Ok(map) = find(&api, &name)? {
+            map.shutdown().await;
+        }
+        ShardedMap::forget(api.node(), &name).await?;
+        api.0.stores.maps.remove(&name);
+        Ok(StatusCode::NO_CONTENT)
+    };
+    change(api, forget).await
+}

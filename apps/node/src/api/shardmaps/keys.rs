@@ -1,0 +1,94 @@
+//! Routes for the content of sharded maps. All are linearizable per key.
+
+use axum::{
+    Json,
+    body::Bytes,
+    extract::{Path, Query, State},
+    http::StatusCode,
+};
+use futures::{StreamExt as _, TryStreamExt as _, future::ready};
+use serde::Deserialize;
+
+use super::open;
+use crate::api::{
+    Api, Problem, ShardmapKeys,
+    stores::{Binary, binary},
+};
+
+/// The number of keys in a page.
+const PAGE: usize = 1000;
+
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct Scan {
+    /// The keys' prefix. Unless it has a whole `{tag}`, all keys of the map are visited.
+    #[serde(default)]
+    prefix: String,
+    /// The last key of the page before.
+    after: Option<String>,
+}
+
+/// Returns up to 1,000 keys. One that exists throughout is on exactly one page.
+#[utoipa::path(get, path = "/v1/shardmaps/{map}/keys", params(("map" = String, Path), Scan),
+    responses(
+        (status = 200, body = ShardmapKeys),
+        (status = 504, description = "A shard doesn't answer.", body = Problem),
+    ))]
+pub(in crate::api) async fn page(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    Query(Scan { prefix, after }): Query<Scan>,
+) -> Result<Json<ShardmapKeys>, Problem> {
+    let found = open(&api, &name)?.scan(prefix.as_bytes(), after.as_deref().map(str::as_bytes));
+    let texts = found.try_filter_map(|kv| ready(Ok(String::from_utf8(kv.key.to_vec()).ok())));
+    let keys: Vec<String> = texts.take(PAGE).try_collect().await?;
+    Ok(Json(ShardmapKeys { more: keys.len() == PAGE, keys }))
+}
+
+/// Returns the value of a key.
+#[utoipa::path(get, path = "/v1/shardmaps/{map}/keys/{key}",
+    params(("map" = String, Path), ("key" = String, Path)),
+    responses(
+        (status = 200, content_type = "application/octet-stream", body = String),
+        (status = 504, description = "The shard doesn't answer.", body = Problem),
+    ))]
+pub(in crate::api) async fn value(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+) -> Result<Binary<Bytes>, Problem> {
+    let missing = || Problem::new(StatusCode::NOT_FOUND, "the map has no such key");
+    Ok(binary(open(&api, &name)?.get(key).await?.ok_or_else(missing)?.value))
+}
+
+/// Sets a key. It is synced on a majority of its shard's replicas when this returns.
+#[utoipa::path(put, path = "/v1/shardmaps/{map}/keys/{key}",
+    params(("map" = String, Path), ("key" = String, Path)),
+    request_body(content_type = "application/octet-stream", content = String),
+    responses(
+        (status = 204),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+        (status = 507, description = "The shard is full.", body = Problem),
+    ))]
+pub(in crate::api) async fn put(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+    value: Bytes,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.put(key, value).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Deletes a key, if it exists.
+#[utoipa::path(delete, path = "/v1/shardmaps/{map}/keys/{key}",
+    params(("map" = String, Path), ("key" = String, Path)),
+    responses(
+        (status = 204),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+    ))]
+pub(in crate::api) async fn remove(
+    State(api): State<Api>,
+    Path((name, key)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    open(&api, &name)?.delete(key).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
