@@ -6,7 +6,9 @@ use anyhow::Context as _;
 
 use crate::{
     report::Report,
-    works::{Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, service, soak},
+    works::{
+        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, service, shards, soak,
+    },
 };
 
 /// Benchmarks Aether side by side with its underlying libraries.
@@ -63,7 +65,10 @@ pub enum Name {
     /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
     /// 1 if a write took more than two seconds, or memory or journals grew without bound.
     Soak,
-    /// All workloads except `soak`.
+    /// A sharded map of 10 million keys while a node joins, one is drained and a shard splits. The
+    /// exit status is 1 if a put failed or took a second.
+    Shards,
+    /// All workloads except `soak` and `shards`.
     All,
 }
 
@@ -80,7 +85,7 @@ impl Name {
             Self::Ledger => &["ledger"],
             Self::Kv => &["kv"],
             Self::Cdn => &["cdn"],
-            Self::Soak => &[],
+            Self::Soak | Self::Shards => &[],
             Self::All => &[
                 "gossip",
                 "service",
@@ -108,6 +113,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         match options.name {
             Name::Kv => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
+            Name::Shards => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
             _ => {
                 let host = serde_json::from_str(host).context(UNKNOWN)?;
                 runtime.block_on(consensus::member::run(&host))?;
@@ -115,10 +121,13 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if options.name == Name::Soak {
+    if matches!(options.name, Name::Soak | Name::Shards) {
         let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let is_steady = runtime.block_on(soak::measure(length));
+        let is_steady = match options.name {
+            Name::Soak => runtime.block_on(soak::measure(length)),
+            _ => runtime.block_on(shards::measure(options.quick))?,
+        };
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let effort = Effort { runs: options.runs, quick: options.quick };
@@ -198,6 +207,7 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(soak::trial::run(&trial))?)
         }
+        Name::Shards => anyhow::bail!("`shards` has no trials"),
         Name::All => anyhow::bail!("a trial is of one work"),
     }?)
 }

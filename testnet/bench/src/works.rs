@@ -10,6 +10,7 @@ pub mod kv;
 pub mod ledger;
 mod runs;
 pub mod service;
+pub mod shards;
 pub mod soak;
 pub mod transfer;
 

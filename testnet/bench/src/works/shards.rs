@@ -1,0 +1,224 @@
+//! A sharded map while nodes come and go: 16 shards of three replicas on five nodes, in a process
+//! each, with 10 million keys of 32-byte values (200,000 if quick).
+//!
+//! Clients on four of the nodes make 1,000 puts a second in all, on a schedule that waits for no
+//! answer. Meanwhile a sixth node joins, the fifth is drained, and a shard is split. A put's time
+//! counts from when it was due. Each is read back, and at the end all keys are
+//! counted. There is no baseline, so `all` skips this workload.
+
+use std::{path::PathBuf, time::Duration};
+
+use aether_kv::{
+    Options, ShardedMap,
+    sharded::{Layout, Table},
+};
+use aether_mesh::{Node, Preset};
+use anyhow::{Context as _, ensure};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::{ready, try_join_all},
+    stream,
+};
+use peer_sample::{Latencies, now, print};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader, Lines, Stdin},
+    process::Command,
+    task::JoinSet,
+};
+
+use crate::process::{JsonProcess, memory};
+
+const NODES: usize = 5;
+const WRITERS: usize = 4;
+/// The time between two puts of one node.
+const INTERVAL: Duration = Duration::from_millis(4);
+/// The number of keys in one call while the map is filled.
+const BATCH: u64 = 8000;
+/// The time that no put may take.
+const LONGEST: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A request to a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Ask {
+    /// Create the map. The response is its ticket.
+    Create,
+    Join(String),
+    /// Wait until the map has settled with these many nodes and shards.
+    Settle(usize, usize),
+    /// Put the keys of this range of numbers.
+    Fill(u64, u64),
+    /// Put keys of this range until the next request. The response is [`Puts`].
+    Write(u64, u64),
+    Stop,
+    /// Start to drain this node.
+    Drain,
+    Split,
+    /// Count all keys.
+    Count,
+}
+
+/// The puts of one node in one phase.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Puts {
+    count: u64,
+    errors: Vec<String>,
+    p99_ms: f64,
+    longest_ms: f64,
+    peak_memory: u64,
+}
+
+fn key(number: u64) -> String {
+    format!("key/{number:010}")
+}
+
+/// Runs a node until its input closes.
+pub async fn host(data: PathBuf) -> anyhow::Result<()> {
+    let node = Node::builder(Preset::Local).mesh("bench").data(data).spawn().await?;
+    let (mut lines, options) = (BufReader::new(tokio::io::stdin()).lines(), Options::default());
+    let map = match serde_json::from_str(&lines.next_line().await?.unwrap_or_default())? {
+        Ask::Join(ticket) => ShardedMap::join(&node, &ticket.parse()?, options).await?,
+        _ => ShardedMap::create(&node, "bench", Layout::default(), options).await?,
+    };
+    print(&map.ticket().await?.to_string())?;
+    while let Some(line) = lines.next_line().await? {
+        match serde_json::from_str(&line)? {
+            Ask::Settle(nodes, shards) => {
+                let size = |it: &Table| (it.nodes.len(), it.shards.len());
+                print(&map.wait_for(|it| size(it) == (nodes, shards) && it.is_settled()).await?)?;
+            }
+            Ask::Fill(start, end) => {
+                for first in (start..end).step_by(BATCH as usize) {
+                    map.put_all((first..end.min(first + BATCH)).map(|it| (key(it), [7; 32])))
+                        .await?;
+                }
+                print(&())?;
+            }
+            Ask::Write(start, end) => print(&write(&map, (start, end), &mut lines).await?)?,
+            Ask::Drain => print(&map.drain(node.id()).await?)?,
+            Ask::Split => print(&map.split(0).await.map(drop)?)?,
+            Ask::Count => {
+                print(&map.scan(b"", None).try_fold(0_u64, |n, _| ready(Ok(n + 1))).await?)?
+            }
+            ask => anyhow::bail!("{ask:?} is out of turn"),
+        }
+    }
+    Ok(())
+}
+
+/// Puts until the next line arrives, and reads back what was put.
+async fn write(
+    map: &ShardedMap,
+    (start, end): (u64, u64),
+    lines: &mut Lines<BufReader<Stdin>>,
+) -> anyhow::Result<Puts> {
+    let (begin, mut calls) = (now(), JoinSet::new());
+    for turn in 0_u32.. {
+        let (due, map) = (begin + INTERVAL * turn, map.clone());
+        // A stride that is prime to the range's length visits its keys in a scattered order.
+        let key = key(start + u64::from(turn) * 7919 % (end - start));
+        tokio::select! {
+            _ = lines.next_line() => break,
+            () = tokio::time::sleep_until(due.into()) => {}
+        }
+        calls.spawn(async move { (map.put(&key, [8; 32]).await, now() - due, key) });
+    }
+    let (mut puts, mut times, mut written) = (Puts::default(), Latencies::new()?, Vec::new());
+    for (result, time, key) in calls.join_all().await {
+        times.record(time)?;
+        match result {
+            Ok(revision) => written.push((key, revision)),
+            Err(error) => puts.errors.push(error.to_string()),
+        }
+    }
+    let check = async |(key, revision): (String, i64)| {
+        let found = map.get(&key).await?;
+        ensure!(found.is_some_and(|kv| kv.mod_revision >= revision), "a put of {key} is lost");
+        Ok(())
+    };
+    stream::iter(written).map(check).buffer_unordered(64).try_collect::<()>().await?;
+    let (count, p99_ms, longest_ms) = (times.count(), times.millis(0.99), times.millis(1.0));
+    Ok(Puts { count, p99_ms, longest_ms, peak_memory: memory()?.peak, ..puts })
+}
+
+async fn ask<T: DeserializeOwned>(node: &mut JsonProcess, ask: Ask) -> anyhow::Result<T> {
+    node.tell(&ask).await?;
+    node.hear(TIMEOUT).await
+}
+
+/// Has clients write during a change, and prints how they fared. Returns whether they fared well.
+async fn phase(
+    (name, keys): (&str, u64),
+    writers: &mut [JsonProcess],
+    change: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<bool> {
+    let share = keys / WRITERS as u64;
+    for (number, writer) in (0..).zip(writers.iter_mut()) {
+        writer.tell(&Ask::Write(number * share, (number + 1) * share)).await?;
+    }
+    let begin = now();
+    change.await.with_context(|| format!("{name} failed"))?;
+    let seconds = begin.elapsed().as_secs_f64();
+    let all: Vec<Puts> = try_join_all(writers.iter_mut().map(|it| ask(it, Ask::Stop))).await?;
+    let most = |figure: fn(&Puts) -> f64| all.iter().map(figure).fold(0.0, f64::max);
+    let errors: Vec<&String> = all.iter().flat_map(|it| &it.errors).collect();
+    println!(
+        "{name}: {seconds:.1} s, {} puts, {} errors, 99 % within {:.0} ms, the slowest {:.0} ms; \
+         peak memory of a node {:.0} MiB",
+        all.iter().map(|it| it.count).sum::<u64>(),
+        errors.len(),
+        most(|it| it.p99_ms),
+        most(|it| it.longest_ms),
+        most(|it| (it.peak_memory >> 20) as f64),
+    );
+    errors.first().inspect(|error| println!("  the first error: {error}"));
+    Ok(errors.is_empty() && most(|it| it.longest_ms) < 1000.0 * LONGEST.as_secs_f64())
+}
+
+/// Runs the workload, and returns whether no put failed or took a second.
+pub async fn measure(quick: bool) -> anyhow::Result<bool> {
+    let (folder, keys) = (tempfile::tempdir_in(".")?, if quick { 200_000 } else { 10_000_000 });
+    let mut nodes = Vec::new();
+    for number in 0..=NODES {
+        let data = serde_json::to_string(&folder.path().join(number.to_string()))?;
+        let mut command = Command::new(std::env::current_exe()?);
+        nodes.push(JsonProcess::start(command.args(["shards", "--host", &data]))?);
+    }
+    let ticket: String = ask(&mut nodes[0], Ask::Create).await?;
+    let join = || Ask::Join(ticket.clone());
+    try_join_all(nodes[1..NODES].iter_mut().map(|node| ask::<String>(node, join()))).await?;
+    ask::<()>(&mut nodes[0], Ask::Settle(NODES, 16)).await?;
+
+    let (begin, share) = (now(), keys / NODES as u64);
+    let fill = |(number, node)| ask::<()>(node, Ask::Fill(number * share, (number + 1) * share));
+    try_join_all((0..).zip(&mut nodes[..NODES]).map(fill)).await?;
+    println!("filling: {keys} keys, {:.0} a second", keys as f64 / begin.elapsed().as_secs_f64());
+
+    let (writers, [old, new]) = nodes.split_at_mut(WRITERS) else { unreachable!("there are six") };
+    let rest = async {
+        tokio::time::sleep(Duration::from_secs(if quick { 2 } else { 30 })).await;
+        Ok(())
+    };
+    // The disks catch up with the filling meanwhile, so this is shown but not judged.
+    phase(("no change", keys), writers, rest).await?;
+    let add = async {
+        ask::<String>(new, join()).await?;
+        ask(new, Ask::Settle(NODES + 1, 16)).await
+    };
+    let mut is_smooth = phase(("adding a node", keys), writers, add).await?;
+    let drain = async {
+        ask::<()>(old, Ask::Drain).await?;
+        ask(new, Ask::Settle(NODES, 16)).await
+    };
+    is_smooth &= phase(("draining a node", keys), writers, drain).await?;
+    let split = async {
+        ask::<()>(new, Ask::Split).await?;
+        ask(new, Ask::Settle(NODES, 17)).await
+    };
+    is_smooth &= phase(("splitting a shard", keys), writers, split).await?;
+    let count: u64 = ask(new, Ask::Count).await?;
+    ensure!(count == keys, "the map has {count} keys, not {keys}");
+    try_join_all(nodes.into_iter().map(JsonProcess::end)).await?;
+    Ok(is_smooth)
+}
