@@ -62,6 +62,7 @@ store() {
         ./testnet/run.sh --stages store || status=1
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
     ./apps/kv/tests/judges/run.sh all || status=1
+    cargo run --release --locked -p aether-bench -- shards || status=1
     { ./testnet/peers/build.sh peer-openraft &&
         testnet/peers/target/release/peer-openraft --seeds 1000; } || status=1
     return "$status"

@@ -298,10 +298,10 @@ impl Agent<'_> {
         let meta = replica.meta()?;
         let is_large =
             meta.size.saturating_sub(meta.superseded + meta.remembered) > self.table.split_size;
-        if is_large && self.table.clone().split(self.number).is_ok() {
+        if is_large && self.table.clone().split_large(self.number) {
             // The size is that of these points, so it says nothing once they have changed.
             let is_same = |table: &Table| table.shards[self.number] == *self.shard;
-            let split = |table: &mut Table| Ok(is_same(table) && table.split(self.number).is_ok());
+            let split = |table: &mut Table| Ok(is_same(table) && table.split_large(self.number));
             self.router.directory.update(split).await?;
         }
         Ok(())

@@ -50,7 +50,8 @@ fn next_piece(view: &View<'_>, points: Points) -> Points {
     });
     let last =
         [keys.next().map(|(_, (key, _))| key), results(view, points).nth(FULL.0).map(|it| it.key)];
-    let ends = last.iter().flatten().map(|key| u64::from(point_in(key)) + 1);
+    // The point that fills it may be a large tag, which then goes next, and holds up no other.
+    let ends = last.iter().flatten().map(|key| u64::from(point_in(key)).max(points.start + 1));
     Points { end: ends.min().unwrap_or(points.end), ..points }
 }
 

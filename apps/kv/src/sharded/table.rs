@@ -195,6 +195,14 @@ impl Table {
         Ok(self.shards.len() - 1)
     }
 
+    /// Splits a shard that has grown too large, if it can be split now. Hashes fill shards evenly,
+    /// so one that is far narrower than others owes its size to a few tags, and is left alone.
+    pub(super) fn split_large(&mut self, number: usize) -> bool {
+        let width = |shard: &Shard| shard.points.end - shard.points.start;
+        let is_skewed = self.shards.iter().any(|it| width(it) >= 8 * width(&self.shards[number]));
+        !is_skewed && self.split(number).is_ok()
+    }
+
     /// Marks a node for draining, unless too few would be left.
     pub(super) fn drain(&mut self, node: PeerId) -> Result<(), Error> {
         if !self.nodes.contains(&node) {

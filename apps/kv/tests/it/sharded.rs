@@ -221,3 +221,45 @@ async fn a_split_goes_on_after_each_stop() {
     ShardedMap::forget(&node, "test").await.unwrap();
     assert!(aether_consensus::raft::list(&node).await.unwrap().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_outlives_any_one_node() {
+    for victim in 0..3 {
+        let mut members = cluster(3, layout(1, 3)).await;
+        let (dead, stopped) = members.remove(victim);
+        let map = &members[0].1;
+        map.put_all(pairs(6000)).await.unwrap();
+        map.split(0).await.unwrap();
+        // The first is lost before the new shard has it, and the others while keys move.
+        let has_begun = |it: &Table| victim == 0 || it.shards[1].joining.is_empty();
+        soon("it begins", map.wait_for(has_begun)).await.unwrap();
+        stopped.shutdown().await;
+        let new = join(map).await;
+        soon("it is in", map.wait_for(|it| it.nodes.len() == 4)).await.unwrap();
+        map.drain(dead.id()).await.unwrap();
+        settled(map, 3, 2).await;
+        assert_eq!(scan(&new.1, "").await.len(), 6000);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_comes_back_after_losing_its_part_and_after_a_drain() {
+    let mut members = cluster(4, layout(4, 3)).await;
+    let ((node, lost), map) = (members.remove(3), &members[0].1);
+    map.put_all(pairs(100)).await.unwrap();
+    let ticket = map.ticket().await.unwrap();
+    let rejoin = async |old: ShardedMap| {
+        old.shutdown().await;
+        let _ = ShardedMap::forget(&node, "test").await;
+        let new = ShardedMap::join(&node, &ticket, options()).await.unwrap();
+        settled(&new, 4, 4).await;
+        let groups = async || aether_consensus::raft::list(&node).await.unwrap().len();
+        until("it has its share", async || groups().await == 1 + 3).await;
+        assert_eq!(scan(&new, "").await.len(), 100);
+        new
+    };
+    let back = rejoin(lost).await;
+    map.drain(node.id()).await.unwrap();
+    settled(map, 3, 4).await;
+    rejoin(back).await;
+}

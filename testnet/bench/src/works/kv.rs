@@ -3,6 +3,7 @@
 //!
 //! - **Puts** and **linearizable gets**: 256 clients, each with one call in flight, spread over all
 //!   members. Both systems get the same gRPC client, on the same cores as they are.
+//! - **Empty calls**: the same with serializable gets of a missing key, which bounds both rates.
 //! - **One client**: the median time of a put, at each member in turn.
 //! - **Embedded**: 256 clients that call the library inside the members, against etcd's puts.
 //! - **Watches**: 10,000 watches of a key each on a follower, which takes 1,000 puts a second. The
@@ -31,6 +32,7 @@ const WORK: &str = "kv";
 const PUTS: Figure<Sample> = ("puts", "puts/s", |sample| sample.puts);
 const EMBEDDED: Figure<Sample> = ("embedded", "puts/s", |sample| sample.embedded);
 const GETS: Figure<Sample> = ("gets", "gets/s", |sample| sample.gets);
+const PEEKS: Figure<Sample> = ("peeks", "calls/s", |sample| sample.peeks);
 const MEDIAN: Figure<Sample> = ("median", "ms, median", |sample| sample.median_ms);
 const WATCH: Figure<Sample> = ("watch", "ms, 99 %", |sample| sample.watch_ms);
 const IDLE: Figure<Sample> = ("idle", "% of a core", |sample| sample.idle_percent);
@@ -46,6 +48,7 @@ pub async fn measure(effort: Effort, report: &mut Report) {
         ("puts-by-256", PUTS, PUTS),
         ("embedded-puts-by-256", EMBEDDED, PUTS),
         ("gets-by-256", GETS, GETS),
+        ("empty-calls-by-256", PEEKS, PEEKS),
         ("put-by-1", MEDIAN, MEDIAN),
     ] {
         let base = etcd.row("etcd", metric, &conditions, theirs);

@@ -112,3 +112,13 @@ fn a_drain_leaves_enough_nodes_and_a_split_waits_for_the_last() {
     world.settle();
     assert_eq!([0, u32::MAX].map(|it| world.table.owners(it).collect::<Vec<_>>()), [[1], [0]]);
 }
+
+#[test]
+fn one_large_tag_causes_few_splits() {
+    let mut world = World::new(Layout::default(), 0);
+    world.settle();
+    while world.table.split_large(0) {
+        world.settle();
+    }
+    assert_eq!(world.table.shards.len(), 16 + 3);
+}

@@ -57,6 +57,11 @@ impl Client {
         self.call("Range", &RangeRequest { key, ..RangeRequest::default() }).await
     }
 
+    /// Reads a missing key from the member's own state: the least that a call can cost.
+    pub(super) async fn peek(self) -> anyhow::Result<()> {
+        self.call("Range", &RangeRequest { serializable: true, ..RangeRequest::key("none") }).await
+    }
+
     async fn call(mut self, method: &str, message: &impl Message) -> anyhow::Result<()> {
         let mut body = [&[0][..], &u32::try_from(message.encoded_len())?.to_be_bytes()].concat();
         message.encode(&mut body)?;

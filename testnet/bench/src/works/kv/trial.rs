@@ -51,6 +51,8 @@ pub struct Sample {
     pub puts: f64,
     /// Linearizable gets per second by gRPC.
     pub gets: f64,
+    /// Calls per second by gRPC that neither write nor ask another member.
+    pub peeks: f64,
     /// The median time of a lone put.
     pub median_ms: f64,
     /// Puts per second through the library.
@@ -167,5 +169,6 @@ async fn by_grpc(trial: &Trial, ports: &[u16]) -> anyhow::Result<Sample> {
     let effort = (trial.seconds, trial.seed);
     let puts = rate(clients(), effort, |client, draw| client.put(random_put(draw))).await?;
     let gets = rate(clients(), effort, |client, draw| client.get(random_key(draw))).await?;
-    Ok(Sample { puts, gets, median_ms: lone.millis(0.5), ..Sample::default() })
+    let peeks = rate(clients(), effort, |client, _| client.peek()).await?;
+    Ok(Sample { puts, gets, peeks, median_ms: lone.millis(0.5), ..Sample::default() })
 }
