@@ -173,7 +173,7 @@ impl Router {
         nodes
     }
 
-    /// Asks a shard's nodes in turn, until one answers. `failure` keeps the last reason for none to.
+    /// Asks a shard's nodes in turn, until one answers. `failure` keeps the last error.
     async fn ask(
         &self,
         (number, shard): (usize, &Shard),
