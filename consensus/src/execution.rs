@@ -1,6 +1,8 @@
 //! The path of a command: from the pool, through deduplication, to the state machine.
 
 #[cfg(feature = "net")]
+pub(crate) mod changes;
+#[cfg(feature = "net")]
 pub(crate) mod executor;
 #[cfg(feature = "net")]
 pub(crate) mod machine;

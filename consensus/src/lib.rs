@@ -52,6 +52,7 @@
 //!
 //! - [`StateMachine`], [`State`], [`View`] and [`Context`]: your application.
 //! - [`Group`], [`Options`]: a member. [`Group::submit`], [`Group::query`], [`Group::commands`].
+//! - [`Group::changes`], [`RowChanges`]: following the rows of a key range from a height on.
 //! - [`Group::found`], [`Group::join`], [`Charter`] and [`Ticket`]: starting a group.
 //!   [`Memberships`] lists a node's groups, and [`Elective`] lets validators elect others.
 //! - [`conformance`]: a determinism check for your state machine.
@@ -75,7 +76,7 @@
 //! | `elections` | changes of the validator set |
 //! | `snapshots` | checkpoints; building, fetching and installing snapshots |
 //! | `light` | the state tree, for proofs to light clients |
-//! | `execution` | the state machine, pending commands, applying blocks |
+//! | `execution` | the state machine, pending commands, applying blocks, the history of changes |
 //! | `founding` | agreeing on a genesis, tickets, the node's list of groups |
 //! | `group` | the handle, its task, the vote log and links to other members |
 //! | `raft` | groups whose members only crash: protocol, storage, links, handle |
@@ -108,6 +109,7 @@ pub use aether_light::{Genesis, GroupId, Validator, Validators};
 pub use self::{
     error::{OpenError, SubmitError},
     execution::{
+        changes::{ChangeSet, ChangesError, RowChanges},
         machine::{Applied, Context, Prepare, State, StateMachine, View},
         subscriber::Lagged,
     },

@@ -67,6 +67,8 @@ mod replica;
 #[cfg(feature = "net")]
 mod storage;
 #[cfg(feature = "net")]
+mod subscriptions;
+#[cfg(feature = "net")]
 mod ticket;
 #[cfg(feature = "net")]
 mod transfer;

@@ -15,6 +15,7 @@ use aether_store::{Batch, ReadError};
 use tokio::time::Instant;
 
 use super::{
+    changes::ChangeLog,
     machine::{Applied as Done, Context, State, StateMachine, View},
     pool::Pool,
     proto::{Sessions, Skipped},
@@ -104,6 +105,7 @@ pub(crate) struct Execution<S: StateMachine> {
     elections: Elections,
     machine: S,
     pub(crate) subscribers: Vec<Subscriber<S::Reply>>,
+    pub(crate) changes: ChangeLog,
     rows: Rows,
     tree: StateTree,
     /// The height and root of the latest state.
@@ -139,6 +141,7 @@ impl<S: StateMachine> Execution<S> {
         let mut execution = Self {
             group,
             elections: Elections::new(0, genesis.validators.clone()),
+            changes: ChangeLog::new(machine.change_history(), chain.height()),
             machine,
             subscribers: Vec::new(),
             rows: Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP])),
@@ -200,6 +203,7 @@ impl<S: StateMachine> Execution<S> {
         self.rows = Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP]));
         self.tree = StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES])));
         (self.height, self.root) = (chain.height(), *chain.root());
+        self.changes.reset(self.height);
         self.roots = BTreeMap::from([(self.height, self.root)]);
         (self.checkpoints, self.sessions, self.offenders) = (checkpoints, sessions, offenders);
         self.agreed = chain.newest().0.applied;
@@ -487,6 +491,7 @@ impl<S: StateMachine> Execution<S> {
         let changes = state.finish()?;
         self.write_sessions(header.time, &changed, batch);
         self.apply_changes(stored, changes, batch)?;
+        waiting.extend(self.changes.is_enabled().then_some(Completion::Changes(height)));
         Ok(waiting)
     }
 
@@ -609,6 +614,7 @@ impl<S: StateMachine> Execution<S> {
         while self.roots.len() > MAX_ROOTS {
             self.roots.pop_first();
         }
+        self.changes.record(header.height, &changes);
         self.rows.push(header.height, changes);
         self.commands.clear();
         self.agreed = header.applied.height;
@@ -645,6 +651,12 @@ impl<S: StateMachine> Execution<S> {
         self.tree.pages_mut().on_written(height);
     }
 
+    /// Ends all subscriptions, because nothing more will be applied.
+    pub(crate) fn close_subscriptions(&mut self) {
+        self.subscribers.clear();
+        self.changes = ChangeLog::default();
+    }
+
     /// Sends the replies of completed commands, and runs unblocked queries.
     pub(crate) fn complete(&self, waiting: Vec<Completion<S>>) {
         for one in waiting {
@@ -652,6 +664,7 @@ impl<S: StateMachine> Execution<S> {
                 // The submitter may have dropped the receiver.
                 Completion::Command(reply, result) => drop(reply.send(result)),
                 Completion::Event(delivery) => drop(delivery.0.send(delivery.1)),
+                Completion::Changes(height) => self.changes.publish(height),
                 Completion::Queries(queries) => {
                     queries.into_iter().for_each(|query| self.query(query))
                 }

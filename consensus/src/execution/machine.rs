@@ -75,6 +75,17 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// Returns the bytes of changed rows that this member keeps in memory for
+    /// [subscriptions](crate::RowChanges). Called when the group opens; members may differ. With 0,
+    /// the default, there are no subscriptions and writes cost nothing extra.
+    ///
+    /// Each written row is copied once, and counts as its key and value plus about 100 bytes. The
+    /// latest block that changed rows is kept even if it is larger. The history starts empty when
+    /// the group opens or installs a snapshot.
+    fn change_history(&self) -> usize {
+        0
+    }
+
     /// Checks that this program can apply the next block. It may refuse a block for which the
     /// members have agreed on rules that it does not support.
     ///

@@ -15,10 +15,11 @@ pub(crate) type QueryFn<S> = Box<dyn FnOnce(Result<(&S, &View<'_>), SubmitError>
 pub(crate) type Reply<S> =
     oneshot::Sender<Result<Applied<<S as StateMachine>::Reply>, SubmitError>>;
 
-/// A completed local request: a command with its result, the queries behind a barrier, or a
-/// subscriber's event.
+/// A completed local request: a command with its result, the queries behind a barrier, a
+/// subscriber's event, or the height up to which changed rows may be shown.
 pub(crate) enum Completion<S: StateMachine> {
     Command(Reply<S>, Result<Applied<S::Reply>, SubmitError>),
     Queries(Vec<QueryFn<S>>),
     Event(Delivery<S::Reply>),
+    Changes(u64),
 }

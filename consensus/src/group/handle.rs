@@ -18,7 +18,10 @@ use super::{
 };
 use crate::{
     error::{OpenError, SubmitError, panic_message},
-    execution::machine::{Applied, StateMachine, View},
+    execution::{
+        changes::ChangeReader,
+        machine::{Applied, StateMachine, View},
+    },
     simplex::proto::item::MAX_COMMAND,
 };
 
@@ -53,6 +56,7 @@ pub struct Group<S: StateMachine> {
     /// The node's key, which signs ballots.
     pub(super) key: Arc<SecretKey>,
     pub(super) requests: mpsc::Sender<Request<S>>,
+    pub(super) changes: ChangeReader,
     exit: Arc<Exit>,
 }
 
@@ -64,6 +68,7 @@ impl<S: StateMachine> Clone for Group<S> {
             genesis: self.genesis.clone(),
             key: self.key.clone(),
             requests: self.requests.clone(),
+            changes: self.changes.clone(),
             exit: self.exit.clone(),
         }
     }
@@ -104,9 +109,10 @@ impl<S: StateMachine> Group<S> {
             return Err(OpenError::Mesh);
         }
         let (requests, receiver) = mpsc::channel(MAX_REQUESTS);
-        let exit = task::start(node, genesis.clone(), machine, options, receiver).await?;
+        let (exit, changes) =
+            task::start(node, genesis.clone(), machine, options, receiver).await?;
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
-        Ok(Self { node: node.running(), id, genesis, key, requests, exit })
+        Ok(Self { node: node.running(), id, genesis, key, requests, changes, exit })
     }
 
     /// Returns the group's globally unique id.

@@ -1,6 +1,6 @@
-//! Subscriptions to finalized blocks and applied commands.
+//! Subscriptions to finalized blocks, applied commands and changed rows.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::RangeBounds, sync::Arc};
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -8,6 +8,7 @@ use super::{handle::Group, task::requests::Request};
 use crate::{
     error::SubmitError,
     execution::{
+        changes::{ChangesError, RowChanges},
         machine::{Applied, StateMachine},
         subscriber::{CommandEvent, Lagged, Subscriber},
     },
@@ -31,8 +32,8 @@ impl<S: StateMachine> Group<S> {
     /// Subscribes to the commands that this member applies from now on, with their replies: each
     /// once, in the agreed order, whichever member submitted it. Works on followers too.
     ///
-    /// Replies are not stored, so there is no history. To mirror the state, subscribe, then query
-    /// it, and skip the commands up to the view's [height](crate::View::height).
+    /// Replies are not stored, so there is no history. To mirror the state, use
+    /// [`changes`](Self::changes).
     ///
     /// **Cost.** A copy of each command and reply per subscriber. The group never waits for a
     /// subscriber: one that falls 64 MiB of commands behind gets [`Lagged`].
@@ -46,6 +47,23 @@ impl<S: StateMachine> Group<S> {
         let (subscriber, events) = Subscriber::new(MAX_UNREAD);
         let after = self.request(|reply| Request::Commands { subscriber, reply }).await??;
         Ok(AppliedCommands { _group: self.clone(), after, events })
+    }
+
+    /// Subscribes to the rows of a key range that change above a height, such as that of a query's
+    /// [view](crate::View::height). The state machine must keep a
+    /// [history](StateMachine::change_history).
+    ///
+    /// **Consistency.** Each finalized block's changes once, in order, with none missing; or else
+    /// an error. Heights are the same on all members, and `after` may be ahead of this one.
+    ///
+    /// # Errors
+    /// There is no history, or it starts above `after`.
+    pub fn changes<'a>(
+        &self,
+        keys: impl RangeBounds<&'a [u8]>,
+        after: u64,
+    ) -> Result<RowChanges, ChangesError> {
+        self.changes.subscribe(keys, after)
     }
 }
 

@@ -46,7 +46,7 @@ use super::{
 use crate::{
     env::{now, random_nonce, wall},
     error::OpenError,
-    execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    execution::{changes::ChangeReader, executor::Execution, machine::StateMachine, pool::Pool},
     simplex::proto::{
         record::LogState,
         replica::{Config, Input, Scheme, Simplex, To},
@@ -115,7 +115,7 @@ pub(crate) async fn start<S: StateMachine>(
     machine: S,
     options: Options,
     requests: mpsc::Receiver<Request<S>>,
-) -> Result<Arc<Exit>, OpenError> {
+) -> Result<(Arc<Exit>, ChangeReader), OpenError> {
     let (name, node) = (links::stream_name(&genesis.id()?), node.beside());
     let incoming = node.accept_streams_when_free(&name).await.map_err(|error| match error {
         AcceptError::Taken { .. } => OpenError::Taken,
@@ -138,7 +138,7 @@ pub(crate) async fn start<S: StateMachine>(
         };
         match runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
-                let _ = started.send(Ok(()));
+                let _ = started.send(Ok(driver.execution.changes.reader()));
                 let task = Box::pin(driver.run(requests, events_rx, guard, &own));
                 runtime.block_on(supervisor.run(task));
             }
@@ -147,10 +147,10 @@ pub(crate) async fn start<S: StateMachine>(
     };
     let thread = thread::Builder::new().name("aether-group".to_owned()).spawn(run);
     thread.map_err(OpenError::Thread)?;
-    opened.await.map_err(|_| OpenError::Closed)??;
+    let changes = opened.await.map_err(|_| OpenError::Closed)??;
     let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
     node.runtime().spawn(links.run(incoming, ended));
-    Ok(exit)
+    Ok((exit, changes))
 }
 
 impl<S: StateMachine> Driver<S> {

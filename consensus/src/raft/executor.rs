@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt,
+    fmt, mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
@@ -21,6 +21,7 @@ use super::{
 use crate::{
     error::{SubmitError, panic_message},
     execution::{
+        changes::ChangeLog,
         machine::{Applied, Context, State, StateMachine, View},
         proto::{Sessions, Skipped},
     },
@@ -35,6 +36,8 @@ const MAX_LAYERS: usize = 16;
 
 /// A state machine whose types are erased, so that one thread can run groups of all kinds.
 pub(super) trait Machine: Send + Sync {
+    fn change_history(&self) -> usize;
+
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String>;
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>);
@@ -45,6 +48,10 @@ pub(super) trait Machine: Send + Sync {
 }
 
 impl<S: StateMachine + Sync> Machine for S {
+    fn change_history(&self) -> usize {
+        StateMachine::change_history(self)
+    }
+
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
         StateMachine::knows(self, context, state)
     }
@@ -84,6 +91,7 @@ pub(super) struct Executor {
     committing: usize,
     /// Whether `head` has changed since it was last added to a commit.
     is_unwritten: bool,
+    pub(super) changes: ChangeLog,
     /// The results to send once the state is published.
     pub(super) results: Vec<(Reply, Result<Applied<AnyReply>, SubmitError>)>,
 }
@@ -112,6 +120,7 @@ impl Executor {
         }
         Ok(Self {
             group,
+            changes: ChangeLog::new(machine.change_history(), head.applied.last.index),
             machine,
             validators: validators(&head.applied.membership),
             head,
@@ -127,7 +136,9 @@ impl Executor {
     pub(super) fn install(&mut self, storage: &Storage, head: Head) -> Result<(), SubmitError> {
         let next =
             Self::open(storage, self.group, self.machine.clone(), head).map_err(unreadable)?;
-        *self = Self { is_unwritten: true, results: std::mem::take(&mut self.results), ..next };
+        let (changes, results) = (mem::take(&mut self.changes), mem::take(&mut self.results));
+        changes.reset(next.head.applied.last.index);
+        *self = Self { is_unwritten: true, changes, results, ..next };
         Ok(())
     }
 
@@ -187,6 +198,7 @@ impl Executor {
             .map_err(|panic| SubmitError::Panicked { message: panic_message(&*panic).into() })??;
         drop(rows);
 
+        self.changes.record(id.index, &changes);
         let mut layer = Layer { rows: changes, ..Layer::default() };
         self.sessions.note(&batch.id, time);
         layer.sessions.insert(batch.id.session.to_vec(), self.sessions.encode(&batch.id.session));
@@ -225,7 +237,7 @@ impl Executor {
 
     /// Adds the changes since the last commit to the next one.
     pub(super) fn write(&mut self, storage: &Storage, slot: Slot, batch: &mut Batch) {
-        if !std::mem::take(&mut self.is_unwritten) {
+        if !mem::take(&mut self.is_unwritten) {
             return;
         }
         for layer in self.layers.range(self.committing..) {
@@ -245,6 +257,6 @@ impl Executor {
 
     /// Drops the layers that the finished commit has written. Returns whether there were any.
     pub(super) fn on_committed(&mut self) -> bool {
-        self.layers.drain(..std::mem::take(&mut self.committing)).count() > 0
+        self.layers.drain(..mem::take(&mut self.committing)).count() > 0
     }
 }

@@ -65,7 +65,7 @@ pub struct RaftGroup<S> {
     node: Running,
     machine: Arc<S>,
     requests: mpsc::Sender<Request>,
-    opened: Opened,
+    pub(super) opened: Opened,
     timeout: Duration,
 }
 

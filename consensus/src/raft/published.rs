@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::SubmitError,
-    execution::machine::View,
+    execution::{changes::ChangeReader, machine::View},
     storage::source::{Changes, RowIter, RowSource, Span},
 };
 
@@ -54,6 +54,7 @@ pub(super) struct Published {
     pub(super) head: Head,
     /// Oldest first.
     pub(super) layers: Vec<Arc<Layer>>,
+    pub(super) changes: ChangeReader,
     /// The reason for which the replica has stopped.
     pub(super) stopped: Option<SubmitError>,
 }

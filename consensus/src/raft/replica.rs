@@ -80,7 +80,8 @@ impl Replica {
         let raft = Raft::new(me, options.raft, stored, random_number(), now);
         let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
         let status = status(&raft, &head);
-        let published = Published { status, head, layers: Vec::new(), stopped: None };
+        let changes = executor.changes.reader();
+        let published = Published { status, head, layers: Vec::new(), changes, stopped: None };
         Ok(Self {
             slot,
             run: random_number(),
@@ -178,7 +179,9 @@ impl Replica {
             io.discard(unused.table);
         }
         self.publish();
-        self.reads.release(self.executor.head.applied.last.index);
+        let applied = self.executor.head.applied.last.index;
+        self.executor.changes.publish(applied);
+        self.reads.release(applied);
         for (caller, result) in self.executor.results.drain(..) {
             let _ = caller.send(result);
         }

@@ -130,7 +130,7 @@ impl<S: StateMachine> Driver<S> {
     pub(super) fn fail(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) {
         let group = self.config.group;
         tracing::error!(error, %group, "{what}: the group stops here");
-        self.execution.subscribers.clear();
+        self.execution.close_subscriptions();
         self.pool.fail(&CommitError::Closed);
         self.failed = Some(CommitError::Closed);
     }
@@ -138,7 +138,7 @@ impl<S: StateMachine> Driver<S> {
     /// Halts the member after a disk failure. No more messages may be sent.
     pub(super) fn on_disk_error(&mut self, error: CommitError) {
         tracing::error!(%error, group = %self.config.group, "the group stops: reopen it");
-        self.execution.subscribers.clear();
+        self.execution.close_subscriptions();
         self.pool.fail(&error);
         self.failed = Some(error);
     }
