@@ -135,19 +135,19 @@ async fn a_simplex_member_has_no_changes_from_before_its_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raft_member_has_no_changes_from_before_its_snapshot() {
     let mesh = Mesh::new("raft-changes-snapshot", 2).await;
-    let raft = Config { retain: 0, max_retain: 0, ..Config::default() };
+    let raft = Config { retain: 0, ..Config::default() };
     let options = raft::Options { raft, ..raft_options() };
     let writer = RaftGroup::found(mesh.node(0), "table", 1, Table, options).await.unwrap();
     let ticket = writer.ticket(mesh.node(0)).await.unwrap();
     let submit = async |writes| writer.submit(&writes).await.unwrap().height;
-    // The log is compacted by a timer, so a member may have to miss several writes.
     let mut reader = RaftGroup::join(mesh.node(1), &ticket, Table, options).await.unwrap();
+    // The leader keeps entries for a member until it presumes it dead. That may take several tries.
     soon("a snapshot", async {
         loop {
             let before = reader.snapshot().await.unwrap().index();
             reader.clone().shutdown().await;
-            submit(vec![(1, None); 20_000]).await;
-            tokio::time::sleep(raft.heartbeat).await;
+            submit(vec![(1, None)]).await;
+            tokio::time::sleep(2 * raft.election).await;
             reader = RaftGroup::reopen(mesh.node(1), "table", Table, options).await.unwrap();
             reader.snapshot().await.unwrap();
             if is_compacted(reader.changes(.., before)) {
@@ -156,7 +156,7 @@ async fn a_raft_member_has_no_changes_from_before_its_snapshot() {
         }
     })
     .await;
-    // With nothing retained, any write may reach the member in another snapshot.
+    // A member that stalls for an election timeout needs another snapshot.
     let follow_one = async || {
         let mut changes = reader.changes(.., reader.snapshot().await.unwrap().index())?;
         assert_eq!((submit(vec![(7, None)]).await, vec![(7, None)]), next(&mut changes).await?);
