@@ -26,11 +26,17 @@ use aether_store::{Batch, Durability, Options, Store};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    execution::{executor::Execution, machine::StateMachine, pool::Pool},
+    execution::{
+        executor::Execution,
+        machine::StateMachine,
+        parts::proto::{Part, split},
+        pool::Pool,
+        proto::LASTING,
+    },
     group::metrics,
     simplex::proto::{
         block::{Block, Payload},
-        item::{CommandBatchId, Commands, Item, MAX_LOT},
+        item::{CommandBatchId, Commands, Item, MAX_COMMAND, MAX_LOT},
     },
     snapshots::{self, proto::checkpoints::SnapshotMeta},
     storage::chain::{APP, Chain, HEAD, ROWS, StoredBlock, row},
@@ -43,12 +49,14 @@ use crate::{
 /// `make` creates an instance; instances share only what `make` lets them share. The check uses
 /// temporary folders and takes about as long as applying everything three times. It detects a clock
 /// read only if the result differs between instances, so choose commands that cover every path.
+/// Commands that don't fit in their block continue in further ones.
 ///
 /// # Errors
 /// Returns the first divergence and its location.
 ///
 /// # Panics
-/// If temporary folders can't be written, or a block's commands don't fit in one block.
+/// If temporary folders can't be written, or a command is [too
+/// long](StateMachine::max_command).
 pub fn check<S: StateMachine>(
     make: impl Fn() -> S,
     blocks: impl IntoIterator<Item = Vec<S::Command>>,
@@ -127,35 +135,52 @@ fn genesis() -> Genesis {
     }
 }
 
+/// Packs the commands for the block at `height` into batches, and the large ones into parts first.
+fn batches_of<C: serde::Serialize + serde::de::DeserializeOwned>(
+    height: u64,
+    commands: &[C],
+) -> Result<Vec<Vec<u8>>, Violation> {
+    let mut batches: Vec<Vec<u8>> = Vec::new();
+    for (index, command) in commands.iter().enumerate() {
+        let bytes = encode(command);
+        let read = bytes.as_ref().and_then(|bytes| ciborium::from_reader(&bytes[..]).ok());
+        let again = read.and_then(|command: C| encode(&command));
+        let bytes = bytes.filter(|bytes| Some(bytes) == again.as_ref());
+        let bytes = bytes.ok_or(Violation::Command { height, index })?;
+        let parts = if bytes.len() > MAX_COMMAND { split(&bytes, [0; 16]) } else { vec![bytes] };
+        for part in parts {
+            if batches.last().is_none_or(|batch| batch.len() > MAX_LOT / 2) {
+                batches.push(Vec::new());
+            }
+            Commands::push(batches.last_mut().expect("there is one"), &part);
+        }
+    }
+    Ok(batches)
+}
+
 /// Builds a chain of blocks from these commands.
 fn chain_of<C: serde::Serialize + serde::de::DeserializeOwned>(
     group: &GroupId,
     blocks: impl IntoIterator<Item = Vec<C>>,
 ) -> Result<Vec<Arc<Block>>, Violation> {
-    let zero = Hash::from_bytes([0; 32]);
-    let (mut chain, mut parent, mut number) = (Vec::new(), *group.as_hash(), 0);
-    for (height, commands) in (1..).zip(blocks) {
-        let (mut payload, mut batches) = (Payload::default(), vec![Vec::new()]);
-        for (index, command) in commands.iter().enumerate() {
-            let bytes = encode(command);
-            let read = bytes.as_ref().and_then(|bytes| ciborium::from_reader(&bytes[..]).ok());
-            if read.and_then(|command: C| encode(&command)) != bytes || bytes.is_none() {
-                return Err(Violation::Command { height, index });
-            }
-            if batches.last().is_some_and(|batch| batch.len() > MAX_LOT / 2) {
-                batches.push(Vec::new());
-            }
-            let batch = batches.last_mut().expect("there is one");
-            Commands::push(batch, &bytes.unwrap_or_default());
-        }
-        for batch in batches.iter().filter(|batch| !batch.is_empty()) {
+    let (mut payloads, mut number) = (Vec::new(), 0);
+    for commands in blocks {
+        let (height, mut payload) = (payloads.len() as u64 + 1, Payload::default());
+        for batch in batches_of(height, &commands)? {
             number += 1;
             let (id, expires) =
-                (CommandBatchId { session: [1; 16], number }, height * 1000 + 60_000);
-            let commands = Commands::read(batch).expect("it was just written");
+                (CommandBatchId { session: [1; 16], number }, height * 1000 + LASTING);
+            let commands = Commands::read(&batch).expect("it was just written");
             let item = Item::Lot { id, expires, commands }.encode();
-            assert!(payload.push(&item), "the commands of block {height} don't fit in it");
+            while !payload.push(&item) {
+                payloads.push(std::mem::take(&mut payload));
+            }
         }
+        payloads.push(payload);
+    }
+    let zero = Hash::from_bytes([0; 32]);
+    let (mut chain, mut parent) = (Vec::new(), *group.as_hash());
+    for (height, payload) in (1..).zip(payloads) {
         let header = Header {
             height,
             epoch: 0,
@@ -226,6 +251,17 @@ impl<S: StateMachine> Instance<S> {
     }
 
     fn apply(&mut self, block: &Arc<Block>) {
+        // A group would skip such parts, and the check would pass without their command.
+        for item in block.items() {
+            let Ok(Item::Lot { commands, .. }) = Item::decode(item) else { continue };
+            for part in commands.iter().filter_map(Part::decode) {
+                self.execution.check_len(part.command_len()).expect("a command is too long");
+            }
+        }
+        self.apply_unchecked(block);
+    }
+
+    fn apply_unchecked(&mut self, block: &Arc<Block>) {
         let stored =
             StoredBlock { view: block.header().view, finalization: None, block: block.clone() };
         let mut batch = Batch::new();
@@ -284,80 +320,4 @@ impl<S: StateMachine> Instance<S> {
 pub use Violation as Broken;
 
 #[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-    use super::*;
-    use crate::execution::machine::{Context, State};
-
-    /// A counter with a configurable update function.
-    struct Counter {
-        how: fn(&AtomicU64, u64, &mut State<'_>),
-        memory: AtomicU64,
-    }
-
-    impl StateMachine for Counter {
-        type Command = u64;
-        type Reply = ();
-
-        fn apply(&self, _: &Context<'_>, add: u64, state: &mut State<'_>) {
-            (self.how)(&self.memory, add, state);
-        }
-    }
-
-    fn run(how: fn(&AtomicU64, u64, &mut State<'_>)) -> Result<(), Violation> {
-        check(|| Counter { how, memory: AtomicU64::new(0) }, [vec![1, 2], vec![], vec![3], vec![4]])
-    }
-
-    #[test]
-    fn what_is_determined_by_rows_conforms() {
-        let add = |_: &AtomicU64, add: u64, state: &mut State<'_>| {
-            let total = state.read::<u64>(b"total").unwrap_or(0) + add;
-            state.write(b"total", &total);
-            state.put(&add.to_be_bytes(), vec![1]);
-        };
-        assert_eq!(run(add), Ok(()));
-        let none: [Vec<u64>; 0] = [];
-        assert_eq!(check(|| Counter { how: add, memory: AtomicU64::new(0) }, none), Ok(()));
-    }
-
-    #[test]
-    fn what_remembers_beside_its_rows_is_found_out() {
-        let remembers = |memory: &AtomicU64, add, state: &mut State<'_>| {
-            let total = memory.fetch_add(add, Relaxed) + add;
-            state.write(b"total", &total);
-        };
-        let row = "total".to_owned();
-        let which = "made anew from its rows";
-        assert_eq!(run(remembers), Err(Violation::State { height: 3, which, row }));
-    }
-
-    #[test]
-    fn what_differs_from_one_to_the_next_is_found_out() {
-        static MADE: AtomicU64 = AtomicU64::new(0);
-        let differs = |_: &AtomicU64, _, state: &mut State<'_>| {
-            state.write(b"drawn", &MADE.fetch_add(1, Relaxed));
-        };
-        assert!(matches!(run(differs), Err(Violation::State { height: 1, .. })));
-    }
-
-    #[test]
-    fn a_command_that_is_not_read_back_is_found_out() {
-        /// A command that loses a field when it is deserialized.
-        #[derive(serde::Serialize, serde::Deserialize)]
-        struct Lossy {
-            #[serde(skip_deserializing)]
-            number: u64,
-        }
-        struct Machine;
-        impl StateMachine for Machine {
-            type Command = Lossy;
-            type Reply = ();
-
-            fn apply(&self, _: &Context<'_>, _: Lossy, _: &mut State<'_>) {}
-        }
-        let odd = |number| Lossy { number };
-        let broken = check(|| Machine, [vec![odd(0)], vec![odd(0), odd(7)]]);
-        assert_eq!(broken, Err(Violation::Command { height: 2, index: 1 }));
-    }
-}
+mod tests;

@@ -60,7 +60,8 @@ pub enum SubmitError {
         /// The reason.
         reason: String,
     },
-    /// The command is too long. It was not accepted.
+    /// The command is too long for a state machine that takes no [large
+    /// ones](crate::StateMachine::max_command). It was not accepted.
     #[error("a command has at most 65,536 bytes, not {len}")]
     Long {
         /// Length in bytes.

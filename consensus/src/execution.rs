@@ -1,11 +1,14 @@
 //! The path of a command: from the pool, through deduplication, to the state machine.
 
 #[cfg(feature = "net")]
+mod batch;
+#[cfg(feature = "net")]
 pub(crate) mod changes;
 #[cfg(feature = "net")]
 pub(crate) mod executor;
 #[cfg(feature = "net")]
 pub(crate) mod machine;
+pub(crate) mod parts;
 #[cfg(feature = "net")]
 pub(crate) mod pool;
 pub mod proto;

@@ -15,8 +15,10 @@ use aether_store::{Batch, ReadError};
 use tokio::time::Instant;
 
 use super::{
+    batch::{FinalBatch, accepted_part, notify},
     changes::ChangeLog,
-    machine::{Applied as Done, Context, State, StateMachine, View},
+    machine::{Context, State, StateMachine, View},
+    parts::proto::{Assembler, MAX_LARGE_COMMAND},
     pool::Pool,
     proto::{Sessions, Skipped},
     replies::{Completion, QueryFn},
@@ -29,7 +31,7 @@ use crate::{
     light::{proto::TreeError, state_tree::StateTree},
     simplex::proto::{
         block::{Block, Payload},
-        item::{CommandBatchId, Commands, Item, Session},
+        item::{CommandBatchId, Item, MAX_COMMAND, Session},
         replica::{Draft, MAX_BACKLOG},
     },
     snapshots::{
@@ -41,11 +43,11 @@ use crate::{
     },
     storage::{
         chain::{
-            APP, CHECKPOINTS, Chain, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PAGES, PREIMAGES, ROWS,
-            SESSIONS, StoredBlock, row,
+            APP, CHECKPOINTS, Chain, ELECTIONS, HANDOVERS, HEAD, OFFENDERS, PAGES, PARTS,
+            PREIMAGES, ROWS, SESSIONS, StoredBlock, row,
         },
         rows::Rows,
-        source::{Changes, RowSource as _},
+        source::{Changes, RowSource as _, Span},
     },
 };
 
@@ -108,6 +110,9 @@ pub(crate) struct Execution<S: StateMachine> {
     pub(crate) changes: ChangeLog,
     rows: Rows,
     tree: StateTree,
+    assembler: Assembler,
+    /// The rows of `assembler`.
+    parts: Rows,
     /// The height and root of the latest state.
     height: u64,
     root: StateRoot,
@@ -146,6 +151,8 @@ impl<S: StateMachine> Execution<S> {
             subscribers: Vec::new(),
             rows: Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP])),
             tree: StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES]))),
+            assembler: Assembler::default(),
+            parts: Rows::new(chain.rows.clone(), row(&group, ROWS, &[PARTS])),
             height: 0,
             root: *chain.root(),
             roots: BTreeMap::new(),
@@ -202,6 +209,12 @@ impl<S: StateMachine> Execution<S> {
         self.preimages = kept.collect::<Result<_, ReadError>>()?;
         self.rows = Rows::new(chain.rows.clone(), row(&group, ROWS, &[APP]));
         self.tree = StateTree::new(Rows::new(chain.rows.clone(), row(&group, ROWS, &[PAGES])));
+        self.parts = Rows::new(chain.rows.clone(), row(&group, ROWS, &[PARTS]));
+        self.assembler = Assembler::default();
+        for item in self.parts.iter(Span::prefix(&[], &mut Vec::new())) {
+            let (key, value) = item?;
+            self.assembler.restore(&key, &value).map_err(|_| OpenError::Row { row: "part" })?;
+        }
         (self.height, self.root) = (chain.height(), *chain.root());
         self.changes.reset(self.height);
         self.roots = BTreeMap::from([(self.height, self.root)]);
@@ -276,6 +289,25 @@ impl<S: StateMachine> Execution<S> {
             .map_err(|_| SubmitError::Encode { reason: "it can't be read back".to_owned() })?;
         let view = View::new(&self.rows, self.height);
         self.machine.check(&command, &view).map_err(|reason| SubmitError::Refused { reason })
+    }
+
+    /// Whether a command from a peer is worth proposing.
+    pub(crate) fn accepts(&self, bytes: &[u8]) -> bool {
+        accepted_part(&self.machine, bytes, &View::new(&self.rows, self.height)).is_some()
+            || self.check(bytes).is_ok()
+    }
+
+    /// Checks that the state machine takes a command of this length in the next block.
+    pub(crate) fn check_len(&self, len: usize) -> Result<(), SubmitError> {
+        let max = self.machine.max_command(&View::new(&self.rows, self.height));
+        match max.clamp(MAX_COMMAND, MAX_LARGE_COMMAND) {
+            max if len <= max => Ok(()),
+            MAX_COMMAND => Err(SubmitError::Long { len }),
+            max => {
+                let reason = format!("a command has at most {max} bytes, not {len}");
+                Err(SubmitError::Refused { reason })
+            }
+        }
     }
 
     /// Runs a query on the current state.
@@ -458,14 +490,14 @@ impl<S: StateMachine> Execution<S> {
                 }
             }
             match item {
-                Item::Lot { id, commands, .. } => {
-                    let (at, mut replies) =
-                        ((&context, block.hash(), index), pool.finish_batch(&id));
-                    let applied = apply_batch(&self.machine, at, commands, &mut state);
-                    notify(&mut self.subscribers, commands, &applied, &mut waiting);
-                    for done in applied {
+                Item::Lot { id, expires, commands } => {
+                    let (block, mut replies) = (*block.hash(), pool.finish_batch(&id));
+                    let lot = FinalBatch { context: &context, block, index, expires, commands };
+                    let outcomes = lot.apply(&self.machine, &mut self.assembler, &mut state);
+                    notify(&mut self.subscribers, &outcomes, &mut waiting);
+                    for outcome in outcomes {
                         self.applied += 1;
-                        let reply = replies.next();
+                        let (reply, done) = (replies.next(), outcome.map(|(_, done)| done));
                         waiting.extend(reply.map(|reply| Completion::Command(reply, done)));
                     }
                 }
@@ -510,17 +542,24 @@ impl<S: StateMachine> Execution<S> {
         if proved.peek().is_some() {
             (self.root.rows, pages) = self.tree.update(height, proved, &self.rows)?;
         }
-        for (space, changes) in [(APP, &changes), (PAGES, &pages)] {
+        self.assembler.expire(stored.block.header().time);
+        let parts = self.assembler.take_changes();
+        for (space, changes) in [(APP, &changes), (PAGES, &pages), (PARTS, &parts)] {
             self.save_preimages(space, changes, batch)?;
         }
         self.elect(stored, elected, batch);
         self.tree.pages_mut().push(height, pages);
+        self.parts.push(height, parts);
         Ok(self.advance(stored, changes, batch)?)
     }
 
-    /// Returns the application rows or the tree pages.
+    /// Returns the application rows, the tree pages or the parts.
     const fn space(&self, space: u8) -> &Rows {
-        if space == PAGES { self.tree.pages() } else { &self.rows }
+        match space {
+            PAGES => self.tree.pages(),
+            PARTS => &self.parts,
+            _ => &self.rows,
+        }
     }
 
     /// Saves the old values of changed rows while a snapshot is being built.
@@ -577,6 +616,7 @@ impl<S: StateMachine> Execution<S> {
     pub(crate) fn write(&mut self, batch: &mut Batch) {
         self.rows.write(self.height, batch);
         self.tree.pages_mut().write(self.height, batch);
+        self.parts.write(self.height, batch);
     }
 
     /// Records the validators that a block requested, and ends the epoch at its last block.
@@ -649,6 +689,7 @@ impl<S: StateMachine> Execution<S> {
     pub(crate) fn on_written(&mut self, height: u64) {
         self.rows.on_written(height);
         self.tree.pages_mut().on_written(height);
+        self.parts.on_written(height);
     }
 
     /// Ends all subscriptions, because nothing more will be applied.
@@ -669,42 +710,6 @@ impl<S: StateMachine> Execution<S> {
                     queries.into_iter().for_each(|query| self.query(query))
                 }
             }
-        }
-    }
-}
-
-/// Applies the commands of a batch, in order.
-fn apply_batch<S: StateMachine>(
-    machine: &S,
-    (context, block, index): (&Context<'_>, &Hash, u32),
-    commands: Commands<'_>,
-    state: &mut State<'_>,
-) -> Vec<Result<Done<S::Reply>, SubmitError>> {
-    let apply = |(place, bytes)| match ciborium::from_reader(bytes) {
-        Ok(command) => {
-            let reply = machine.apply(context, command, state);
-            Ok(Done { height: context.height, block: *block, index, place, reply })
-        }
-        Err(_) => {
-            let reason = "the state machine can't read the command".to_owned();
-            Err(SubmitError::Refused { reason })
-        }
-    };
-    (0..).zip(commands.iter()).map(apply).collect()
-}
-
-/// Adds the events for a batch's applied commands to `waiting`.
-fn notify<S: StateMachine>(
-    subscribers: &mut Vec<Subscriber<S::Reply>>,
-    commands: Commands<'_>,
-    results: &[Result<Done<S::Reply>, SubmitError>],
-    waiting: &mut Vec<Completion<S>>,
-) {
-    subscribers.retain(|subscriber| !subscriber.is_closed());
-    for subscriber in subscribers {
-        for (command, result) in commands.iter().zip(results) {
-            let Ok(applied) = result else { continue };
-            waiting.extend(subscriber.on_applied(command, applied).map(Completion::Event));
         }
     }
 }

@@ -7,7 +7,10 @@ use aether_light::{Evidence, GroupId, Validators};
 use aether_store::{MAX_VALUE, ReadError};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::storage::source::{Changes, RowIter, RowSource, Span};
+use crate::{
+    simplex::proto::item::MAX_COMMAND,
+    storage::source::{Changes, RowIter, RowSource, Span},
+};
 
 /// The maximum length of a row's key in a Simplex group, which its snapshot format sets.
 const MAX_KEY: usize = 1024;
@@ -38,8 +41,8 @@ const MAX_KEY: usize = 1024;
 /// }
 /// ```
 pub trait StateMachine: Send + 'static {
-    /// A command that members submit. Encoded as CBOR: at most 64 KiB under Simplex, and 8 MiB
-    /// under Raft.
+    /// A command that members submit. Encoded as CBOR: at most 8 MiB, and under Simplex at most
+    /// [`max_command`](Self::max_command).
     type Command: Serialize + DeserializeOwned + Send + 'static;
     /// The result returned to a command's submitter. It is never sent: each member computes its
     /// own.
@@ -54,6 +57,20 @@ pub trait StateMachine: Send + 'static {
     fn check(&self, command: &Self::Command, state: &View<'_>) -> Result<(), String> {
         let _ = (command, state);
         Ok(())
+    }
+
+    /// Returns the maximum length of an encoded command in the next block of a Simplex group,
+    /// clamped to between 64 KiB, the default, and 8 MiB. Raft groups always take 8 MiB.
+    ///
+    /// Like [`apply`](Self::apply), this is a rule of the group: it may depend only on `state`, and
+    /// members that disagree on it diverge. A new group can return a constant. In a running group,
+    /// read the limit from a row, and raise it by a command once all members have been upgraded.
+    ///
+    /// A command above 64 KiB travels in [parts](crate::proto::parts), in about two blocks per MiB.
+    /// Only its submitter [checks](Self::check) it, and it is not [prepared](Self::prepare).
+    fn max_command(&self, state: &View<'_>) -> usize {
+        let _ = state;
+        MAX_COMMAND
     }
 
     /// Returns a hook for stateless work on commands ahead of execution, such as verifying
@@ -317,6 +334,11 @@ impl<'a> State<'a> {
     /// Removes a row.
     pub fn remove(&mut self, key: &[u8]) {
         self.changes.insert(key.to_vec(), None);
+    }
+
+    /// Returns the rows as the previous block left them.
+    pub(crate) const fn before_block(&self) -> &View<'a> {
+        &self.view
     }
 
     /// Returns the changed rows and the requested validator set.

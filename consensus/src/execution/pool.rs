@@ -56,9 +56,13 @@ struct Quota {
 }
 
 impl Quota {
+    const fn share(&self, validators: usize) -> usize {
+        self.max_bytes / (validators + 1)
+    }
+
     fn fits(&self, source: Source, len: usize, validators: usize) -> bool {
         let taken = self.used.get(&source).copied().unwrap_or_default();
-        taken.saturating_add(len) <= self.max_bytes / (validators + 1)
+        taken.saturating_add(len) <= self.share(validators)
     }
 
     fn reserve(&mut self, source: Source, len: usize) {
@@ -133,6 +137,23 @@ impl<S: StateMachine> Pool<S> {
     /// Checks that a local command fits this member's share of the pool.
     pub(crate) fn check_quota(&self, len: usize, validators: usize) -> Result<(), SubmitError> {
         self.quota.fits(Source::Local, len, validators).then_some(()).ok_or(SubmitError::Busy)
+    }
+
+    /// Checks that all parts of a local command fit this member's share of the pool.
+    pub(crate) fn check_parts(
+        &self,
+        parts: &[Vec<u8>],
+        validators: usize,
+    ) -> Result<(), SubmitError> {
+        let (len, share) = (parts.iter().map(Vec::len).sum(), self.quota.share(validators));
+        if len > share {
+            let reason = format!(
+                "the command takes {len} bytes, but this member's share of the pool is {share}: \
+                 raise `Options::max_waiting` on all members"
+            );
+            return Err(SubmitError::Refused { reason });
+        }
+        self.check_quota(len, validators)
     }
 
     fn next_id(&mut self) -> CommandBatchId {
@@ -214,7 +235,7 @@ impl<S: StateMachine> Pool<S> {
             }
             let is_taken = match &item {
                 Item::Lot { commands, .. } => {
-                    commands.iter().any(|command| execution.check(command).is_ok())
+                    commands.iter().any(|command| execution.accepts(command))
                 }
                 Item::Barrier { .. } | Item::Evidence(_) => true,
             };

@@ -15,6 +15,9 @@ pub(crate) type QueryFn<S> = Box<dyn FnOnce(Result<(&S, &View<'_>), SubmitError>
 pub(crate) type Reply<S> =
     oneshot::Sender<Result<Applied<<S as StateMachine>::Reply>, SubmitError>>;
 
+/// The receiving end of a [`Reply`].
+pub(crate) type Answer<R> = oneshot::Receiver<Result<Applied<R>, SubmitError>>;
+
 /// A completed local request: a command with its result, the queries behind a barrier, a
 /// subscriber's event, or the height up to which changed rows may be shown.
 pub(crate) enum Completion<S: StateMachine> {

@@ -21,6 +21,7 @@ use crate::{
     execution::{
         changes::ChangeReader,
         machine::{Applied, StateMachine, View},
+        replies::Answer,
     },
     simplex::proto::item::MAX_COMMAND,
 };
@@ -78,7 +79,8 @@ impl<S: StateMachine> Clone for Group<S> {
 #[derive(Debug)]
 pub struct Sent<R> {
     exit: Arc<Exit>,
-    answer: oneshot::Receiver<Result<Applied<R>, SubmitError>>,
+    /// The answer to the command, or to each of its parts.
+    answers: Vec<Answer<R>>,
 }
 
 impl<R> Sent<R> {
@@ -87,7 +89,14 @@ impl<R> Sent<R> {
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
     pub async fn wait(self) -> Result<Applied<R>, SubmitError> {
-        self.exit.explain(self.answer.await).await?
+        for answer in self.answers {
+            match self.exit.explain(answer.await).await? {
+                // A later part may complete the command.
+                Err(SubmitError::Expired) => {}
+                result => return result,
+            }
+        }
+        Err(SubmitError::Expired)
     }
 }
 
@@ -147,12 +156,13 @@ impl<S: StateMachine> Group<S> {
         ciborium::into_writer(command, &mut bytes)
             .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
         if bytes.len() > MAX_COMMAND {
-            return Err(SubmitError::Long { len: bytes.len() });
+            let answers = self.request(|reply| Request::SubmitLarge { bytes, reply }).await??;
+            return Ok(Sent { exit: self.exit.clone(), answers });
         }
         let (reply, answer) = oneshot::channel();
         let request = Request::Submit { bytes, reply };
         self.exit.explain(self.requests.send(request).await).await?;
-        Ok(Sent { exit: self.exit.clone(), answer })
+        Ok(Sent { exit: self.exit.clone(), answers: vec![answer] })
     }
 
     /// Queries a state that includes everything finalized before the call.
@@ -209,7 +219,8 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns a proof that an item is final, or `None` if there is no such item. A command's item
     /// is at [`Applied::height`] and [`Applied::index`]. Verifying the proof needs the validator
-    /// set, but no node. Reads the block.
+    /// set, but no node. Reads the block. For a command above 64 KiB, that item has only its last
+    /// [part](crate::proto::parts): [prove a row](Self::prove_row) that it wrote instead.
     ///
     /// # Errors
     /// The block can't be read, or the member stopped.

@@ -10,9 +10,10 @@
 //! | 3, epoch (8), index (2) | empty: the validator equivocated, and the application was notified |
 //! | 4, 0, key | an application row |
 //! | 4, 1, key | a page of the [tree](crate::proto::tree) over the provable rows |
+//! | 4, 2, key | a [part](crate::proto::parts::Assembler) of an incomplete command |
 //! | 5 | the checkpoint state |
 //! | 6 | the head of the snapshot being built |
-//! | 7, 0 or 1, key | the pre-image of a row or page changed during that build (0, or 1 and the value) |
+//! | 7, 0 to 2, key | the pre-image of a row, page or part changed during that build (0, or 1 and the value) |
 //! | 8 | header of the block whose state this member started from (182 or 214), [root](StateRoot) |
 //! | 9 | empty: the data is unusable, because a snapshot was being installed over it |
 //! | 10 | the validator sets: see [`Elections`](crate::proto::elections::Elections) |
@@ -43,9 +44,10 @@ const BLOCKS: u8 = 1;
 pub(crate) const SESSIONS: u8 = 2;
 pub(crate) const OFFENDERS: u8 = 3;
 pub(crate) const ROWS: u8 = 4;
-/// The prefixes within [`ROWS`]: application rows, and the pages of their tree.
+/// The prefixes within [`ROWS`]: application rows, the pages of their tree, and parts of commands.
 pub(crate) const APP: u8 = 0;
 pub(crate) const PAGES: u8 = 1;
+pub(crate) const PARTS: u8 = 2;
 pub(crate) const CHECKPOINTS: u8 = 5;
 pub(crate) const HEAD: u8 = 6;
 pub(crate) const PREIMAGES: u8 = 7;

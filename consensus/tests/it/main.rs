@@ -8,6 +8,7 @@ mod epochs;
 mod founding;
 mod groups;
 mod histories;
+mod large;
 mod proofs;
 mod raft;
 mod released;

@@ -7,20 +7,26 @@ use tokio::sync::oneshot;
 
 use super::{Driver, readers::RowReply};
 use crate::{
+    env::random_nonce,
     error::{OpenError, SubmitError},
     execution::{
         machine::StateMachine,
+        parts::proto::split,
         proto::LASTING,
-        replies::{QueryFn, Reply},
+        replies::{Answer, QueryFn, Reply},
         subscriber::Subscriber,
     },
     group::status::Status,
     simplex::proto::{block::Block, replica::To},
 };
 
+/// The answer to each part of a large command, or the reason that none was accepted.
+type Parts<R> = Result<Vec<Answer<R>>, SubmitError>;
+
 /// A request from a handle to the driver.
 pub(crate) enum Request<S: StateMachine> {
     Submit { bytes: Vec<u8>, reply: Reply<S> },
+    SubmitLarge { bytes: Vec<u8>, reply: oneshot::Sender<Parts<S::Reply>> },
     Query { is_local: bool, run: QueryFn<S> },
     Blocks { after: u64, reply: oneshot::Sender<Vec<Arc<Block>>> },
     Commands { subscriber: Subscriber<S::Reply>, reply: oneshot::Sender<Result<u64, SubmitError>> },
@@ -35,6 +41,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Submit { .. } => "Submit",
+            Self::SubmitLarge { .. } => "SubmitLarge",
             Self::Query { .. } => "Query",
             Self::Blocks { .. } => "Blocks",
             Self::Commands { .. } => "Commands",
@@ -51,6 +58,7 @@ impl<S: StateMachine> Driver<S> {
     pub(super) fn on_request(&mut self, request: Request<S>) {
         match request {
             Request::Submit { bytes, reply } => self.on_submit(bytes, reply),
+            Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),
             Request::Query { is_local: true, run } => self.execution.query(run),
             Request::Query { is_local: false, run } => match &self.failed {
                 Some(error) => run(Err(error.clone().into())),
@@ -92,13 +100,32 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    pub(super) fn on_submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
-        let refused = match &self.failed {
-            Some(error) => Err(error.clone().into()),
-            None if self.is_behind() => self.store.check_room(1).map_err(SubmitError::from),
-            None => Ok(()),
+    /// Checks that this member can take commands, and that the state machine accepts this one.
+    fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
+        match &self.failed {
+            Some(error) => return Err(error.clone().into()),
+            None if self.is_behind() => self.store.check_room(1)?,
+            None => {}
+        }
+        self.execution.check(bytes)
+    }
+
+    /// Adds all parts of a large command to the pool, or none.
+    fn submit_large(&mut self, bytes: &[u8]) -> Parts<S::Reply> {
+        self.execution.check_len(bytes.len())?;
+        self.check(bytes)?;
+        let parts = split(bytes, random_nonce());
+        self.pool.check_parts(&parts, self.config.validators.len())?;
+        let submit = |part| {
+            let (reply, answer) = oneshot::channel();
+            self.pool.submit(part, reply);
+            answer
         };
-        let refused = refused.and_then(|()| self.execution.check(&bytes));
+        Ok(parts.into_iter().map(submit).collect())
+    }
+
+    pub(super) fn on_submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
+        let refused = self.check(&bytes);
         let validators = self.config.validators.len();
         let taken = refused.and_then(|()| self.pool.check_quota(bytes.len(), validators));
         match taken {

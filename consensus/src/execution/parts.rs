@@ -1,0 +1,3 @@
+//! Commands that are too long for a Simplex block, and travel in parts.
+
+pub mod proto;

@@ -1,0 +1,133 @@
+//! Commands and rows of several MiB under Simplex.
+
+use aether_consensus::{
+    Context, Genesis, Group, Options, State, StateMachine, SubmitError, View,
+    proto::parts::MAX_LARGE_COMMAND,
+};
+
+use crate::groups::{Mesh, soon};
+
+const MIB: usize = 1 << 20;
+
+/// Stores texts by name. The length of the text named `limit` is the largest command in MiB.
+struct Texts;
+
+impl StateMachine for Texts {
+    type Command = (String, String);
+    type Reply = usize;
+
+    fn max_command(&self, state: &View<'_>) -> usize {
+        state.get(b"limit").map_or(0, |text| text.len() * MIB)
+    }
+
+    fn check(&self, (name, _): &(String, String), _: &View<'_>) -> Result<(), String> {
+        if name.is_empty() { Err("no name".to_owned()) } else { Ok(()) }
+    }
+
+    fn apply(&self, _: &Context<'_>, command: (String, String), state: &mut State<'_>) -> usize {
+        let count = state.read::<usize>(b"count").unwrap_or(0) + 1;
+        state.write(b"count", &count);
+        state.put(command.0.as_bytes(), command.1.into_bytes());
+        count
+    }
+}
+
+fn text(name: &str, len: usize) -> (String, String) {
+    let mut text = "abcdefghijklmnopqrstuvw".repeat(len / 23 + 1);
+    text.truncate(len);
+    (name.to_owned(), text)
+}
+
+async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<Texts> {
+    Group::open(mesh.node(index), genesis, Texts, Options::default()).await.unwrap()
+}
+
+async fn submit(group: &Group<Texts>, name: &str, len: usize) -> Result<usize, SubmitError> {
+    Ok(soon("a command", group.submit(&text(name, len))).await?.reply)
+}
+
+async fn has(group: &Group<Texts>, name: &'static str, len: usize) -> bool {
+    let row = soon("a query", group.query(|_, view| view.get(name.as_bytes()))).await.unwrap();
+    row == Some(text(name, len).1.into_bytes())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_commands_are_applied_once_and_their_rows_reach_a_late_member() {
+    let mut mesh = Mesh::new("large", 5).await;
+    let genesis = mesh.genesis(4);
+    let mut groups = Vec::new();
+    for index in 0..4 {
+        groups.push(open(&mesh, index, &genesis).await);
+    }
+    submit(&groups[0], "limit", 8).await.unwrap();
+    assert!(has(&groups[1], "limit", 8).await && has(&groups[2], "limit", 8).await);
+    let mut commands = groups[2].commands().await.unwrap();
+    // The first checkpoint is due after 4 MiB of blocks, in the middle of the second command.
+    assert_eq!(submit(&groups[0], "first", 3 * MIB).await.unwrap(), 2);
+    let (one, other) =
+        tokio::join!(submit(&groups[0], "second", 5 * MIB), submit(&groups[1], "second", 5 * MIB));
+    assert_eq!(one.unwrap() + other.unwrap(), 3 + 4);
+    let (command, applied) = soon("a command", commands.next()).await.unwrap().unwrap();
+    assert!(command == text("first", 3 * MIB) && applied.reply == 2);
+
+    soon("a checkpoint", async {
+        while groups[0].status().await.unwrap().checkpoint == 0 {
+            submit(&groups[0], "small", 1).await.unwrap();
+        }
+    })
+    .await;
+    // The others have the checkpoint, too, once they have applied as much.
+    for group in &groups {
+        assert!(has(group, "second", 5 * MIB).await);
+    }
+    let late = open(&mesh, 4, &genesis).await;
+    assert!(has(&late, "first", 3 * MIB).await && has(&late, "second", 5 * MIB).await);
+    assert!(late.status().await.unwrap().begins_after > 0);
+
+    late.shutdown().await;
+    mesh.stop(4).await;
+    mesh.start(4).await;
+    let late = open(&mesh, 4, &genesis).await;
+    assert!(has(&late, "first", 3 * MIB).await);
+    let count = submit(&late, "third", MIB).await.unwrap();
+    assert_eq!(submit(&groups[3], "small", 1).await.unwrap(), count + 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_command_is_refused_beyond_each_limit() {
+    let mesh = Mesh::new("large-limits", 1).await;
+    let genesis = mesh.genesis(1);
+    let refusal = async |group: &Group<Texts>, name, len| match submit(group, name, len).await {
+        Err(SubmitError::Refused { reason }) => reason,
+        other => panic!("{other:?}"),
+    };
+    let group = open(&mesh, 0, &genesis).await;
+    assert!(matches!(submit(&group, "a", 1 << 16).await, Err(SubmitError::Long { .. })));
+    submit(&group, "limit", 1).await.unwrap();
+    assert!(refusal(&group, "a", MIB).await.contains("at most 1048576 bytes"));
+    assert_eq!(refusal(&group, "", 1 << 16).await, "no name");
+    submit(&group, "limit", 100).await.unwrap();
+    assert!(refusal(&group, "a", MAX_LARGE_COMMAND).await.contains("at most 8388608 bytes"));
+    // The name and the CBOR framing take 8 bytes.
+    assert_eq!(submit(&group, "a", MAX_LARGE_COMMAND - 8).await.unwrap(), 3);
+
+    group.shutdown().await;
+    let options = Options { max_waiting: 2 * MIB, ..Options::default() };
+    let group = Group::open(mesh.node(0), &genesis, Texts, options).await.unwrap();
+    assert!(refusal(&group, "a", MIB).await.contains("max_waiting"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_command_that_does_not_fit_now_is_not_accepted() {
+    let mesh = Mesh::new("large-busy", 2).await;
+    let genesis = mesh.genesis(1);
+    let options = Options { max_waiting: 3 * MIB, ..Options::default() };
+    let validator = open(&mesh, 0, &genesis).await;
+    let follower = Group::open(mesh.node(1), &genesis, Texts, options).await.unwrap();
+    submit(&follower, "limit", 8).await.unwrap();
+    validator.shutdown().await;
+    let sent = follower.send(&text("a", MIB)).await.unwrap();
+    assert!(matches!(submit(&follower, "b", MIB).await, Err(SubmitError::Busy)));
+    let _validator = open(&mesh, 0, &genesis).await;
+    assert_eq!(soon("a command", sent.wait()).await.unwrap().reply, 2);
+}
