@@ -3,8 +3,11 @@
 //! Every operation returns the key's previous value and version, and the version counts the puts.
 //! So the operation after a write shows whether that was lost or applied twice. Clients retry until
 //! they are answered, so no outcome is unknown.
+//!
+//! The search is exponential in the number of concurrent operations wherever it has to backtrack.
+//! [`Pruned`] spares it that.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use todc_utils::{
     linearizability::{
@@ -15,7 +18,7 @@ use todc_utils::{
 };
 
 /// The state of a key. Both numbers are 0 if it is absent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Register {
     pub(super) value: u64,
     /// The number of puts since the key was created.
@@ -60,6 +63,33 @@ impl Specification for Register {
     }
 }
 
+/// A [`Register`] that refuses a write until all operations that only saw its state are done.
+///
+/// It allows no order that a register forbids. It forbids none that could succeed, since a key
+/// never has the same state twice, except for being absent.
+struct Pruned;
+
+impl Specification for Pruned {
+    /// The register, and the number of operations that have left it as it is.
+    type State = (Register, usize);
+    /// An operation, and the number of those in the history that only saw what it found.
+    type Operation = ((Request, Response), usize);
+
+    fn init() -> Self::State {
+        (Register::init(), 0)
+    }
+
+    fn apply((operation, readers): &Self::Operation, state: &Self::State) -> (bool, Self::State) {
+        let &(found, done) = state;
+        let (is_valid, next) = Register::apply(operation, &found);
+        match found.version {
+            0 => (is_valid, (next, 0)),
+            _ if next == found => (is_valid, (next, done + 1)),
+            _ => (is_valid && done == *readers, (next, 0)),
+        }
+    }
+}
+
 /// Calls and responses in real-time order.
 #[derive(Debug, Default)]
 pub(super) struct History {
@@ -88,12 +118,21 @@ impl History {
 
     /// Takes time and memory that are quadratic in the length, at least.
     pub(super) fn is_linearizable(&self) -> bool {
-        let actions = self.events.iter().map(|&(number, event)| {
+        let answered = |number: usize| {
             let (request, response) = self.operations[number];
-            let done = (request, response.expect("clients retry until they are answered"));
+            (request, response.expect("clients retry until they are answered"))
+        };
+        let mut readers = BTreeMap::new();
+        for operation @ (_, Response { found, .. }) in (0..self.len()).map(answered) {
+            let is_reader = Register::apply(&operation, &found).1 == found;
+            *readers.entry(found).or_default() += usize::from(is_reader);
+        }
+        let actions = self.events.iter().map(|&(number, event)| {
+            let operation = answered(number);
+            let done = (operation, readers[&operation.1.found]);
             (number, if event.is_some() { Action::Response(done) } else { Action::Call(done) })
         });
-        let check = WGLChecker::<Register>::is_linearizable;
+        let check = WGLChecker::<Pruned>::is_linearizable;
         self.events.is_empty() || check(history::History::from_actions(actions.collect()))
     }
 }
@@ -171,6 +210,21 @@ mod tests {
         for bug in [Bug::StaleRead, Bug::LostWrite, Bug::DoubleApply, Bug::ForgottenAnswer] {
             assert!(!history(Some(bug)).is_linearizable(), "{bug:?}");
         }
+    }
+
+    /// Without pruning, all subsets of the 40 reads are tried before the slow one is.
+    #[test]
+    fn a_slow_answer_causes_no_search() {
+        let mut history = History::default();
+        let first = history.call(Request::Put(7));
+        history.answer(first, response(0, 0));
+        let (second, slow) = (history.call(Request::Put(8)), history.call(Request::Read));
+        history.answer(second, response(7, 1));
+        for read in [(); 40].map(|()| history.call(Request::Read)) {
+            history.answer(read, response(8, 2));
+        }
+        history.answer(slow, response(7, 1));
+        assert!(history.is_linearizable());
     }
 
     #[test]
