@@ -25,10 +25,11 @@
 # nodes while one is killed. It shows that each payment took effect once, that no coin was made or
 # lost, and that bad transactions are refused; AETHER_PAYMENTS says another number of payments.
 #
-# The stage `store` has clients use a key-value store while its members are killed, stopped and
-# replaced. It shows that their histories, of 1,000 operations on one key each, are linearizable and
-# that no lease ends early; AETHER_HISTORIES says how many histories at least. AETHER_CLOCK_JUMPS=1
-# makes the members' clocks jump too, and needs faketime.
+# The stage `store` has clients use a key-value store while its members are killed, stopped,
+# replaced and partitioned. It shows that their histories, of 1,000 operations on one key each, are
+# linearizable and that no lease ends early; AETHER_HISTORIES says how many histories at least.
+# AETHER_CLOCK_JUMPS=1 makes the members' clocks jump too, and needs faketime. Partitions need network
+# namespaces, unshare, ip and nft, and no --keep; the stage says so if it leaves them out.
 #
 # The stage `outage`, which runs only when named, kills all members of a store at once under that
 # load, three times unless AETHER_KILLS says another number. It shows that nothing acknowledged is

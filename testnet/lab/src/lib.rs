@@ -14,6 +14,7 @@
 //!   usage.
 //! - [`equivocator`](mod@equivocator): a validator that signs conflicting votes.
 //! - [`hosts`](mod@hosts): virtual hosts for nodes, with routers and networks between them.
+//! - [`firewall`]: cuts links between the nodes of a lab.
 //! - [`Api`]: a client for one node's API.
 //! - [`leash`]: kills the nodes when the lab dies.
 //!
@@ -41,6 +42,7 @@ mod api;
 mod cluster;
 mod convergence;
 pub mod equivocator;
+pub mod firewall;
 pub mod flood;
 pub mod hosts;
 mod lab;

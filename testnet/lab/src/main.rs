@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use aether_lab::{Lab, Options, Stage, TOPIC, leash, tour};
+use aether_lab::{Lab, Options, Stage, TOPIC, firewall, leash, tour};
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -42,6 +42,12 @@ struct Args {
     aether: Option<PathBuf>,
 }
 
+impl Args {
+    fn stages(&self) -> Vec<Stage> {
+        if self.stages.is_empty() { Stage::tour(self.nodes) } else { self.stages.clone() }
+    }
+}
+
 fn parse_nodes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(nodes @ 2..=200) => Ok(nodes),
@@ -55,11 +61,18 @@ fn main() -> ExitCode {
         let Err(error) = leash::run(args);
         return fail(&format!("can't become a node: {error}"));
     }
+    let args = Args::parse();
+    // Nodes that are kept must be reachable from other terminals.
+    if args.stages().contains(&Stage::Store)
+        && !args.keep
+        && let Err(error) = firewall::enter_namespace()
+    {
+        return fail(&format!("can't enter a network namespace: {error}"));
+    }
     // Single-threaded: the nodes need the CPUs, and the thread that spawns them must stay alive.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime
-        .context("can't start")
-        .and_then(|runtime| runtime.block_on(until_signal(Args::parse())));
+    let result =
+        runtime.context("can't start").and_then(|runtime| runtime.block_on(until_signal(args)));
     result.unwrap_or_else(|error| fail(&format!("{error:#}")))
 }
 
@@ -90,7 +103,7 @@ async fn run(args: Args) -> Result<ExitCode> {
         Some(seed) => seed,
         None => getrandom::u64().context("can't draw a seed")? >> 32,
     };
-    let stages = if args.stages.is_empty() { Stage::tour(args.nodes) } else { args.stages };
+    let stages = args.stages();
     let leash = env::current_exe()?;
     let options = Options {
         aether: args.aether.unwrap_or_else(|| leash.with_file_name("aether")),

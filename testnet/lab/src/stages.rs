@@ -59,7 +59,7 @@ pub enum Stage {
     /// Accounts of a ledger pay each other through all nodes, and a validator is killed.
     Pay,
     /// Clients of a key-value store see linearizable histories while its members are killed,
-    /// suspended and replaced.
+    /// suspended, replaced and partitioned.
     Store,
     /// Three nodes serve a site from their caches; the origin fails, then one of the nodes.
     Edge,

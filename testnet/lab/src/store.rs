@@ -2,7 +2,7 @@
 //! is checked afterwards.
 //!
 //! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
-//!   wall clocks.
+//!   wall clocks; [`partition`]: the links between them.
 //! - [`doors`]: etcd's JSON API, through whichever member answers.
 //! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
 //! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
@@ -13,15 +13,16 @@ mod history;
 mod holders;
 mod lease;
 mod members;
+mod partition;
 mod registers;
 
-use std::{cell::Cell, fs, time::Duration};
+use std::{cell::Cell, fs, num::NonZero, thread, time::Duration};
 
-use anyhow::{Context as _, Result};
-use futures::future::try_join_all;
+use anyhow::{Result, bail};
+use futures::{StreamExt as _, future::try_join_all, stream};
 
 use self::{doors::Doors, holders::Holders, registers::Registers};
-pub(crate) use self::{members::Members, registers::HISTORY};
+pub(crate) use self::{members::Members, partition::Partition, registers::HISTORY};
 use crate::{
     lab::{Lab, now},
     progress::unless_stalled,
@@ -91,8 +92,11 @@ pub(crate) async fn trial(
     let took = started.elapsed();
     // A node that has died explains more than the clients' errors.
     members.lab.cluster.check()?;
-    let last = load.doors.last_failure();
-    ended.with_context(|| format!("no progress for {timeout:?}; the last failure: {last}"))??;
+    let Some(ended) = ended else {
+        let (last, members) = (load.doors.last_failure(), members.describe().await);
+        bail!("no progress for {timeout:?}; the last failure: {last}\n  {members}");
+    };
+    ended?;
 
     let term = members.status(members.nodes().start).await?.term;
     members.dissolve().await?;
@@ -118,11 +122,21 @@ async fn report_keys(lab: &mut Lab, stage: &str, load: &Load, took: Duration) ->
     report.measure(stage, "writes repeated after their answer", float(counts.repeated), "");
     report.none(stage, "repeats with another answer", counts.contradicted);
 
-    let (started, mut full, mut wrong) = (now(), 0, 0);
-    for (key, history) in load.registers.take().into_iter().enumerate() {
-        full += usize::from(history.len() >= HISTORY);
-        let check = move || (!history.is_linearizable()).then(|| history.to_string());
-        if let Some(text) = tokio::task::spawn_blocking(check).await? {
+    let (histories, started) = (load.registers.take(), now());
+    let full = histories.iter().filter(|history| history.len() >= HISTORY).count();
+    let checks = stream::iter(histories).map(|history| {
+        tokio::task::spawn_blocking(move || {
+            let started = now();
+            ((!history.is_linearizable()).then(|| history.to_string()), started.elapsed())
+        })
+    });
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let (mut checks, mut wrong, mut slowest) =
+        (checks.buffered(threads).enumerate(), 0, Duration::ZERO);
+    while let Some((key, checked)) = checks.next().await {
+        let (counterexample, took) = checked?;
+        slowest = slowest.max(took);
+        if let Some(text) = counterexample {
             let file = lab.cluster.folder().join(format!("{stage}-history{key}.txt"));
             fs::write(&file, text)?;
             println!("  not linearizable: {} (kept with --data)", file.display());
@@ -132,5 +146,6 @@ async fn report_keys(lab: &mut Lab, stage: &str, load: &Load, took: Duration) ->
     report.measure(stage, &format!("histories of {HISTORY} operations"), float(full), "");
     report.none(stage, "histories not linearizable", wrong);
     report.time(stage, "checked", started.elapsed());
+    report.time(stage, "longest check of a history", slowest);
     Ok(())
 }

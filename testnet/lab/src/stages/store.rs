@@ -1,16 +1,17 @@
 //! Three voters and a learner hold a key-value store, and clients use it through all of them.
-//! Meanwhile one voter after another, mostly the leader, is killed with SIGKILL, suspended (which
-//! looks like a partition to the others), or replaced. What the clients see is linearizable, and no
-//! lease ends early. A lab with fewer nodes has fewer members.
+//! Meanwhile one voter after another, mostly the leader, is killed with SIGKILL, suspended,
+//! replaced, or cut off from other nodes. What the clients see is linearizable, and no lease ends
+//! early. A lab with fewer nodes has fewer members.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
 use crate::{
+    firewall::Firewall,
     lab::Lab,
     report::float,
-    store::{HISTORY, Load, Members, trial},
+    store::{HISTORY, Load, Members, Partition, trial},
 };
 
 const STAGE: &str = "store";
@@ -19,54 +20,103 @@ const STAGE: &str = "store";
 const HISTORIES: usize = 2;
 const HISTORIES_VARIABLE: &str = "AETHER_HISTORIES";
 
-/// The number of operations that a fault lasts, and the most between two faults.
+/// The number of operations that a fault lasts.
 const DURING: usize = 100;
+/// The most operations between two of the first faults. Later ones are up to a history apart.
 const MAX_BETWEEN: usize = 300;
 /// The time that a fault lasts if the store can't work meanwhile.
 const DOWNTIME: Duration = Duration::from_secs(1);
+/// The least time that a partition lasts: a leader without a quorum steps down in it.
+const PARTITION: Duration = Duration::from_millis(2500);
+/// Every so many partitions, one lasts until connections have timed out.
+const LONG_EVERY: usize = 7;
+const LONG_PARTITION: Duration = Duration::from_secs(20);
+/// The number of faults between two lines of progress.
+const PROGRESS_EVERY: usize = 25;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Kill,
     Suspend,
     Replace,
+    Cut(Partition),
 }
 
-const FAULTS: [(Fault, &str); 3] =
-    [(Fault::Kill, "kills"), (Fault::Suspend, "suspensions"), (Fault::Replace, "replacements")];
+const FAULTS: [(Fault, &str); 7] = [
+    (Fault::Kill, "kills"),
+    (Fault::Suspend, "suspensions"),
+    (Fault::Replace, "replacements"),
+    (Fault::Cut(Partition::Isolated), "partitions: a voter is isolated"),
+    (Fault::Cut(Partition::Bridge), "partitions: a bridge"),
+    (Fault::Cut(Partition::Deaf), "partitions: a voter only sends"),
+    (Fault::Cut(Partition::Mute), "partitions: a voter only receives"),
+];
+/// The number of faults at the start of [`FAULTS`] that need no firewall.
+const WITHOUT_FIREWALL: usize = 3;
+/// The number of them that even the shortest run has.
+const ALWAYS: usize = 5;
+
+/// The faults so far.
+#[derive(Default)]
+struct Tally {
+    faults: Vec<Fault>,
+    of_leader: usize,
+    jumps: usize,
+    /// For each partition, the time from healing until all members answered.
+    recoveries: Vec<Duration>,
+}
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     // Clients work on two histories at a time.
     let histories = super::setting(HISTORIES_VARIABLE, HISTORIES)?.next_multiple_of(2);
-    trial(lab, STAGE, async |members, load| inject_faults(members, load, histories).await).await
+    let kinds = if Firewall::find().is_some() {
+        &FAULTS[..]
+    } else {
+        println!(
+            "  no partitions: they need network namespaces, unshare, ip and nft, and no --keep"
+        );
+        &FAULTS[..WITHOUT_FIREWALL]
+    };
+    trial(lab, STAGE, async |members, load| {
+        inject_faults(members, load, kinds, histories).await?.report(members.lab, kinds);
+        Ok(())
+    })
+    .await
 }
 
-/// Injects each fault into the leader, and then random ones until there are enough histories.
-async fn inject_faults(members: &mut Members<'_>, load: &Load, histories: usize) -> Result<()> {
-    let (mut faults, mut of_leader, mut jumps) = (Vec::new(), 0, 0);
+/// Injects each kind of fault into the leader, and then random ones, until there are enough
+/// histories.
+async fn inject_faults(
+    members: &mut Members<'_>,
+    load: &Load,
+    kinds: &[(Fault, &str)],
+    histories: usize,
+) -> Result<Tally> {
+    let mut tally = Tally::default();
     loop {
         let (leader, followers) = members.settle().await?;
         let follower = followers[members.lab.draw(followers.len())];
         let jumping = [leader, follower][members.lab.draw(2)];
-        jumps += usize::from(members.jump_clock(jumping)?);
-        load.advance(1 + members.lab.draw(MAX_BETWEEN)).await;
-        let (fault, hits_leader) = match FAULTS.get(faults.len()) {
+        tally.jumps += usize::from(members.jump_clock(jumping)?);
+        let count = tally.faults.len();
+        let max_between = if count < FAULTS.len() { MAX_BETWEEN } else { HISTORY };
+        load.advance(1 + members.lab.draw(max_between)).await;
+        let recorded = load.answered() / HISTORY;
+        if count >= ALWAYS.min(kinds.len()) && recorded >= histories {
+            return Ok(tally);
+        }
+        if count > 0 && count.is_multiple_of(PROGRESS_EVERY) {
+            println!("  {count} faults, {recorded} of {histories} histories");
+        }
+        let (fault, hits_leader) = match kinds.get(count) {
             Some((fault, _)) => (*fault, true),
-            None if load.answered() >= histories * HISTORY => break,
-            None => (FAULTS[members.lab.draw(FAULTS.len())].0, members.lab.draw(3) > 0),
+            None => (kinds[members.lab.draw(kinds.len())].0, members.lab.draw(3) > 0),
         };
-        let (victim, other) = if hits_leader { (leader, follower) } else { (follower, leader) };
-        inject(members, load, fault, victim, other).await?;
-        faults.push(fault);
-        of_leader += usize::from(hits_leader);
+        let pair = if hits_leader { (leader, follower) } else { (follower, leader) };
+        inject(members, load, fault, pair, &mut tally.recoveries).await?;
+        tally.faults.push(fault);
+        tally.of_leader += usize::from(hits_leader);
     }
-    let report = &mut members.lab.report;
-    for (fault, name) in FAULTS {
-        report.measure(STAGE, name, float(faults.iter().filter(|it| **it == fault).count()), "");
-    }
-    report.measure(STAGE, "of these, of the leader", float(of_leader), "");
-    report.measure(STAGE, "clock jumps", float(jumps), "");
-    Ok(())
 }
 
 /// Injects a fault into `victim`, and heals it with the help of the voter `other`.
@@ -74,9 +124,10 @@ async fn inject(
     members: &mut Members<'_>,
     load: &Load,
     fault: Fault,
-    victim: usize,
-    other: usize,
+    (victim, other): (usize, usize),
+    recoveries: &mut Vec<Duration>,
 ) -> Result<()> {
+    members.last_fault = format!("the last fault: {fault:?} of node{victim}, with node{other}");
     let is_tolerated = members.tolerates_a_fault();
     let downtime = async {
         if is_tolerated { load.advance(DURING).await } else { tokio::time::sleep(DOWNTIME).await }
@@ -95,6 +146,28 @@ async fn inject(
             members.remove(victim, other).await?;
             load.advance(DURING).await;
             members.rejoin(victim, other).await
+        }
+        Fault::Cut(partition) => {
+            let is_long = (recoveries.len() + 1).is_multiple_of(LONG_EVERY);
+            let least = if is_long { LONG_PARTITION } else { PARTITION };
+            let meanwhile = async { tokio::join!(downtime, tokio::time::sleep(least)) };
+            recoveries.push(members.partition(partition, (victim, other), meanwhile).await?);
+            Ok(())
+        }
+    }
+}
+
+impl Tally {
+    fn report(&self, lab: &mut Lab, kinds: &[(Fault, &str)]) {
+        let report = &mut lab.report;
+        for (fault, name) in kinds {
+            let count = self.faults.iter().filter(|it| *it == fault).count();
+            report.measure(STAGE, name, float(count), "");
+        }
+        report.measure(STAGE, "of these, of the leader", float(self.of_leader), "");
+        report.measure(STAGE, "clock jumps", float(self.jumps), "");
+        if let Some(longest) = self.recoveries.iter().max() {
+            report.time(STAGE, "longest until all answer, healed", *longest);
         }
     }
 }

@@ -2,14 +2,18 @@
 
 use std::{ops::Range, time::Duration};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::try_join_all;
+use serde_json::json;
 
 use super::{
     clocks::{self, Clocks},
     doors::Doors,
+    partition::Partition,
 };
 use crate::{
     api::{Api, StoreStatus},
+    firewall::Firewall,
     lab::{Lab, now},
 };
 
@@ -31,12 +35,15 @@ pub(crate) struct Members<'a> {
     pub(crate) lab: &'a mut Lab,
     doors: &'a Doors,
     clocks: Option<Clocks>,
+    /// The stage's latest fault, for the message if the store stalls.
+    pub(crate) last_fault: String,
 }
 
 impl<'a> Members<'a> {
     /// Restarts the nodes with doors, and has them found the store.
     pub(super) async fn found(lab: &'a mut Lab, doors: &'a Doors) -> Result<Self> {
-        let mut members = Self { lab, doors, clocks: Clocks::from_env()? };
+        let mut members =
+            Self { lab, doors, clocks: Clocks::from_env()?, last_fault: String::new() };
         let all: Vec<usize> = members.nodes().collect();
         members.reset_clocks()?;
         members.kill(&all)?;
@@ -81,6 +88,18 @@ impl<'a> Members<'a> {
             Some(error) => bail!("the store has stopped on node{node}: {error}"),
             None => Ok(status),
         }
+    }
+
+    /// Returns the latest fault and each member's view of the store, a line each.
+    pub(super) async fn describe(&self) -> String {
+        let mut lines = vec![self.last_fault.clone()];
+        for node in self.nodes() {
+            lines.push(match self.status(node).await {
+                Ok(status) => format!("node{node}: {status:?}"),
+                Err(error) => format!("node{node}: {error:#}"),
+            });
+        }
+        lines.join("\n  ")
     }
 
     /// Waits until all nodes are members, enough of them vote and one leads, and opens their doors.
@@ -157,6 +176,33 @@ impl<'a> Members<'a> {
         self.doors.open(node, url);
         tokio::time::sleep(QUEUEING).await;
         self.lab.cluster.go_on(node)
+    }
+
+    /// Cuts links of `victim` during `meanwhile`, in which writes must be answered if the store
+    /// tolerates a fault. Returns the time from healing until all members answer again.
+    pub(crate) async fn partition(
+        &self,
+        partition: Partition,
+        (victim, other): (usize, usize),
+        meanwhile: impl Future,
+    ) -> Result<Duration> {
+        let firewall = Firewall::find().context("the lab has no firewall")?;
+        let (nodes, before) = (self.lab.cluster.nodes(), self.status(victim).await?);
+        firewall.cut(nodes, &partition.links(nodes.len(), victim, other))?;
+        meanwhile.await;
+        let has_led = before.me().is_some_and(|me| me.is_leader);
+        if has_led && partition != Partition::Bridge && self.tolerates_a_fault() {
+            let is_deposed = self.status(other).await?.term > before.term;
+            ensure!(is_deposed, "node{victim} has led through a partition: {partition:?}");
+        }
+        firewall.heal()?;
+        let healed = now();
+        let read = |node| self.doors.call(Some(node), ("kv/range", json!({ "key": "AA==" })), None);
+        let reads = tokio::time::timeout(self.lab.timeout(), try_join_all(self.nodes().map(read)));
+        reads.await.with_context(|| {
+            format!("a member is still cut off after healing: {}", self.doors.last_failure())
+        })??;
+        Ok(healed.elapsed())
     }
 
     /// Has the member `by` remove a node, dead or alive. The learner, if any, takes its place.
