@@ -10,7 +10,8 @@
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk
 #   store     300 histories of a key-value store        AETHER_HISTORIES
-#             under faults, with clock jumps if there is faketime; and 200 kills of all its members;
+#             under faults, with clock jumps if there is faketime; 200 kills of all its members;
+#             slow, full and damaged disks;
 #             the test suites of etcd's clients; and the same histories on openraft
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
@@ -61,6 +62,7 @@ store() {
     AETHER_HISTORIES=${AETHER_HISTORIES:-300} AETHER_CLOCK_JUMPS=$jumps \
         ./testnet/run.sh --stages store || status=1
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
+    ./apps/kv/tests/disks.sh || [[ $? == 77 ]] || status=1
     ./apps/kv/tests/judges/run.sh all || status=1
     cargo run --release --locked -p aether-bench -- shards || status=1
     { ./testnet/peers/build.sh peer-openraft &&
