@@ -60,7 +60,7 @@ store() {
     local status=0 jumps=0
     if command -v faketime >/dev/null; then jumps=1; else echo "no faketime: no clock jumps"; fi
     AETHER_HISTORIES=${AETHER_HISTORIES:-300} AETHER_CLOCK_JUMPS=$jumps \
-        ./testnet/run.sh --stages store || status=1
+        ./testnet/run.sh --stages store,shards || status=1
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
     ./apps/kv/tests/disks.sh || [[ $? == 77 ]] || status=1
     ./apps/kv/tests/judges/run.sh all || status=1

@@ -3,7 +3,7 @@
 #
 #   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
 #                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
-#                            edge,flood,churn,outage]
+#                            edge,flood,churn,outage,shards]
 #
 # The stage `maps` writes 20,000 keys to one map through all nodes, one of which is killed in the
 # middle, and shows that all end with the same and with all that was acknowledged; AETHER_MAPS_KEYS
@@ -34,6 +34,9 @@
 # The stage `outage`, which runs only when named, kills all members of a store at once under that
 # load, three times unless AETHER_KILLS says another number. It shows that nothing acknowledged is
 # lost and nothing applied twice.
+#
+# The stage `shards`, which runs only when named, checks such histories of a sharded map while its
+# shards move and split and its nodes fail. It takes the variables of `store`.
 #
 # The stage `flood` attacks one node as strangers may, and shows that its memory stays under
 # network.max_memory and that the others are served; AETHER_FLOOD_SECONDS makes its turns longer.

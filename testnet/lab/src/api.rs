@@ -8,6 +8,7 @@ mod documents;
 mod groups;
 mod ledgers;
 mod maps;
+mod shardmaps;
 mod sites;
 mod stores;
 
@@ -17,7 +18,6 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-pub(crate) use self::stores::StoreStatus;
 pub use self::{
     documents::Document,
     groups::{Accused, Agreed, Group, GroupStatus},
@@ -25,6 +25,7 @@ pub use self::{
     maps::{MapPage, SpaceState},
     sites::{Purged, Site},
 };
+pub(crate) use self::{shardmaps::MapStatus, stores::StoreStatus};
 use crate::sse::{SseEvent, SseParser};
 
 /// The request timeout, sized for a machine that runs fifty nodes.

@@ -31,7 +31,7 @@ struct Args {
     /// Leave the nodes running after the tour, until Ctrl-C
     #[arg(long)]
     keep: bool,
-    /// Stages to run [default: all but outage; churn with 25 nodes or more, flood on Linux]
+    /// Stages to run [default: all but outage and shards; churn from 25 nodes, flood on Linux]
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     stages: Vec<Stage>,
     /// Keep data folders and logs in this folder, which should be empty
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     }
     let args = Args::parse();
     // Nodes that are kept must be reachable from other terminals.
-    if args.stages().contains(&Stage::Store)
+    if args.stages().iter().any(|stage| matches!(stage, Stage::Store | Stage::Shards))
         && !args.keep
         && let Err(error) = firewall::enter_namespace()
     {

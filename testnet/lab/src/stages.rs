@@ -13,6 +13,7 @@ mod pay;
 mod publish;
 mod restart;
 mod serve;
+mod shards;
 mod spread;
 mod store;
 mod typing;
@@ -32,6 +33,8 @@ const MIN_CHURN_NODES: usize = 25;
 
 /// The environment variable that sets the number of kills in stages that kill repeatedly.
 const KILLS_VARIABLE: &str = "AETHER_KILLS";
+/// The environment variable that sets the least number of histories to check.
+const HISTORIES_VARIABLE: &str = "AETHER_HISTORIES";
 
 /// One stage of the tour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -70,6 +73,9 @@ pub enum Stage {
     /// All members of a key-value store are repeatedly killed at once, and lose nothing. Runs only
     /// when named.
     Outage,
+    /// Clients of a sharded map see linearizable histories while its shards move and split, and
+    /// its nodes are killed, suspended and partitioned. Runs only when named.
+    Shards,
 }
 
 impl Stage {
@@ -101,6 +107,7 @@ impl Stage {
             Self::Flood => "flood",
             Self::Churn => "churn",
             Self::Outage => "outage",
+            Self::Shards => "shards",
         }
     }
 
@@ -123,6 +130,7 @@ impl Stage {
             Self::Flood => flood::run(lab).await,
             Self::Churn => churn::run(lab).await,
             Self::Outage => outage::run(lab).await,
+            Self::Shards => shards::run(lab).await,
         }
     }
 }

@@ -1,8 +1,8 @@
-//! A trial of the key-value store: clients use it while a stage injects faults, and what they saw
-//! is checked afterwards.
+//! A trial of a key-value store or a sharded map: clients use it while a stage injects faults, and
+//! what they saw is checked afterwards.
 //!
 //! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
-//!   wall clocks; [`partition`]: the links between them.
+//!   wall clocks; [`partition`]: the links between them; [`shards`]: changes of a map.
 //! - [`doors`]: etcd's JSON API, through whichever member answers.
 //! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
 //! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
@@ -15,6 +15,7 @@ mod lease;
 mod members;
 mod partition;
 mod registers;
+mod shards;
 
 use std::{cell::Cell, fs, num::NonZero, thread, time::Duration};
 
@@ -35,6 +36,14 @@ const HOLDERS: usize = 3;
 
 /// The interval for polling the clients' progress.
 const POLL: Duration = Duration::from_millis(10);
+
+/// The service under trial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    Store,
+    /// A sharded map. It has no leases.
+    Map,
+}
 
 /// The clients, and what they have seen.
 pub(crate) struct Load {
@@ -62,12 +71,12 @@ impl Load {
 /// Founds a store, puts it under load until `faults` returns, reports the checks, and deletes it.
 pub(crate) async fn trial(
     lab: &mut Lab,
-    stage: &str,
+    (stage, subject): (&str, Subject),
     faults: impl AsyncFnOnce(&mut Members<'_>, &Load) -> Result<()>,
 ) -> Result<()> {
     let (timeout, started) = (lab.timeout(), now());
     let load = Load {
-        doors: Doors::new(u64::try_from(lab.draw(1 << 30))?)?,
+        doors: Doors::new(subject, u64::try_from(lab.draw(1 << 30))?)?,
         registers: Registers::default(),
         holders: Holders::default(),
         is_over: Cell::new(false),
@@ -86,7 +95,8 @@ pub(crate) async fn trial(
         futures::try_join!(faults, try_join_all(clients))?;
         load.registers.read_all(&load.doors).await
     };
-    let holders = try_join_all((0..HOLDERS).map(|_| load.holders.run(&load.doors, &load.is_over)));
+    let holders = if subject == Subject::Store { HOLDERS } else { 0 };
+    let holders = try_join_all((0..holders).map(|_| load.holders.run(&load.doors, &load.is_over)));
     let all = async { futures::try_join!(keys, holders) };
     let ended = unless_stalled(timeout, || load.answered(), all).await;
     let took = started.elapsed();
@@ -98,6 +108,10 @@ pub(crate) async fn trial(
     };
     ended?;
 
+    if subject == Subject::Map {
+        members.dissolve().await?;
+        return report_keys(lab, stage, &load, took).await;
+    }
     let term = members.status(members.nodes().start).await?.term;
     members.dissolve().await?;
     lab.report.measure(stage, "terms", float(term), "");

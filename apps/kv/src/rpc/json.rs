@@ -5,12 +5,31 @@ use bytes::Bytes;
 use data_encoding::{BASE64, BASE64_NOPAD};
 use serde_json::{Map, Value};
 
+use super::{TxnRequest, TxnResponse};
+
 /// A message or one of its fields. `names` lists the values of an enum.
 pub(crate) trait Json: Default {
     /// Returns `None` for a zero value.
     fn to_json(&self, names: &[&str]) -> Option<Value>;
 
     fn from_json(value: &Value, names: &[&str]) -> Result<Self, String>;
+}
+
+impl TxnRequest {
+    /// Reads the JSON that etcd takes at `/v3/kv/txn`.
+    ///
+    /// # Errors
+    /// The text names the field that is wrong.
+    pub fn from_gateway(json: &Value) -> Result<Self, String> {
+        Self::from_json(json, &[])
+    }
+}
+
+impl TxnResponse {
+    /// Returns the JSON that etcd answers at `/v3/kv/txn`.
+    pub fn to_gateway(&self) -> Value {
+        self.to_json(&[]).unwrap_or_default()
+    }
 }
 
 pub(super) fn object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {

@@ -177,6 +177,7 @@ fn edits() -> OpenApiRouter<Api> {
         .routes(routes!(groups::put, groups::remove))
         .routes(routes!(stores::put, stores::remove))
         .routes(routes!(shardmaps::put, shardmaps::remove))
+        .routes(routes!(shardmaps::txn))
         .routes(routes!(groups::swap))
         .routes(routes!(groups::add))
         .routes(routes!(documents::splice))

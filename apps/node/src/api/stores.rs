@@ -277,7 +277,7 @@ pub(super) async fn leave(
 }
 
 /// Makes a new store of this node's copy, after a majority of the voters was lost for good. Writes
-/// that had not reached this node are lost. Refused while the store has a leader.
+/// that had not reached this node are lost. Refused while other members work.
 #[utoipa::path(post, path = "/v1/stores/{store}/recover", params(("store" = String, Path)),
     responses((status = 200, body = KvStore)))]
 pub(super) async fn recover(
@@ -286,10 +286,13 @@ pub(super) async fn recover(
 ) -> Result<Json<KvStore>, Problem> {
     let recover = async move |api: Api| {
         let store = open(&api, &name)?;
-        if store.status()?.group.membership.voters.is_empty() {
+        let status = store.status()?;
+        if status.group.membership.voters.is_empty() {
             return Err(Problem::new(StatusCode::CONFLICT, "this node has no copy of it yet"));
         }
-        if store.get([0]).await.is_ok() {
+        // A recovery that crashed halfway has left this node alone, and must be repeatable.
+        let is_alone = status.group.membership.members().count() == 1;
+        if !is_alone && store.get([0]).await.is_ok() {
             let why = "the store works: replace lost members by `aether kv join --replace`";
             return Err(Problem::new(StatusCode::CONFLICT, why));
         }

@@ -23,7 +23,7 @@ fn messages(node: &Node, topic: &str) -> String {
 }
 
 /// All paths in the OpenAPI document.
-const PATHS: [&str; 94] = [
+const PATHS: [&str; 113] = [
     "/health",
     "/health/live",
     "/health/ready",
@@ -91,6 +91,15 @@ const PATHS: [&str; 94] = [
     "/v1/services/{service}/{endpoint}",
     "/v1/services/{service}/{endpoint}/every",
     "/v1/services/{service}/{endpoint}/items",
+    "/v1/shardmaps",
+    "/v1/shardmaps/join",
+    "/v1/shardmaps/{map}",
+    "/v1/shardmaps/{map}/keys",
+    "/v1/shardmaps/{map}/keys/{key}",
+    "/v1/shardmaps/{map}/nodes/{peer}/drain",
+    "/v1/shardmaps/{map}/shards/{shard}/split",
+    "/v1/shardmaps/{map}/ticket",
+    "/v1/shardmaps/{map}/txn",
     "/v1/spaces",
     "/v1/spaces/import",
     "/v1/spaces/join",
@@ -116,6 +125,16 @@ const PATHS: [&str; 94] = [
     "/v1/spaces/{space}/presence/{name}/events",
     "/v1/spaces/{space}/ticket",
     "/v1/status",
+    "/v1/stores",
+    "/v1/stores/join",
+    "/v1/stores/restore",
+    "/v1/stores/{store}",
+    "/v1/stores/{store}/backup",
+    "/v1/stores/{store}/keys/{key}",
+    "/v1/stores/{store}/members/{peer}",
+    "/v1/stores/{store}/quota",
+    "/v1/stores/{store}/recover",
+    "/v1/stores/{store}/ticket",
     "/v1/topics",
     "/v1/topics/{name}/messages",
 ];
@@ -144,6 +163,7 @@ async fn every_route_is_described_and_answers() {
             || path.contains("{map}")
             || path.contains("{group}")
             || path.contains("{ledger}")
+            || path.contains("{store}")
     };
     for path in paths.iter().filter(|path| !named(path)) {
         let operations = document["paths"][path].as_object().unwrap();

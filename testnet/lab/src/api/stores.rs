@@ -61,7 +61,7 @@ impl Api {
         self.ensure_absent(&format!("{STORE}?force=true")).await
     }
 
-    async fn ensure_absent(&self, path: &str) -> Result<()> {
+    pub(super) async fn ensure_absent(&self, path: &str) -> Result<()> {
         let call = self.http.delete(format!("{}{path}", self.url)).timeout(CALL_TIMEOUT);
         match call.send().await? {
             response if response.status() == StatusCode::NOT_FOUND => Ok(()),

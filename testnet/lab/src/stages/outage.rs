@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::{
     lab::{Lab, now},
     report::float,
-    store::{Load, Members, trial},
+    store::{Load, Members, Subject, trial},
 };
 
 const STAGE: &str = "outage";
@@ -23,7 +23,8 @@ const MAX_DELAY: usize = 100;
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     let kills = super::kills(KILLS)?;
     println!("  kill -9 of all members at once, {kills} times");
-    trial(lab, STAGE, async |members, load| kill_all(members, load, kills).await).await
+    trial(lab, (STAGE, Subject::Store), async |members, load| kill_all(members, load, kills).await)
+        .await
 }
 
 async fn kill_all(members: &mut Members<'_>, load: &Load, kills: usize) -> Result<()> {

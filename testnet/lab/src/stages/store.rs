@@ -11,14 +11,13 @@ use crate::{
     firewall::Firewall,
     lab::Lab,
     report::float,
-    store::{HISTORY, Load, Members, Partition, trial},
+    store::{HISTORY, Load, Members, Partition, Subject, trial},
 };
 
 const STAGE: &str = "store";
 
-/// The minimum number of histories, unless the environment variable overrides it.
+/// The minimum number of histories, unless [`super::HISTORIES_VARIABLE`] overrides it.
 const HISTORIES: usize = 2;
-const HISTORIES_VARIABLE: &str = "AETHER_HISTORIES";
 
 /// The number of operations that a fault lasts.
 const DURING: usize = 100;
@@ -68,7 +67,7 @@ struct Tally {
 
 pub(super) async fn run(lab: &mut Lab) -> Result<()> {
     // Clients work on two histories at a time.
-    let histories = super::setting(HISTORIES_VARIABLE, HISTORIES)?.next_multiple_of(2);
+    let histories = super::setting(super::HISTORIES_VARIABLE, HISTORIES)?.next_multiple_of(2);
     let kinds = if Firewall::find().is_some() {
         &FAULTS[..]
     } else {
@@ -77,7 +76,7 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
         );
         &FAULTS[..WITHOUT_FIREWALL]
     };
-    trial(lab, STAGE, async |members, load| {
+    trial(lab, (STAGE, Subject::Store), async |members, load| {
         inject_faults(members, load, kinds, histories).await?.report(members.lab, kinds);
         Ok(())
     })

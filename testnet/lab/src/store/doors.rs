@@ -12,8 +12,9 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 use reqwest::StatusCode;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::Subject;
 use crate::{api::Api, lab::now};
 
 /// The timeout of a first attempt. The n-th has n times as long, for the sake of slow machines.
@@ -32,6 +33,7 @@ pub(super) struct Reply {
 
 /// The doors that clients know of.
 pub(super) struct Doors {
+    pub(super) subject: Subject,
     http: reqwest::Client,
     urls: RefCell<BTreeMap<usize, String>>,
     rng: RefCell<ChaCha12Rng>,
@@ -39,10 +41,10 @@ pub(super) struct Doors {
 }
 
 impl Doors {
-    pub(super) fn new(seed: u64) -> Result<Self> {
+    pub(super) fn new(subject: Subject, seed: u64) -> Result<Self> {
         let rng = RefCell::new(ChaCha12Rng::seed_from_u64(seed));
         let last_failure = RefCell::new("none".to_owned());
-        Ok(Self { http: Api::client()?, urls: RefCell::default(), rng, last_failure })
+        Ok(Self { subject, http: Api::client()?, urls: RefCell::default(), rng, last_failure })
     }
 
     pub(super) fn open(&self, node: usize, url: String) {
@@ -76,13 +78,33 @@ impl Doors {
         (path, body): (&str, Value),
         id: Option<usize>,
     ) -> Result<Reply> {
+        // A map takes transactions only, so any other request is sent as a transaction's step.
+        let step = match (self.subject, path) {
+            (Subject::Store, _) => return self.send(node, (&format!("v3/{path}"), body), id).await,
+            (Subject::Map, "kv/range") => "range",
+            (Subject::Map, "kv/put") => "put",
+            (Subject::Map, "kv/deleterange") => "delete_range",
+            (Subject::Map, _) => return self.send(node, ("txn", body), id).await,
+        };
+        let txn = json!({ "success": [{ format!("request_{step}"): body }] });
+        let mut reply = self.send(node, ("txn", txn), id).await?;
+        reply.body = reply.body["responses"][0][format!("response_{step}")].take();
+        Ok(reply)
+    }
+
+    async fn send(
+        &self,
+        node: Option<usize>,
+        (path, body): (&str, Value),
+        id: Option<usize>,
+    ) -> Result<Reply> {
         let mut timeout = TIMEOUT;
         loop {
             let nodes = self.nodes();
             let node = node.or_else(|| nodes.get(self.draw(nodes.len())).copied());
             let url = node.and_then(|node| self.urls.borrow().get(&node).cloned());
             if let Some(url) = url {
-                let mut call = self.http.post(format!("{url}/v3/{path}")).timeout(timeout);
+                let mut call = self.http.post(format!("{url}/{path}")).timeout(timeout);
                 if let Some(id) = id {
                     call = call.header("idempotency-key", id);
                 }
@@ -110,7 +132,11 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Value, String>>
     };
     match status {
         StatusCode::OK => {}
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => return Ok(Err(text)),
+        // A node that a map has drained knows it no more.
+        StatusCode::NOT_FOUND
+        | StatusCode::TOO_MANY_REQUESTS
+        | StatusCode::SERVICE_UNAVAILABLE
+        | StatusCode::GATEWAY_TIMEOUT => return Ok(Err(text)),
         _ => bail!("a door answers {status}: {text}"),
     }
     let body: Value =

@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 use super::{
+    Subject,
     clocks::{self, Clocks},
     doors::Doors,
     partition::Partition,
@@ -26,14 +27,14 @@ const MEMBERS: usize = 4;
 const MAX_SKEW: usize = 20 * 60;
 
 /// The interval for polling a node.
-const POLL: Duration = Duration::from_millis(50);
+pub(super) const POLL: Duration = Duration::from_millis(50);
 /// The time in which clients send requests to a suspended member before it resumes.
 const QUEUEING: Duration = Duration::from_millis(200);
 
 /// The members of the store: the lab's last nodes, so that the seed is spared if possible.
 pub(crate) struct Members<'a> {
     pub(crate) lab: &'a mut Lab,
-    doors: &'a Doors,
+    pub(super) doors: &'a Doors,
     clocks: Option<Clocks>,
     /// The stage's latest fault, for the message if the store stalls.
     pub(crate) last_fault: String,
@@ -48,6 +49,10 @@ impl<'a> Members<'a> {
         members.reset_clocks()?;
         members.kill(&all)?;
         members.launch(&all).await?;
+        if doors.subject == Subject::Map {
+            members.found_map().await?;
+            return Ok(members);
+        }
         members.api(all[0])?.create_store(members.voters()).await?;
         for &node in &all[1..] {
             members.api(node)?.join_store(members.api(all[0])?).await?;
@@ -59,7 +64,10 @@ impl<'a> Members<'a> {
     /// Deletes the store, and restores the nodes' settings for their next start.
     pub(super) async fn dissolve(self) -> Result<()> {
         for node in self.nodes() {
-            self.api(node)?.forget_store().await?;
+            match self.doors.subject {
+                Subject::Store => self.api(node)?.forget_store().await?,
+                Subject::Map => self.api(node)?.forget_shardmap().await?,
+            }
             self.lab.cluster.configure(node, &[]);
         }
         self.reset_clocks()
@@ -78,7 +86,7 @@ impl<'a> Members<'a> {
         self.voters() >= 3
     }
 
-    fn api(&self, node: usize) -> Result<&Api> {
+    pub(super) fn api(&self, node: usize) -> Result<&Api> {
         self.lab.cluster.nodes()[node].api()
     }
 
@@ -94,8 +102,12 @@ impl<'a> Members<'a> {
     pub(super) async fn describe(&self) -> String {
         let mut lines = vec![self.last_fault.clone()];
         for node in self.nodes() {
-            lines.push(match self.status(node).await {
-                Ok(status) => format!("node{node}: {status:?}"),
+            let status = match self.doors.subject {
+                Subject::Store => self.status(node).await.map(|it| format!("{it:?}")),
+                Subject::Map => self.map_status(node).await.map(|it| format!("{it:?}")),
+            };
+            lines.push(match status {
+                Ok(status) => format!("node{node}: {status}"),
                 Err(error) => format!("node{node}: {error:#}"),
             });
         }
@@ -142,7 +154,11 @@ impl<'a> Members<'a> {
     pub(crate) async fn restart(&mut self, nodes: &[usize]) -> Result<()> {
         self.launch(nodes).await?;
         for &node in nodes {
-            self.doors.open(node, door(&self.status(node).await?)?);
+            let url = match self.doors.subject {
+                Subject::Store => door(&self.status(node).await?)?,
+                Subject::Map => self.api(node)?.shardmap_url(),
+            };
+            self.doors.open(node, url);
         }
         Ok(())
     }
@@ -178,6 +194,14 @@ impl<'a> Members<'a> {
         self.lab.cluster.go_on(node)
     }
 
+    /// Cuts links of `victim`, until the firewall is told to heal them.
+    pub(crate) fn cut(&self, how: Partition, (victim, other): (usize, usize)) -> Result<Firewall> {
+        let firewall = Firewall::find().context("the lab has no firewall")?;
+        let nodes = self.lab.cluster.nodes();
+        firewall.cut(nodes, &how.links(nodes.len(), victim, other))?;
+        Ok(firewall)
+    }
+
     /// Cuts links of `victim` during `meanwhile`, in which writes must be answered if the store
     /// tolerates a fault. Returns the time from healing until all members answer again.
     pub(crate) async fn partition(
@@ -186,9 +210,8 @@ impl<'a> Members<'a> {
         (victim, other): (usize, usize),
         meanwhile: impl Future,
     ) -> Result<Duration> {
-        let firewall = Firewall::find().context("the lab has no firewall")?;
-        let (nodes, before) = (self.lab.cluster.nodes(), self.status(victim).await?);
-        firewall.cut(nodes, &partition.links(nodes.len(), victim, other))?;
+        let before = self.status(victim).await?;
+        let firewall = self.cut(partition, (victim, other))?;
         meanwhile.await;
         let has_led = before.me().is_some_and(|me| me.is_leader);
         if has_led && partition != Partition::Bridge && self.tolerates_a_fault() {

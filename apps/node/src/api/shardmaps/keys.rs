@@ -1,13 +1,15 @@
 //! Routes for the content of sharded maps. All are linearizable per key.
 
+use aether_kv::rpc::TxnRequest;
 use axum::{
     Json,
     body::Bytes,
     extract::{Path, Query, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
 };
 use futures::{StreamExt as _, TryStreamExt as _, future::ready};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::open;
 use crate::api::{
@@ -91,4 +93,33 @@ pub(in crate::api) async fn remove(
 ) -> Result<StatusCode, Problem> {
     open(&api, &name)?.delete(key).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Runs a transaction on keys that have one tag. Request and response are those of etcd's
+/// `/v3/kv/txn`, with keys and values in base64.
+#[utoipa::path(post, path = "/v1/shardmaps/{map}/txn", operation_id = "runShardmapTransaction",
+    params(
+        ("map" = String, Path),
+        ("Idempotency-Key" = Option<String>, Header,
+            description = "For an hour, a repeat with this key gets the first one's response."),
+    ),
+    request_body = Object,
+    responses(
+        (status = 200, body = Object),
+        (status = 504, description = "The outcome is unknown.", body = Problem),
+        (status = 507, description = "The shard is full.", body = Problem),
+    ))]
+pub(in crate::api) async fn txn(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    Json(request): Json<Value>,
+) -> Result<Json<Value>, Problem> {
+    let (map, request) = (open(&api, &name)?, TxnRequest::from_gateway(&request));
+    let request = request.map_err(|why| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))?;
+    let response = match headers.get("idempotency-key") {
+        Some(id) => map.txn_once(id, request).await?,
+        None => map.txn(request).await?,
+    };
+    Ok(Json(response.to_gateway()))
 }
