@@ -311,7 +311,8 @@ impl<S> RaftGroup<S> {
     }
 
     /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
-    /// learner that has caught up takes its place. A removed node deletes its copy of the group.
+    /// learner takes its place; a voter that works stays until that has caught up. A removed node
+    /// deletes its copy of the group.
     ///
     /// # Errors
     /// The node is the last member, or too few voters are up to go on without it.

@@ -1,7 +1,7 @@
 //! The routes for the sharded map named `lab`.
 
 use anyhow::{Context as _, Result};
-use serde::{Deserialize, de::IgnoredAny};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Api;
@@ -12,8 +12,8 @@ const MAP: &str = "/v1/shardmaps/lab";
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct MapStatus {
     pub(crate) is_settled: bool,
-    pub(crate) nodes: Vec<IgnoredAny>,
-    pub(crate) shards: Vec<IgnoredAny>,
+    pub(crate) nodes: Vec<Value>,
+    pub(crate) shards: Vec<Value>,
 }
 
 impl Api {

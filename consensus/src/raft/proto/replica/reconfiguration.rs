@@ -58,10 +58,12 @@ impl Raft {
         if !self.may_change() || !membership.contains(&id) {
             return;
         }
-        // The successor of a working voter comes first, so that the group is never short of one.
+        // The successor of a working voter comes first, even if it lags. Short of a voter, the
+        // group would halt on another that has died but still seems active.
         let is_needed = membership.voters.len() <= usize::from(membership.target);
-        if membership.voters.contains(&id) && self.is_active(&id) && is_needed && self.promote() {
-            return;
+        let is_working = membership.voters.contains(&id) && self.may_be_up(&id);
+        if is_working && is_needed && membership.learners.iter().any(|id| self.may_be_up(id)) {
+            return self.promote();
         }
         if id == self.me {
             return self.transfer_to_best();
@@ -91,16 +93,15 @@ impl Raft {
         has_successor && !self.is_active(old)
     }
 
-    /// Promotes a learner that has caught up. Returns whether there was one.
-    fn promote(&mut self) -> bool {
+    /// Promotes a learner that has caught up, if there is one.
+    fn promote(&mut self) {
         let membership = self.log.membership();
         let Some(id) = membership.learners.iter().find(|id| self.has_caught_up(id)) else {
-            return false;
+            return;
         };
         let mut next = membership.without(id);
         next.voters.insert(*id);
         self.change_to(next);
-        true
     }
 
     /// Whether a change may start. The last must be committed, and so must an entry of this term:
@@ -167,6 +168,12 @@ impl Raft {
         let State::Leader(leader) = &self.state else { return false };
         let heard = leader.followers.get(id).and_then(|progress| progress.heard);
         *id == self.me || heard.is_some_and(|heard| self.now <= heard + self.config.election)
+    }
+
+    /// Whether a member is active, or this leader is too new to know.
+    fn may_be_up(&self, id: &ReplicaId) -> bool {
+        let State::Leader(leader) = &self.state else { return false };
+        self.is_active(id) || self.now <= leader.since + self.config.election
     }
 
     /// Whether an active follower has all that was committed at the last heartbeat.

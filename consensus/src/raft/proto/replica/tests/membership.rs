@@ -145,6 +145,24 @@ fn a_voter_is_replaced_before_it_is_removed_even_if_it_leads() {
 }
 
 #[test]
+fn a_working_voter_stays_until_a_lagging_successor_has_caught_up_or_gone() {
+    for is_gone in [false, true] {
+        let mut net = Net::led_with(Config::default(), 3, 1);
+        net.run(2 * ELECTION);
+        net.isolate(&[3]);
+        net.propose(0);
+        net.run(2 * HEARTBEAT);
+        net.ask(0, remove(2));
+        assert_eq!(net.members(0), [vec![0, 1, 2], vec![3]]);
+        net.isolate(if is_gone { &[3] } else { &[] });
+        net.run(2 * ELECTION);
+        net.ask(0, remove(2));
+        net.ask(0, remove(2));
+        assert_eq!(net.members(0)[0], if is_gone { vec![0, 1] } else { vec![0, 1, 3] });
+    }
+}
+
+#[test]
 fn a_member_hears_of_its_removal_only_once_that_is_committed() {
     let mut net = Net::led(3);
     net.nodes[1].is_slow = true;
