@@ -9,7 +9,7 @@ use super::{Api, Problem};
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The static assets: name, content type and content.
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("", "text/html; charset=utf-8", include_str!("../explorer/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("../explorer/style.css")),
     ("app.js", JAVASCRIPT, include_str!("../explorer/app.js")),
@@ -18,6 +18,8 @@ const FILES: [(&str, &str, &str); 8] = [
     ("ledger.js", JAVASCRIPT, include_str!("../explorer/ledger.js")),
     ("light.js", JAVASCRIPT, include_str!("../explorer/light.js")),
     ("blake3.js", JAVASCRIPT, include_str!("../explorer/blake3.js")),
+    ("cbor.js", JAVASCRIPT, include_str!("../explorer/cbor.js")),
+    ("nacl-fast.js", JAVASCRIPT, include_str!("../explorer/tweetnacl/nacl-fast.js")),
 ];
 
 /// Content security policy: no cross-origin loads or requests, whatever a page displays.

@@ -13,7 +13,7 @@ import {
   readTransaction,
   receiptRow,
 } from "./ledger.js";
-import { Unproved, hex, readGenesis, readProof, unhex } from "./light.js";
+import { Unproved, readGenesis, readProof, unhex } from "./light.js";
 import {
   age,
   amount,
@@ -166,33 +166,22 @@ async function block({ ledger, base, what }, { signal }) {
   ];
 }
 
-// What has 32 bytes in a call, and is no account's address.
-const NO_ADDRESSES = ["escrow", "validator"];
-
-// A call as JSON, with addresses as people write them.
-function legible(value, name) {
-  if (value instanceof Uint8Array)
-    return value.length === 32 && !NO_ADDRESSES.includes(name) ? addressOf(value) : hex(value);
-  if (value instanceof Map)
-    return Object.fromEntries([...value].map(([key, it]) => [key, legible(it, key)]));
-  if (Array.isArray(value)) return value.map((it) => legible(it));
-  return typeof value === "bigint" && value <= Number.MAX_SAFE_INTEGER
-    ? Number(value)
-    : (value?.toString?.() ?? value);
+// For JSON: an integer as a number, or as text if a number would change it.
+function exactly(_, value) {
+  if (typeof value !== "bigint") return value;
+  return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
 }
 
 // What a call asks for: whom it pays, or all of it.
 function asked(call, base) {
-  const pays = call instanceof Map && call.get("pay");
-  if (!pays) return ["Call", make("pre", JSON.stringify(legible(call), null, 2))];
-  const payees = pays.get("to").map(([to, paid]) => {
-    const address = addressOf(to);
-    return make(
+  if (!call.pay) return ["Call", make("pre", JSON.stringify(call, exactly, 2))];
+  const payees = call.pay.to.map(([address, paid]) =>
+    make(
       "div",
-      `${coins(paid, pays.get("token"))} to `,
+      `${coins(paid, call.pay.token)} to `,
       link(`${base}/account/${address}`, make("span.mono", address)),
-    );
-  });
+    ),
+  );
   return ["Pays", payees];
 }
 

@@ -1,7 +1,8 @@
 // What a ledger's rows and transactions mean: the formats of the crate `aether-ledger`.
 
 import { hash, join } from "./blake3.js";
-import { Reader, check, isSigned, same } from "./light.js";
+import * as cbor from "./cbor.js";
+import { Reader, check, hex, isSigned, same } from "./light.js";
 
 const LETTERS = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 const PREFIX = "aeth";
@@ -87,7 +88,7 @@ export async function readTransaction(bytes, chain, id) {
     });
     reader.array(4);
     const [nonce, fee, expires] = [reader.u64(), reader.u64(), reader.u64()];
-    const call = readCbor(reader.array(reader.number(2)));
+    const call = readCall(reader.array(reader.number(2)));
     const sender = hash("aether 2026-12 ledger address v1", rawSigners);
     return { ...signers, sender, nonce, fee, expires, call };
   });
@@ -103,38 +104,34 @@ export async function readTransaction(bytes, chain, id) {
   return unsigned;
 }
 
-/** A value in CBOR (RFC 8949): what calls are made of. Integers are BigInts. */
-export function readCbor(bytes) {
-  const reader = new Reader(bytes);
-  const value = readItem(reader, 0);
-  reader.end();
-  return value;
-}
+// The type `tokens::Call`. Fields have to be in the order that they have there.
+const CALL = (() => {
+  const { boolean, list, oneOf, optional, record, text, tuple, unsigned } = cbor;
+  const address = (reader) => addressOf(cbor.bytes(reader));
+  const id = (reader) => hex(cbor.bytes(reader));
+  const supply = record({ token: text, amount: unsigned });
+  return oneOf({
+    pay: record({ token: optional(text), to: list(tuple([address, unsigned])) }),
+    issue: supply,
+    mint: supply,
+    burn: supply,
+    freeze: record({ token: text, account: address, is_frozen: boolean }),
+    hold: record({
+      payer: address,
+      payee: address,
+      arbiter: optional(address),
+      token: optional(text),
+      amount: unsigned,
+      until: unsigned,
+    }),
+    settle: record({ escrow: id, is_paid: boolean }),
+    name: record({ name: text, named: optional(record({ account: address, owner: address })) }),
+    stake: record({ validator: id, coins: unsigned }),
+    unstake: record({ validator: id }),
+    redeem: record({ validator: id }),
+    upgrade: record({ rules: unsigned, height: unsigned }),
+  });
+})();
 
-function readItem(reader, depth) {
-  check(depth < 32, "it is nested too deep");
-  const first = reader.number(1);
-  const [kind, info] = [first >> 5, first & 31];
-  if (kind === 7) {
-    check(info >= 20 && info <= 22, "a call has no such value");
-    return [false, true, null][info - 20];
-  }
-  check(info < 28 && kind !== 6, "a call has no such value");
-  const sized = () => reader.array(2 ** (info - 24));
-  const length =
-    info < 24 ? BigInt(info) : sized().reduce((value, byte) => value * 256n + BigInt(byte), 0n);
-  if (kind === 0) return length;
-  if (kind === 1) return -1n - length;
-  check(length <= BigInt(reader.bytes.length), "it breaks off");
-  const items = Array.from({ length: kind < 4 ? 0 : Number(length) });
-  switch (kind) {
-    case 2:
-      return reader.array(Number(length));
-    case 3:
-      return new TextDecoder().decode(reader.array(Number(length)));
-    case 4:
-      return items.map(() => readItem(reader, depth + 1));
-    default:
-      return new Map(items.map(() => [readItem(reader, depth + 1), readItem(reader, depth + 1)]));
-  }
-}
+/** A call, as `aether ledger call` takes it, with BigInts. The ledger ignores bytes after it. */
+export const readCall = (bytes) => CALL(new Reader(bytes));

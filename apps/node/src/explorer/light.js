@@ -12,6 +12,7 @@ const MAX_HEADERS = 8192,
   MAX_SIBLINGS = 256,
   MAX_VALIDATORS = 256;
 const EMPTY = new Uint8Array(32);
+const GROUP_ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
 
 /** Why something isn't believed. */
 export class Unproved extends Error {}
@@ -123,8 +124,18 @@ function readCertificate(reader) {
 
 /** Whether a key signed a hash. */
 export async function isSigned(key, signature, digest) {
-  const usable = await crypto.subtle.importKey("raw", key, "Ed25519", false, ["verify"]);
-  return crypto.subtle.verify("Ed25519", usable, signature, digest);
+  // Browsers keep `crypto.subtle` from pages that came by plain HTTP from another machine, and in
+  // older ones it knows no Ed25519.
+  const usable = await crypto.subtle
+    ?.importKey("raw", key, "Ed25519", false, ["verify"])
+    .catch(() => null);
+  if (usable) return crypto.subtle.verify("Ed25519", usable, signature, digest);
+  await import("./nacl-fast.js");
+  // A proof may have hundreds of signatures: the page gets its turn between them.
+  await new Promise((done) => setTimeout(done));
+  // Unlike nodes and browsers, TweetNaCl takes a scalar that isn't reduced (RFC 8032, 5.1.7).
+  const scalar = signature.subarray(32).reduceRight((sum, byte) => sum * 256n + BigInt(byte), 0n);
+  return scalar < GROUP_ORDER && globalThis.nacl.sign.detached.verify(digest, signature, key);
 }
 
 // Whether a quorum of an epoch's validators finalized a block.

@@ -1,32 +1,33 @@
 // See run.sh.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { createInterface } from "node:readline";
+import { execFileSync } from "node:child_process";
 
 import { chromium } from "playwright-core";
+
+import { checkAmounts } from "./amounts.mjs";
+import { checkCalls } from "./calls.mjs";
+import { HOST, withChain } from "./chain.mjs";
 
 const aether = process.argv[2];
 const where = execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
 
-const chain = spawn(aether, ["ledger", "dev", "--api", "127.0.0.1:0", "-o", "json"], {
-  stdio: ["ignore", "pipe", "inherit"],
+const browser = await chromium.launch({
+  executablePath: where,
+  args: [`--host-resolver-rules=MAP ${HOST} 127.0.0.1`, "--no-proxy-server"],
 });
-const ended = once(chain, "exit");
-const browser = await chromium.launch({ executablePath: where });
 try {
-  const line = once(createInterface({ input: chain.stdout }), "line");
-  const died = ended.then(() => assert.fail("the chain ended"));
-  const [told] = await Promise.race([line, died]);
-  const { api, data, ledger, accounts } = JSON.parse(told);
-  const env = { ...process.env, AETHER_DATA: data, AETHER_PASSWORD: "dev" };
-  const pay = (amount) =>
-    execFileSync(aether, ["ledger", "send", "dev", "bob", amount, "--from", "alice"], {
-      encoding: "utf8",
-      env,
-    }).trim();
+  await withChain(aether, [], async (chain) => {
+    await checkPages(chain);
+    await checkWithoutWebCrypto(chain);
+    await checkCalls(browser, chain);
+  });
+  await checkAmounts(browser, aether);
+} finally {
+  await browser.close();
+}
 
+async function checkPages({ api, ledger, accounts, pay }) {
   const page = await browser.newPage();
   const errors = [];
   page.on("pageerror", (error) => errors.push(error));
@@ -78,10 +79,42 @@ try {
   assert.deepEqual(believed.wrongly, [], "altered, and believed");
   assert.deepEqual(errors, []);
   console.log(`explorer ok: ${believed.tried} alterations were found out`);
-} finally {
-  await browser.close();
-  chain.kill("SIGINT");
-  await ended;
+  await page.close();
+}
+
+// Proofs are checked where the browser verifies no signatures for the page.
+async function checkWithoutWebCrypto({ api, ledger, accounts, pay }) {
+  const [paid, { address }] = [pay("3"), accounts[0]];
+  for (const isInsecure of [true, false]) {
+    const page = await browser.newPage();
+    const errors = [];
+    page.on("pageerror", (error) => errors.push(error));
+    const explorer = new URL("/explorer", api);
+    if (isInsecure) explorer.hostname = HOST;
+    else await page.addInitScript(forgetEd25519);
+
+    await page.goto(`${explorer}#/${ledger}/account/${address}`);
+    assert.equal(await page.evaluate(() => crypto.subtle === undefined), isInsecure);
+    const verdict = page.locator(".verdict.good, .verdict.bad");
+    assert.match(await verdict.innerText(), /^It had [\d,]+ coins/);
+    await page.goto(`${explorer}#/${ledger}/tx/${paid}`);
+    await page.getByText("It took effect in block").waitFor();
+
+    if (isInsecure) {
+      const believed = await page.evaluate(alter, { ledger, paid, address });
+      assert.deepEqual(believed.wrongly, [], "altered, and believed");
+    }
+    assert.deepEqual(errors, []);
+    await page.close();
+  }
+  console.log("explorer ok: by plain HTTP, and in a browser without Ed25519");
+}
+
+// In the page: does as older browsers do.
+function forgetEd25519() {
+  crypto.subtle.importKey = async () => {
+    throw new DOMException("no such algorithm", "NotSupportedError");
+  };
 }
 
 // In the page: checks what it checks, with each byte altered in turn, and cut off at each.
@@ -120,5 +153,18 @@ async function alter({ ledger, paid, address }) {
       }
     }
   }
+  // A signature's scalar, its last 32 bytes, means the same with the order of the group added.
+  const [signed, check] = checks.transaction;
+  let carry = 2n ** 252n + 27742317777372353535851937790883648493n;
+  const unreduced = signed.map((byte, at) => {
+    if (at < signed.length - 32) return byte;
+    const sum = carry + BigInt(byte);
+    carry = sum >> 8n;
+    return Number(sum & 255n);
+  });
+  await check(unreduced).then(
+    () => wrongly.push("a scalar that isn't reduced"),
+    () => {},
+  );
   return { tried, wrongly };
 }

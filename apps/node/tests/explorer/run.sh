@@ -1,5 +1,6 @@
 #!/bin/sh
 # Looks at the explorer's pages in a headless Chromium, and alters each byte of what they check.
+# Also by plain HTTP, as in older browsers, and with calls in CBOR that isn't canonical.
 #
 # Needs Node.js 20 or later with npm, a `chromium` on the PATH, and cargo. Exits with 0 if all is as
 # it should be, 77 if something that it needs is missing. AETHER_BUILT names a folder with an
