@@ -6,7 +6,8 @@
 #   seeds     20,000 seeds of every simulation, and    AETHER_SEEDS says another number
 #             a twentieth of that of those that play years; then seeds that are new
 #   values    100,000 values of each kind, in by each door and out by each other; and 5,000 payments
-#             while nodes are killed and answers lost; and 10,000 pages from an edge that lies
+#             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
+#             and 100,000 exchanges in which no visitor sees anything of another
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
 #             and 160 of a ledger's node, one at each step to the disk
 #   store     300 histories of a key-value store        AETHER_HISTORIES
@@ -48,7 +49,8 @@ values() {
     AETHER_SEEDS=100000 cargo test --locked -p aether-node --lib -- \
         by_every_door read_each_other any_text whatever_is_exported &&
         AETHER_PAYMENTS=5000 cargo test --locked -p aether-node --test it each_payment &&
-        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it tampering::
+        AETHER_PAGES=10000 cargo test --locked -p aether-cdn --all-features --test it tampering:: &&
+        AETHER_SEEDS=100 cargo test --locked -p aether-cdn --all-features --test it privacy::
 }
 
 kills() {
@@ -100,7 +102,7 @@ fuzz() {
 
 mutants() {
     local list package status=0
-    for list in */mutants.txt; do
+    for list in */mutants.txt apps/*/mutants.txt; do
         package=$(awk -F'"' '/^name = / { print $2; exit }' "${list%/*}/Cargo.toml")
         ./testnet/mutants.sh "$package" || status=1
     done

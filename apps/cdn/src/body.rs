@@ -7,12 +7,13 @@ use std::{
     ops::Range,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Waker, ready},
 };
 
 use bytes::Bytes;
+use futures::Stream;
 use http_body::{Frame, SizeHint};
-use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt as _, StreamBody, combinators::UnsyncBoxBody};
 
 /// An error that ended a body early.
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -46,6 +47,61 @@ impl Body {
         B::Error: Into<Failure>,
     {
         Self(Kind::Streaming(body.map_err(Into::into).boxed_unsync()))
+    }
+
+    /// Returns a body of `len` bytes from a stream.
+    pub(crate) fn sized<S>(frames: S, len: u64) -> Self
+    where
+        S: Stream<Item = Result<Frame<Bytes>, Failure>> + Send + 'static,
+    {
+        Self::new(Inspected { body: Self::new(StreamBody::new(frames)), left: Some(len), see: nop })
+    }
+
+    /// Shows each frame to `see` as it is read.
+    pub(crate) fn inspect(self, see: impl FnMut(&Frame<Bytes>) + Send + Unpin + 'static) -> Self {
+        Self::new(Inspected { body: self, left: None, see })
+    }
+
+    /// Keeps `guard` for as long as the body lives.
+    pub(crate) fn guard(self, guard: impl Send + Unpin + 'static) -> Self {
+        self.inspect(move |_| {
+            let _held = &guard;
+        })
+    }
+}
+
+const fn nop(_: &Frame<Bytes>) {}
+
+/// A body whose frames pass a function. Unlike the adapters of `http_body_util`, it keeps its size.
+struct Inspected<F> {
+    body: Body,
+    /// The bytes still to come, if `body` doesn't know.
+    left: Option<u64>,
+    see: F,
+}
+
+impl<F: FnMut(&Frame<Bytes>) + Unpin> http_body::Body for Inspected<F> {
+    type Data = Bytes;
+    type Error = Failure;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
+        let next = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &next {
+            (self.see)(frame);
+            self.left = self.left.map(|left| left.saturating_sub(frame.data_ref().map_or(0, len)));
+        }
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.left.map_or_else(|| self.body.size_hint(), SizeHint::with_exact)
     }
 }
 
@@ -156,7 +212,6 @@ impl SharedBody {
     }
 
     /// Creates a body that is already complete.
-    #[cfg(feature = "mesh")]
     pub(crate) fn from_bytes(bytes: Bytes) -> Arc<Self> {
         let content = Self::new(true);
         // Can't fail: the cell was just created.

@@ -1,10 +1,18 @@
 //! The cache: serves requests from stored responses, or forwards them and stores the result.
 
+mod admission;
+#[cfg(feature = "compression")]
+mod compression;
+mod derived;
+mod explain;
+mod lookup;
 mod request;
 mod response;
+mod slices;
 
 use std::{
     fmt,
+    hash::{BuildHasher as _, RandomState},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -13,48 +21,27 @@ use std::{
 };
 
 use aether_mesh::proto::blob::Eviction;
-use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
-    header::{self, Entry},
-};
-use http_body_util::BodyExt as _;
+use http::{HeaderMap, Request, Response, StatusCode};
 
-pub(crate) use self::response::text_response;
-use self::{
-    request::{KeyedRequest, origin_request, resolve, shared_request},
-    response::{
-        apply_conditions, gateway_error, has_failed, respond, serve_collapsed, serve_stale,
-        with_cache_status,
-    },
-};
+pub use self::explain::{Explanation, Uncached, Variant};
+pub(crate) use self::response::{CACHE_STATUS, text_response};
+use self::{explain::Reasons, request::KeyedRequest, response::with_cache_status};
 use crate::{
-    body::{Body, SharedBody},
+    body::Body,
     eviction::rows,
     origin::{CacheLayer, Origin},
-    purge::{self, Purge, Scope},
-    rules::{
-        addresses::normal,
-        conditions,
-        control::Control,
-        fields::remove_hops,
-        freshness::{Defaults, Policy, State, Times},
-        status::{CacheStatus, Forwarded},
-        storing::{self, Audience, Uncacheable},
-        vary::Selection,
-    },
-    store::{DiskTier, Flight, FlightOutcome, FlightRole, ResponseStore, Row, Stored},
+    purge::Purge,
+    rules::{control::Control, freshness::Defaults, status::CacheStatus},
+    store::{DiskTier, ResponseStore},
 };
-
-/// How long requests for a URL aren't collapsed after it returned an uncacheable response.
-const BYPASS_TTL: Duration = Duration::from_secs(120);
 
 /// Size limits and default lifetimes of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Memory budget for responses, in bytes.
     pub memory: u64,
-    /// Maximum size of a stored response, in bytes. Larger responses pass through, as do those
-    /// above an eighth of `memory`.
+    /// Maximum size of a response that is stored whole, in bytes, and at most an eighth of
+    /// `memory`. A larger one is stored in slices if the origin serves ranges, and else passes.
     pub largest: u64,
     /// Maximum responses per URL, for requests that differ in the headers named by `Vary`.
     pub variants: usize,
@@ -126,6 +113,9 @@ pub struct EdgeCache {
     store: Arc<ResponseStore>,
     options: Options,
     counts: Arc<Counts>,
+    reasons: Arc<Reasons>,
+    #[cfg(feature = "compression")]
+    compression: Option<compression::Compression>,
 }
 
 /// The hit counter and the miss counter.
@@ -144,8 +134,13 @@ impl Default for EdgeCache {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the clock for the pure rules")]
-fn clock() -> SystemTime {
+pub(crate) fn clock() -> SystemTime {
     SystemTime::now()
+}
+
+/// Returns a number for a new body, which no earlier body at its URL had, even before a restart.
+pub(crate) fn generation() -> u64 {
+    RandomState::new().hash_one(())
 }
 
 impl EdgeCache {
@@ -178,7 +173,20 @@ impl EdgeCache {
             options.variants.max(1),
             disk,
         ));
-        Self { store, options, counts: Arc::default() }
+        Self {
+            store,
+            options,
+            counts: Arc::default(),
+            reasons: Arc::new(Reasons::new()),
+            #[cfg(feature = "compression")]
+            compression: None,
+        }
+    }
+
+    /// Returns the size of the largest body that is stored whole.
+    #[cfg(feature = "mesh")]
+    pub(crate) const fn largest(&self) -> u64 {
+        self.options.largest
     }
 
     /// Returns a layer that puts this cache in front of a service, such as an `axum` route.
@@ -200,398 +208,27 @@ impl EdgeCache {
     /// Serves a request, forwarding it to the origin if necessary.
     pub async fn answer<O: Origin>(&self, request: Request<Body>, origin: &O) -> Response<Body> {
         let (parts, body) = request.into_parts();
-        let Some(req) = KeyedRequest::new(parts) else {
+        #[cfg_attr(not(feature = "compression"), expect(unused_mut))]
+        let Some(mut req) = KeyedRequest::new(parts) else {
             return text_response(StatusCode::BAD_REQUEST, "the request names no host");
         };
-        // The body isn't part of the cache key, but could still affect the response.
-        let is_bare = http_body::Body::is_end_stream(&body);
-        let (response, outcome) = match req.parts.method {
-            Method::GET if is_bare => self.look_up(&req, origin).await,
-            Method::HEAD if is_bare => self.look_up(&req, origin).await,
-            _ => self.write_through(&req, body, origin).await,
-        };
+        #[cfg(feature = "compression")]
+        let copy = compression::unmark_tags(&mut req.parts.headers);
+        let (mut response, outcome) = self.serve(&req, body, origin).await;
         self.counts[usize::from(!outcome.is_hit())].fetch_add(1, Ordering::Relaxed);
-        with_cache_status(response, outcome)
-    }
-
-    async fn look_up<O: Origin>(
-        &self,
-        req: &KeyedRequest,
-        origin: &O,
-    ) -> (Response<Body>, CacheStatus) {
-        let mut has_waited = false;
-        loop {
-            let now = clock();
-            let row = self.store.get(&req.key);
-            let found = match &row {
-                Some(Row::Stored(known, _)) => req.find(known),
-                _ => None,
-            };
-            let why = match (&found, &row) {
-                (Some(stored), _) => {
-                    let (state, left) = (stored.policy.state(now), stored.policy.left(now));
-                    let outcome = if has_waited {
-                        CacheStatus::Collapsed
-                    } else {
-                        CacheStatus::Hit { left, is_stand_in: false }
-                    };
-                    if state != State::Stale
-                        && let Some(response) = respond(stored, req, Some(now))
-                    {
-                        if state == State::Renewable {
-                            self.revalidate(req, stored, origin);
-                        }
-                        return (response, outcome);
-                    }
-                    Forwarded::Stale
-                }
-                (None, Some(Row::Bypass(until))) if *until > now => Forwarded::Bypass,
-                (None, Some(Row::Stored(..))) => Forwarded::Varies,
-                (None, _) => Forwarded::Missing,
-            };
-            if Control::of(req.fields()).only_if_cached {
-                let outcome = CacheStatus::Forwarded { why, status: None, is_stored: false };
-                return (text_response(StatusCode::GATEWAY_TIMEOUT, "it isn't stored"), outcome);
-            }
-            // Responses to HEAD aren't stored, so these requests aren't collapsed.
-            if req.parts.method == Method::HEAD {
-                return self.pass(req, Body::empty(), origin, (why, found)).await;
-            }
-            let known = row.as_ref().map_or(Audience::Strangers, Row::audience);
-            // Don't collapse: each user may get a different response, at a different time.
-            if why == Forwarded::Bypass || known < req.audience {
-                let flight = self.store.solo_flight(&req.key);
-                return self.fetch(&flight, req, found, why, origin).await;
-            }
-            match self.store.join_flight(&req.key, row.as_ref()) {
-                FlightRole::Leader(flight) => {
-                    return self.fetch(&flight, req, found, why, origin).await;
-                }
-                FlightRole::Changed => {}
-                FlightRole::Follower(_) if has_waited => {
-                    let flight = self.store.solo_flight(&req.key);
-                    return self.fetch(&flight, req, found, why, origin).await;
-                }
-                FlightRole::Follower(mut receiver) => {
-                    // The channel closes when the flight ends.
-                    while receiver.changed().await.is_ok() {}
-                    let result = receiver.borrow().clone();
-                    if let Some(answer) = serve_collapsed(req, result, found, clock()) {
-                        return answer;
-                    }
-                    has_waited = true;
-                }
-            }
+        let reason = response.extensions_mut().remove::<Option<Uncached>>();
+        if reason.is_some() || matches!(outcome, CacheStatus::Forwarded { is_stored: true, .. }) {
+            self.reasons.record(&req.key, reason.flatten());
         }
-    }
-
-    /// Forwards a request without storing the response. `found` may be served if the origin fails.
-    async fn pass<O: Origin>(
-        &self,
-        req: &KeyedRequest,
-        body: Body,
-        origin: &O,
-        (why, found): (Forwarded, Option<Arc<Stored>>),
-    ) -> (Response<Body>, CacheStatus) {
-        let answer = origin.fetch(origin_request(req, req.fields().clone(), body)).await;
-        let status = answer.as_ref().ok().map(Response::status);
-        let outcome = CacheStatus::Forwarded { why, status, is_stored: false };
-        let mut response = answer.unwrap_or_else(|error| gateway_error(&error));
-        remove_hops(response.headers_mut());
-        let fallback = found.filter(|_| has_failed(&response));
-        let fallback = fallback.and_then(|stored| serve_stale(&stored, req, clock()));
-        fallback.unwrap_or((response, outcome))
-    }
-
-    /// Fetches a missing or stale response from the origin, and stores it if allowed.
-    async fn fetch<O: Origin>(
-        &self,
-        flight: &Flight,
-        req: &KeyedRequest,
-        mut found: Option<Arc<Stored>>,
-        mut why: Forwarded,
-        origin: &O,
-    ) -> (Response<Body>, CacheStatus) {
-        if why == Forwarded::Missing {
-            found = req.find(&flight.load().await);
-            if let Some(stored) = &found {
-                let now = clock();
-                let outcome =
-                    CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
-                let is_fresh = stored.policy.state(now) == State::Fresh;
-                if let Some(response) = is_fresh.then(|| respond(stored, req, Some(now))).flatten()
-                {
-                    return (response, outcome);
-                }
-                why = Forwarded::Stale;
-            }
+        #[cfg(feature = "compression")]
+        if let Some(compression) = &self.compression {
+            self.compress(compression, (&req, copy), &mut response).await;
         }
-        let request = match flight.is_solo() {
-            true => origin_request(req, req.fields().clone(), Body::empty()),
-            false => shared_request(req, found.as_deref()),
-        };
-        let started = clock();
-        let answer = origin.fetch(request).await;
-        let times = Times { asked: started, came: clock() };
-        let status = answer.as_ref().ok().map(Response::status);
-        let response = answer.unwrap_or_else(|error| gateway_error(&error));
-        if has_failed(&response) {
-            flight.notify(FlightOutcome::Failed(response.status()));
-            let fallback = found.as_ref().and_then(|stored| serve_stale(stored, req, times.came));
-            if let Some(answer) = fallback {
-                return answer;
-            }
-        }
-        if status.is_none() {
-            return (response, CacheStatus::Forwarded { why, status, is_stored: false });
-        }
-        // A solo flight sent the client's validators, not those of the stored response.
-        let is_unchanged = status == Some(StatusCode::NOT_MODIFIED) && !flight.is_solo();
-        let (response, is_stored) = match found.filter(|_| is_unchanged) {
-            Some(stored) => match self.freshen(flight, req, &stored, response.headers(), times) {
-                Some(answer) => answer,
-                // The stored body has turned out to be too large in the meantime.
-                None => return self.pass(req, Body::empty(), origin, (why, None)).await,
-            },
-            None => self.admit(flight, req, response, times),
-        };
-        (response, CacheStatus::Forwarded { why, status, is_stored })
-    }
-
-    /// Updates and serves a stored response that the origin has revalidated. Also returns whether
-    /// it is still stored. Returns `None` if its body was discarded.
-    fn freshen(
-        &self,
-        flight: &Flight,
-        req: &KeyedRequest,
-        stored: &Stored,
-        new: &HeaderMap,
-        times: Times,
-    ) -> Option<(Response<Body>, bool)> {
-        let mut stored = stored.clone();
-        conditions::freshen(&mut stored.fields, new);
-        let control = control(&stored.fields);
-        let own = take_private(&mut stored.fields, &control);
-        stored.policy =
-            Policy::new(stored.status, &stored.fields, &control, times, self.options.defaults);
-        stored.audience = Audience::of(&stored.fields, &control, &stored.policy);
-        // The current request has no bearing on a response stored for earlier ones.
-        let checked = storing::check(
-            (&Method::GET, &HeaderMap::new()),
-            (stored.status, &stored.fields),
-            &control,
-            &stored.policy,
-        );
-        let stored = Arc::new(stored);
-        let is_stored = checked.is_ok() && flight.store(stored.clone());
-        if checked.is_err() {
-            self.store.finalize(flight.key(), &stored.content, (false, None));
-        }
-        let mut response = respond(&stored, req, None)?;
-        response.headers_mut().extend(own);
-        Some((response, is_stored))
-    }
-
-    /// Stores a response if allowed, and serves it. Also returns whether it was stored.
-    fn admit(
-        &self,
-        flight: &Flight,
-        req: &KeyedRequest,
-        response: Response<Body>,
-        times: Times,
-    ) -> (Response<Body>, bool) {
-        let (mut parts, body) = response.into_parts();
-        remove_hops(&mut parts.headers);
-        let control = control(&parts.headers);
-        let policy =
-            Policy::new(parts.status, &parts.headers, &control, times, self.options.defaults);
-        let question = (&req.parts.method, req.fields());
-        let check = |status| storing::check(question, (status, &parts.headers), &control, &policy);
-        let checked = check(parts.status);
-        let audience = Audience::of(&parts.headers, &control, &policy);
-        let selection = Selection::new(req.fields(), &parts.headers);
-        let len = http_body::Body::size_hint(&body).exact();
-        let fits = len.is_none_or(|len| len <= self.options.largest);
-        // A body of unknown length is treated as a stream: each client needs its own.
-        let is_shareable = !flight.is_solo()
-            && len.is_some()
-            && storing::is_of_the_moment(parts.status, &parts.headers, &control)
-            && matches!(checked, Ok(()) | Err(Uncacheable::Useless));
-        if !(checked.is_ok() && selection.is_some() && fits) {
-            let whole = check(StatusCode::OK).ok().map(|()| audience);
-            record_hint(flight, req, (parts.status, whole), times.came);
-        }
-        let (true, Some(selection), true) = (checked.is_ok() || is_shareable, selection, fits)
-        else {
-            let response = Response::from_parts(parts, body);
-            return (
-                if flight.is_solo() { response } else { apply_conditions(response, req) },
-                false,
-            );
-        };
-        let own = take_private(&mut parts.headers, &control);
-        let stored = Arc::new(Stored {
-            status: parts.status,
-            selection,
-            spelling: req.spelling.clone(),
-            audience,
-            policy,
-            content: SharedBody::new(true),
-            len,
-            tags: purge::tags(&parts.headers).into(),
-            fields: parts.headers,
-            name: None,
-        });
-        let mut response = respond(&stored, req, None).expect("all of it is still to come");
-        response.headers_mut().extend(own);
-        let is_stored = checked.is_ok() && flight.store(stored.clone());
-        let is_shared = is_shareable && flight.share(&stored);
-        if !(is_stored || is_shared) {
-            stored.content.release();
-        }
-        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
-        (response, is_stored)
-    }
-
-    /// Spawns a task that receives the body, then commits or removes the stored response.
-    fn fill(&self, key: Arc<str>, content: Arc<SharedBody>, (body, is_stored): (Body, bool)) {
-        let (store, largest) = (self.store.clone(), self.options.largest);
-        #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
-        tokio::spawn(async move {
-            let gone = || store.finalize(&key, &content, (false, None));
-            let is_whole = pump(body, &content, (largest, gone)).await;
-            let name = match store.disk().filter(|_| is_whole && is_stored) {
-                Some(disk) => disk.hold(content.clone()).await,
-                None => None,
-            };
-            store.finalize(&key, &content, (is_whole, name));
-        });
-    }
-
-    /// Revalidates a stale response in the background while it is being served.
-    fn revalidate<O: Origin>(&self, req: &KeyedRequest, stored: &Arc<Stored>, origin: &O) {
-        // Do nothing if a revalidation is already in flight.
-        let row = self.store.get(&req.key);
-        let FlightRole::Leader(flight) = self.store.join_flight(&req.key, row.as_ref()) else {
-            return;
-        };
-        let (cache, origin, stored) = (self.clone(), origin.clone(), stored.clone());
-        let mut req = req.clone();
-        // The original request may have been a HEAD.
-        req.parts.method = Method::GET;
-        #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
-        tokio::spawn(async move {
-            drop(cache.fetch(&flight, &req, Some(stored), Forwarded::Stale, &origin).await);
-        });
-    }
-
-    /// Forwards a request that no cache can serve, and invalidates the URLs that it may have
-    /// changed (RFC 9111, section 4.4).
-    async fn write_through<O: Origin>(
-        &self,
-        req: &KeyedRequest,
-        body: Body,
-        origin: &O,
-    ) -> (Response<Body>, CacheStatus) {
-        let method = &req.parts.method;
-        let started = clock();
-        let (response, outcome) = self.pass(req, body, origin, (Forwarded::Method, None)).await;
-        let status = response.status();
-        if method.is_safe() || !(status.is_success() || status.is_redirection()) {
-            return (response, outcome);
-        }
-        let mut changed = vec![req.key.to_string()];
-        for name in [header::LOCATION, header::CONTENT_LOCATION] {
-            let location = response.headers().get(name).and_then(|location| location.to_str().ok());
-            changed.extend(location.and_then(|location| resolve(&req.key, location)));
-        }
-        for address in changed {
-            self.purge(&Purge { scope: Scope::Address(address), is_soft: false });
-        }
-        let location = response.headers().get(header::CONTENT_LOCATION);
-        let is_of_itself =
-            location.and_then(|location| location.to_str().ok()).is_some_and(|location| {
-                resolve(&req.key, location).is_some_and(|location| normal(&location) == req.key[..])
-            });
-        if is_of_itself
-            && method == Method::POST
-            && let FlightRole::Leader(flight) = self.store.join_flight(&req.key, None)
-        {
-            let times = Times { asked: started, came: clock() };
-            let (response, is_stored) = self.admit(&flight, req, response, times);
-            let why = Forwarded::Method;
-            return (response, CacheStatus::Forwarded { why, status: Some(status), is_stored });
-        }
-        (response, outcome)
+        with_cache_status(response, outcome, reason.flatten())
     }
 }
 
 /// Returns the directives that apply to this cache.
 pub(crate) fn control(fields: &HeaderMap) -> Control {
     Control::targeted(fields).unwrap_or_else(|| Control::of(fields))
-}
-
-/// Removes the headers meant only for the requester: cookies and those marked private.
-fn take_private(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, HeaderValue)> {
-    let mut own = Vec::new();
-    for name in control.hidden.iter().chain([&header::SET_COOKIE]) {
-        if let Entry::Occupied(entry) = fields.entry(name) {
-            let (name, values) = entry.remove_entry_mult();
-            own.extend(values.map(|value| (name.clone(), value)));
-        }
-    }
-    own
-}
-
-/// Records a hint for a URL whose response wasn't stored. The response may be partial: `whole` is
-/// the audience for which the full response could be stored.
-fn record_hint(
-    flight: &Flight,
-    req: &KeyedRequest,
-    (status, whole): (StatusCode, Option<Audience>),
-    now: SystemTime,
-) {
-    let is_part = matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED);
-    // If this request made the response uncacheable, others may still get a cacheable one.
-    let is_own =
-        req.parts.method != Method::GET || flight.is_solo() && req.audience > Audience::Strangers;
-    match whole.filter(|_| is_part) {
-        Some(audience) => flight.set_hint(Row::Partial(audience)),
-        None if is_own || status.is_server_error() => {}
-        None => flight.set_hint(Row::Bypass(now + BYPASS_TTL)),
-    }
-}
-
-/// Reads a body until it ends or has no readers, and returns whether it is complete and may be
-/// retained. For an oversized body, calls `gone` before discarding any bytes.
-async fn pump(
-    mut body: Body,
-    content: &Arc<SharedBody>,
-    (largest, gone): (u64, impl Fn()),
-) -> bool {
-    let mut is_retained = true;
-    loop {
-        match body.frame().await {
-            None => {
-                content.end(Ok(()));
-                return is_retained;
-            }
-            Some(Err(error)) => {
-                content.end(Err(&error));
-                return false;
-            }
-            Some(Ok(frame)) => {
-                let Ok(bytes) = frame.into_data() else { continue };
-                match content.push(bytes).await {
-                    Ok(len) if is_retained && len > largest => {
-                        is_retained = false;
-                        gone();
-                        content.release();
-                    }
-                    Ok(_) => {}
-                    Err(_) => return false,
-                }
-            }
-        }
-    }
 }

@@ -25,18 +25,23 @@ use http::{HeaderMap, HeaderName, StatusCode, header};
 use http_body_util::BodyExt as _;
 use quick_cache::{Lifecycle, Weighter, sync::Cache};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 
 use crate::{
     body::{Failure, SharedBody},
-    cache::control,
+    cache::{control, generation},
     purge::Purge,
     rules::{addresses::normal, freshness::Policy, storing::Audience},
-    store::{DiskTier, Stored},
+    store::{DiskTier, Slices, Stored},
     wire::{decode_fields, encode_fields},
 };
 
 /// Maximum size of a body stored inline in its row, in bytes.
 const MAX_INLINE: u64 = 64 << 10;
+
+/// Maximum bodies on their way to the disk. Further ones stay in memory only, so that an origin
+/// that is faster than the disk can't fill the memory.
+const MAX_WRITES: usize = 16;
 
 /// An error opening a cache's disk tier.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +64,12 @@ struct Record {
     /// Absent in rows written by earlier releases.
     #[serde(default)]
     spelling: Option<String>,
+    #[serde(default)]
+    base: Option<String>,
+    #[serde(default)]
+    generation: Option<u64>,
+    #[serde(default)]
+    slices: Option<Slices>,
     #[serde(default)]
     audience: Option<Audience>,
     policy: Policy,
@@ -90,6 +101,9 @@ impl Record {
             fields: encode_fields(&stored.fields),
             selection: selection.collect(),
             spelling: stored.spelling.as_deref().map(str::to_owned),
+            base: stored.base.as_deref().map(str::to_owned),
+            generation: Some(stored.generation),
+            slices: stored.slices,
             audience: Some(stored.audience),
             policy: stored.policy,
             tags: stored.tags.to_vec(),
@@ -125,6 +139,9 @@ impl Record {
             fields,
             selection: selection.into_iter().collect(),
             spelling: self.spelling.map(Into::into),
+            base: self.base.map(Into::into),
+            generation: self.generation.unwrap_or_else(generation),
+            slices: self.slices,
             audience,
             policy: self.policy,
             content: SharedBody::from_bytes(bytes),
@@ -188,6 +205,7 @@ pub(crate) struct Disk {
     index: Cache<Arc<str>, RowMeta, LengthWeighter, RandomState, EvictionListener>,
     /// Whether the last attempt to store a body as a blob failed.
     has_failed: AtomicBool,
+    writes: Semaphore,
 }
 
 impl Disk {
@@ -196,8 +214,8 @@ impl Disk {
         let rows = store.keyspace("cdn")?;
         let items = usize::try_from(quota / (16 << 10)).unwrap_or(usize::MAX).max(64);
         let index = Cache::with(items, quota, LengthWeighter, RandomState::new(), EvictionListener);
-        let has_failed = AtomicBool::default();
-        let disk = Self { rows, blobs: node.blobs(), index, store, has_failed };
+        let (has_failed, writes) = (AtomicBool::default(), Semaphore::new(MAX_WRITES));
+        let disk = Self { rows, blobs: node.blobs(), index, store, has_failed, writes };
         let mut lost = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
@@ -245,6 +263,7 @@ impl DiskTier for Disk {
     fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>> {
         Box::pin(async move {
             body.len().filter(|len| *len > MAX_INLINE)?;
+            let _permit = self.writes.try_acquire().ok()?;
             let bytes = body.read(0, None)?.collect().await.ok()?.to_bytes();
             let added = self.blobs.add_bytes(bytes).await;
             match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {

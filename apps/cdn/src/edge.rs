@@ -1,7 +1,7 @@
 //! A site served jointly by several edges.
 //!
 //! - `state.rs`: the replicated state, including the site's source and its purges.
-//! - `peers.rs`: requests between edges.
+//! - `peers.rs`: requests between edges, and to the origin.
 
 mod peers;
 mod state;
@@ -16,7 +16,7 @@ use std::{
 
 use aether_core::BlobId;
 use aether_crdt::{Changed, LookupError, Map, Space, WriteError};
-use aether_mesh::{Call, Failure as Refusal, Node, PeerId, ServeError, Service, ServiceHandle};
+use aether_mesh::{Node, PeerId, ServeError, ServiceHandle};
 use aether_store::{Keyspace, KeyspaceError, ReadError};
 use futures::future::{BoxFuture, join_all};
 use http::{HeaderValue, Request, Response};
@@ -25,12 +25,12 @@ use tokio::{sync::watch, task::JoinSet};
 use tower_layer::Layer;
 
 use self::{
-    peers::{CONTROL, PeerRequest},
-    state::{RULE, Record, SOURCE, State},
+    peers::CONTROL,
+    state::{MAINTENANCE, RULE, Record, SOURCE, State},
 };
 use crate::{
     body::{Body, Failure},
-    cache::EdgeCache,
+    cache::{EdgeCache, Explanation},
     files::Files,
     origin::{Cached, Local, Origin, UpstreamError},
     purge::{Purge, Scope},
@@ -40,10 +40,12 @@ use crate::{
 
 /// Timeout for a request to another edge, after which the origin is contacted directly.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a request to the origin.
-const ORIGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the origin to begin its response: reports and exports take minutes.
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for another edge to warm its cache.
 const WARM_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum size of a maintenance page, in bytes.
+const MAX_PAGE: usize = 48 << 10;
 /// How long the record of a purge is retained.
 const PURGE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
@@ -146,6 +148,9 @@ pub enum EdgeError {
         /// The rejected path.
         path: String,
     },
+    /// The maintenance page is too large.
+    #[error("a maintenance page has at most {} KiB: link to its pictures", MAX_PAGE >> 10)]
+    Page,
     /// The id of the site's folder is malformed.
     #[error("{id} isn't the id of a folder")]
     Files {
@@ -266,36 +271,7 @@ impl Edge {
             edge.inner.records.put(&own, &Record::Edge).await?;
             edge.apply(own, Record::Edge);
         }
-        let (asked, purging, warming) = (edge.clone(), edge.clone(), edge.clone());
-        let service = Service::new()
-            .endpoint("get", move |call: Call<PeerRequest>| {
-                let edge = asked.clone();
-                async move { edge.on_get(call.value).await }
-            })
-            .endpoint("purged", move |call: Call<(String, u64)>| {
-                let edge = purging.clone();
-                async move {
-                    let (row, at) = call.value;
-                    let purged = |state: &State| {
-                        let purged = state.purged.get(&row).filter(|purged| purged.at >= at);
-                        purged.map(|purged| purged.count)
-                    };
-                    // Don't trust the caller: wait for the purge to arrive through the space.
-                    Ok::<usize, Refusal>(edge.wait_for(purged).await)
-                }
-            })
-            .endpoint("warm", move |call: Call<Vec<String>>| {
-                let edge = warming.clone();
-                async move {
-                    // Warming is expensive for the origin, so only edges may request it.
-                    let is_known = edge.state().edges.contains(&edge_row(&call.caller));
-                    if !is_known {
-                        return Err(Refusal::new(2, "only edges of the site may ask for this"));
-                    }
-                    Ok(edge.prefetch_all(call.value).await)
-                }
-            });
-        let service = node.serve(&edge.inner.service, service).await?;
+        let service = node.serve(&edge.inner.service, edge.service()).await?;
         let (watcher, mut tasks) = (edge.clone(), JoinSet::new());
         tasks.spawn(async move {
             while let Some(change) = changes.next().await {
@@ -422,8 +398,62 @@ impl Edge {
         self.publish(old.chain([rule]).collect(), purge).await
     }
 
+    /// Has all edges answer every request with this HTML page and status 503, or with `None` serve
+    /// the site again. Purges the whole site.
+    ///
+    /// # Errors
+    /// Fails if the page exceeds 48 KiB, or this node may not write to the space.
+    pub async fn set_maintenance(&self, page: Option<&str>) -> Result<Receipt, EdgeError> {
+        if page.is_some_and(|page| page.len() > MAX_PAGE) {
+            return Err(EdgeError::Page);
+        }
+        let record = (MAINTENANCE.to_owned(), Record::Maintenance(page.map(str::to_owned)));
+        self.publish(vec![record], Purge { scope: Scope::All, is_soft: false }).await
+    }
+
+    /// Whether the site shows a [maintenance page](Self::set_maintenance).
+    pub fn is_in_maintenance(&self) -> bool {
+        self.state().maintenance.is_some()
+    }
+
+    /// Returns the rule that applies to a path.
+    pub fn rule_for(&self, path: &str) -> Option<Rule> {
+        let state = self.state();
+        let (prefix, control) = state.rule(path)?;
+        Some(Rule { prefix: prefix.clone(), control: control.clone() })
+    }
+
+    /// Asks all edges what they have stored of a path, such as `/a?b`. This edge comes first, and
+    /// one that doesn't answer has `None`.
+    ///
+    /// # Errors
+    /// Fails if the path is invalid.
+    pub async fn explain(
+        &self,
+        path: &str,
+    ) -> Result<Vec<(PeerId, Option<Explanation>)>, EdgeError> {
+        if !is_path(path) {
+            return Err(EdgeError::Path { path: path.to_owned() });
+        }
+        let client = self.inner.node.client(&self.inner.service);
+        let ask = async |peer: PeerId| {
+            let call = client.call::<Explanation>("explain", &path).peer(&peer);
+            (peer, call.deadline(PEER_TIMEOUT).idempotent().await.ok())
+        };
+        let own = (self.inner.node.id(), Some(self.explain_here(path).await));
+        Ok([own]
+            .into_iter()
+            .chain(join_all(self.peers().await.into_iter().map(ask)).await)
+            .collect())
+    }
+
+    async fn explain_here(&self, path: &str) -> Explanation {
+        self.inner.cache.explain(&format!("{}{path}", self.inner.service)).await
+    }
+
     /// Makes all edges prefetch these paths, such as `/a?b`, unless already cached, so that no
-    /// client has to wait for them. The origin gets one request per path.
+    /// client has to wait for them. The origin gets one request per path, for the host that most
+    /// clients have named, or before any came for its own.
     pub async fn warm(&self, paths: &[String]) -> WarmReport {
         let client = self.inner.node.client(&self.inner.service);
         // Encode the paths as browsers do.

@@ -1,18 +1,18 @@
 //! An origin that serves a published folder.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Range, sync::Arc};
 
 use aether_core::BlobId;
 use aether_mesh::blobs::{Blobs, Collection, Entry, MAX_READ};
 use futures::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body::Frame;
-use http_body_util::StreamBody;
 use tokio::sync::OnceCell;
 
 use crate::{
     body::{Body, Failure},
-    origin::Origin,
+    origin::{Origin, OwnContent},
+    rules::ranges,
 };
 
 /// Number of bytes read from a file at a time.
@@ -46,18 +46,34 @@ impl Files {
         };
         self.list.get_or_try_init(|| read).await
     }
+
+    /// Returns a file's media type. Text that isn't UTF-8 gets no charset, which would overrule the
+    /// one that a page declares.
+    async fn media_type(&self, name: &str, entry: Entry) -> Result<String, Failure> {
+        let kind = mime_guess::from_path(name).first_or_octet_stream();
+        if kind.type_() != mime_guess::mime::TEXT {
+            return Ok(kind.to_string());
+        }
+        let start = self.blobs.read(entry.id, 0..CHUNK_SIZE).await?;
+        Ok(match std::str::from_utf8(&start) {
+            Err(error) if error.error_len().is_some() || entry.size <= CHUNK_SIZE => {
+                kind.to_string()
+            }
+            _ => format!("{kind}; charset=utf-8"),
+        })
+    }
 }
 
-/// Returns a body that streams a blob.
-pub(crate) fn body(blobs: Blobs, entry: Entry) -> Body {
-    let pieces = stream::try_unfold(0, move |at| {
+/// Returns a body that streams a part of a blob.
+pub(crate) fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
+    let pieces = stream::try_unfold(part.start, move |at| {
         let blobs = blobs.clone();
         async move {
-            let end = entry.size.min(at + CHUNK_SIZE);
+            let end = part.end.min(at + CHUNK_SIZE);
             if at == end {
                 return Ok(None);
             }
-            let bytes = blobs.read(entry.id, at..end).await?;
+            let bytes = blobs.read(id, at..end).await?;
             if bytes.is_empty() {
                 return Err(Failure::from("a file is shorter than its folder says"));
             }
@@ -65,7 +81,7 @@ pub(crate) fn body(blobs: Blobs, entry: Entry) -> Body {
             Ok(Some((Frame::data(bytes), next)))
         }
     });
-    Body::new(StreamBody::new(Box::pin(pieces)))
+    Body::sized(pieces, part.end - part.start)
 }
 
 /// The result of looking up a path in a folder.
@@ -96,7 +112,7 @@ fn find(list: &Collection, path: &str) -> Found {
 
 impl Origin for Files {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let response = Response::builder();
+        let response = Response::builder().extension(OwnContent);
         if ![Method::GET, Method::HEAD].contains(request.method()) {
             let refused = response.status(StatusCode::METHOD_NOT_ALLOWED);
             return Ok(refused.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);
@@ -113,24 +129,32 @@ impl Origin for Files {
                 return Ok(response.body("there is no such file\n".to_owned().into())?);
             }
             Found::Folder => {
-                let place = format!("{}/", request.uri().path());
+                // Two leading slashes would name another host.
+                let path = request.uri().path().trim_start_matches('/');
+                let query = request.uri().query().map(|query| format!("?{query}"));
+                let place = format!("/{path}/{}", query.unwrap_or_default());
                 let moved = response.status(StatusCode::MOVED_PERMANENTLY);
                 return Ok(moved.header(header::LOCATION, place).body(Body::empty())?);
             }
         };
-        let kind = mime_guess::from_path(name).first_or_octet_stream();
-        let kind = match kind.type_() {
-            mime_guess::mime::TEXT => format!("{kind}; charset=utf-8"),
-            _ => kind.to_string(),
-        };
-        let is_read = request.method() == Method::GET;
-        let body = if is_read { body(self.blobs.clone(), entry) } else { Body::empty() };
         let response = response
             .status(status)
-            .header(header::CONTENT_TYPE, kind)
+            .header(header::CONTENT_TYPE, self.media_type(&name, entry).await?)
             .header(header::CONTENT_LENGTH, entry.size)
+            .header(header::ACCEPT_RANGES, "bytes")
             .header(header::ETAG, format!("\"{}\"", entry.id));
-        Ok(response.body(body)?)
+        let mut response = response.body(Body::empty())?;
+        if request.method() == Method::GET {
+            let (status, part) = match status {
+                StatusCode::OK => {
+                    ranges::select(request.headers(), response.headers_mut(), entry.size)
+                }
+                _ => (status, 0..entry.size),
+            };
+            *response.status_mut() = status;
+            *response.body_mut() = body(self.blobs.clone(), entry.id, part);
+        }
+        Ok(response)
     }
 }
 

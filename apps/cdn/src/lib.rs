@@ -20,7 +20,8 @@
 //!   service.
 //! - [`Origin`], [`Upstream`], [`Upstreams`], [`Local`]: the backends that serve misses.
 //! - [`Purge`], [`Scope`]: invalidation of responses before they expire.
-//! - [`serve`], [`Server`]: the public HTTP server.
+//! - [`serve`], [`Server`]: the public HTTP server, a reverse proxy.
+//! - [`Explanation`], [`Uncached`]: what is stored of a URL, or why nothing is.
 //! - [`Edge`], [`Source`]: a site served jointly by several edges of a mesh.
 //! - [`rules`]: the pure rules for storing and reusing responses.
 
@@ -33,6 +34,8 @@ mod edge;
 mod eviction;
 #[cfg(feature = "mesh")]
 mod files;
+mod forwarding;
+mod interim;
 #[cfg(feature = "mesh")]
 mod metrics;
 mod origin;
@@ -51,13 +54,15 @@ pub use self::disk::DiskError;
 #[cfg(feature = "mesh")]
 pub use self::edge::{Edge, EdgeError, EdgeGuard, EdgeLayer, Receipt, Rule, Source, WarmReport};
 pub use aether_mesh::proto::blob::Eviction;
+pub use ipnet::IpNet;
 
 pub use self::{
     body::{Body, Failure},
-    cache::{EdgeCache, Options, Stats},
+    cache::{EdgeCache, Explanation, Options, Stats, Uncached, Variant},
+    forwarding::OriginHost,
     origin::{CacheLayer, Cached, Local, Origin, Storable, Upstream, UpstreamError},
     purge::{Purge, Scope},
-    server::{Server, Tls, serve},
+    server::{Access, Server, Tls, serve},
     upstreams::{UpstreamStatus, Upstreams},
 };
 

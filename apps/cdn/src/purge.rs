@@ -44,13 +44,9 @@ impl Scope {
 impl Purge {
     /// Normalizes the address or prefix to the form used in cache keys.
     pub(crate) fn normalized(self) -> Self {
-        let of = |address: String| {
-            let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
-            format!("{}{}", host.to_ascii_lowercase(), normal(path))
-        };
         let scope = match self.scope {
-            Scope::Address(address) => Scope::Address(of(address)),
-            Scope::Prefix(prefix) => Scope::Prefix(of(prefix)),
+            Scope::Address(address) => Scope::Address(normal_address(&address)),
+            Scope::Prefix(prefix) => Scope::Prefix(normal_address(&prefix)),
             scope => scope,
         };
         Self { scope, ..self }
@@ -72,6 +68,12 @@ impl Purge {
             Scope::All => true,
         }
     }
+}
+
+/// Returns the form that a host and path have in cache keys.
+pub(crate) fn normal_address(address: &str) -> String {
+    let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+    format!("{}{}", host.to_ascii_lowercase(), normal(path))
 }
 
 /// Maximum number of tags per response.

@@ -1,9 +1,13 @@
-//! Per-client rate limiting.
+//! Limits on each client's requests and connections.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, Ipv6Addr},
     num::NonZeroU32,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use governor::{
@@ -36,6 +40,44 @@ impl ClientLimiter {
         }
         let next = self.limiter.check_key(&network(client)).err()?;
         Some(next.wait_time_from(self.clock.now()).as_secs() + 1)
+    }
+}
+
+/// A per-client limit on open connections. Clients are grouped as by [`ClientLimiter`].
+#[derive(Debug)]
+pub(crate) struct ConnectionLimiter {
+    max: NonZeroU32,
+    open: Mutex<BTreeMap<IpAddr, u32>>,
+}
+
+/// An open connection, which counts until this is dropped.
+pub(crate) struct Slot(Arc<ConnectionLimiter>, IpAddr);
+
+impl ConnectionLimiter {
+    pub(crate) fn new(max: NonZeroU32) -> Self {
+        Self { max, open: Mutex::default() }
+    }
+
+    fn open(&self) -> MutexGuard<'_, BTreeMap<IpAddr, u32>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a connection, unless the client has enough.
+    pub(crate) fn admit(self: Arc<Self>, client: IpAddr) -> Option<Slot> {
+        let mut open = self.open();
+        let count = open.entry(network(client)).or_default();
+        *count = Some(*count + 1).filter(|count| *count <= self.max.get())?;
+        drop(open);
+        Some(Slot(self, network(client)))
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut open = self.0.open();
+        if let Some(count) = open.remove(&self.1).filter(|count| *count > 1) {
+            open.insert(self.1, count - 1);
+        }
     }
 }
 

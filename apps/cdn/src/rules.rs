@@ -1,8 +1,7 @@
 //! The rules of HTTP caching, pure: no clock, no network, no storage.
 //!
-//! This is a shared cache (RFC 9111, section 1). A request's `Cache-Control` directives are
-//! advisory and could be abused against the origin (section 5.2.1), so only `no-store` and
-//! `only-if-cached` are honoured.
+//! This is a shared cache (RFC 9111, section 1). Of a request's `Cache-Control` directives,
+//! `no-store` and `only-if-cached` are honoured, and those of a [reload](freshness::is_reload).
 
 pub mod addresses;
 pub mod conditions;
@@ -20,7 +19,7 @@ pub use self::vary as choosing;
 
 /// Builds a header map for tests.
 #[cfg(test)]
-fn fields_of(lines: &[(&'static str, &str)]) -> http::HeaderMap {
+pub(crate) fn fields_of(lines: &[(&'static str, &str)]) -> http::HeaderMap {
     let mut fields = http::HeaderMap::new();
     for (name, value) in lines {
         fields.append(*name, value.parse().unwrap());

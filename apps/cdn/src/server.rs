@@ -1,65 +1,35 @@
 //! The public HTTP server in front of a cache.
+//!
+//! - `connection.rs`: a connection, from its first byte until it is closed.
+//! - `proxy_protocol.rs`: the client's address, from a load balancer.
+//! - `tunnel.rs`: WebSockets and other upgrades.
+//! - `access_log.rs`: the record of each request.
 
-use std::{
-    collections::BTreeMap, convert::Infallible, io, net::SocketAddr, num::NonZeroU32, sync::Arc,
-    time::Duration,
-};
+mod access_log;
+mod connection;
+mod proxy_protocol;
+mod tunnel;
 
-use http::{
-    HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header, uri::Authority,
-};
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto,
-};
-use tokio::{
-    net::TcpListener,
-    sync::{Semaphore, watch},
-    task::JoinSet,
-};
-use tokio_io_timeout::TimeoutStream;
-use tokio_rustls::TlsAcceptor;
+use std::{collections::BTreeMap, io, num::NonZeroU32, sync::Arc, time::Duration};
 
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use hyper::body::Incoming;
+use ipnet::IpNet;
+use tokio::{net::TcpListener, sync::watch};
+
+pub use self::access_log::Access;
+use self::{access_log::AccessLog, connection::Connection, tunnel::Tunnel};
 use crate::{
     body::Body,
     cache::{EdgeCache, text_response},
+    forwarding::{Forwarding, OriginHost, Visitor, authority, sanitize},
     origin::Origin,
-    rate_limit::ClientLimiter,
+    rate_limit::{ClientLimiter, ConnectionLimiter},
     uploads::Upload,
 };
 
-/// Timeout for a client to send a request head.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default timeout for a client that has stopped reading its response.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between HTTP/2 keep-alive pings.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
-/// Maximum size of a request head, in bytes.
-const MAX_HEAD: usize = 64 << 10;
-/// Maximum number of headers in a request.
-const MAX_FIELDS: usize = 100;
-/// Maximum concurrent requests on an HTTP/2 connection.
-const MAX_STREAMS: u32 = 128;
-/// Maximum unsent bytes in the kernel for a slow client: enough to keep it busy. More would cost
-/// memory per connection, and let some clients starve the others.
-#[cfg(target_os = "linux")]
-const MAX_UNSENT: u32 = 256 << 10;
-/// Maximum concurrent connections. Further ones wait to be accepted.
-const MAX_CONNECTIONS: usize = 16 << 10;
-
-/// Headers outside the cache key with which a client could change the origin's response.
-const UNKEYED: [HeaderName; 9] = [
-    header::FORWARDED,
-    HeaderName::from_static("x-forwarded-host"),
-    HeaderName::from_static("x-forwarded-proto"),
-    HeaderName::from_static("x-forwarded-scheme"),
-    HeaderName::from_static("x-forwarded-port"),
-    HeaderName::from_static("x-original-url"),
-    HeaderName::from_static("x-rewrite-url"),
-    HeaderName::from_static("x-host"),
-    HeaderName::from_static("x-http-method-override"),
-];
 
 /// Serves an origin through a cache, over HTTP/1.1 and HTTP/2, until the future is dropped.
 /// Shorthand for a [`Server`] with default settings.
@@ -79,23 +49,43 @@ pub async fn serve<O: Origin>(
 /// certificate can be replaced at run time.
 pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 
-/// An HTTP/1.1 and HTTP/2 server that serves sites through a cache. Each request is logged at
-/// `debug` level with the target `aether_cdn::access`.
+/// An HTTP/1.1 and HTTP/2 reverse proxy that serves sites through a cache. Bodies stream in both
+/// directions, and WebSockets and gRPC pass. Origins learn the client's address and scheme from
+/// `X-Forwarded-For`, `X-Forwarded-Proto`, `X-Real-IP` and `Forwarded`.
+///
+/// Each request is logged at `debug` level with the target `aether_cdn::access`.
 #[derive(Clone, Debug)]
 pub struct Server<O> {
     cache: EdgeCache,
     site: (O, HeaderValue),
     virtual_hosts: BTreeMap<String, (O, HeaderValue)>,
     tls: Option<Tls>,
+    hsts: Option<HeaderValue>,
+    forwarding: Forwarding,
+    has_proxy_protocol: bool,
     limiter: Option<Arc<ClientLimiter>>,
+    connections: Option<Arc<ConnectionLimiter>>,
     write_timeout: Duration,
+    access_log: Option<AccessLog>,
 }
 
 impl<O: Origin> Server<O> {
-    /// Creates a server for an origin, which sees `host` whichever host clients name.
+    /// Creates a server for an origin, which sees `host` whichever host clients name. Most web
+    /// applications also need [`forward_host`](Self::forward_host).
     pub fn new(cache: EdgeCache, origin: O, host: HeaderValue) -> Self {
-        let (site, virtual_hosts) = ((origin, host), BTreeMap::new());
-        Self { cache, site, virtual_hosts, tls: None, limiter: None, write_timeout: WRITE_TIMEOUT }
+        Self {
+            cache,
+            site: (origin, host),
+            virtual_hosts: BTreeMap::new(),
+            tls: None,
+            hsts: None,
+            forwarding: Forwarding::default(),
+            has_proxy_protocol: false,
+            limiter: None,
+            connections: None,
+            write_timeout: WRITE_TIMEOUT,
+            access_log: None,
+        }
     }
 
     /// Adds a virtual host: requests for `name`, such as `blog.example.org`, go to another origin,
@@ -105,9 +95,37 @@ impl<O: Origin> Server<O> {
         self
     }
 
+    /// Tells origins the host that the client named, in `X-Forwarded-Host` and, by choice, in
+    /// `Host`. Redirects to an origin server's own address are rewritten. A response is then reused
+    /// only for clients that name the same host.
+    pub fn forward_host(mut self, origin_host: OriginHost) -> Self {
+        self.forwarding.origin_host = Some(origin_host);
+        self
+    }
+
+    /// Believes the `X-Forwarded-For`, `-Proto` and `-Host` of proxies in these networks.
+    pub fn trusted_proxies(mut self, networks: impl IntoIterator<Item = IpNet>) -> Self {
+        self.forwarding.proxies.extend(networks);
+        self
+    }
+
+    /// Expects [trusted proxies](Self::trusted_proxies) to begin each connection with a header of
+    /// the PROXY protocol, version 1 or 2.
+    pub fn proxy_protocol(mut self) -> Self {
+        self.has_proxy_protocol = true;
+        self
+    }
+
     /// Enables TLS. For HTTP/2, the configuration must list `h2` among its ALPN protocols.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Tells browsers that came by HTTPS to use nothing else for this long (RFC 6797), unless the
+    /// origin has a policy of its own.
+    pub fn hsts(mut self, max_age: Duration) -> Self {
+        self.hsts = format!("max-age={}", max_age.as_secs()).parse().ok();
         self
     }
 
@@ -118,10 +136,23 @@ impl<O: Origin> Server<O> {
         self
     }
 
+    /// Limits each client's open connections, and closes further ones. Trusted proxies are exempt.
+    pub fn connections(mut self, per_client: NonZeroU32) -> Self {
+        self.connections = Some(Arc::new(ConnectionLimiter::new(per_client)));
+        self
+    }
+
     /// Sets the timeout after which a client that has stopped reading its response is disconnected.
     /// The default is one minute.
     pub fn patience(mut self, timeout: Duration) -> Self {
         self.write_timeout = timeout;
+        self
+    }
+
+    /// Calls `log` for each request, when its response has been sent or given up. It must not
+    /// block.
+    pub fn access_log(mut self, log: impl Fn(&Access) + Send + Sync + 'static) -> Self {
+        self.access_log = Some(AccessLog(Arc::new(log)));
         self
     }
 
@@ -130,131 +161,60 @@ impl<O: Origin> Server<O> {
     /// # Errors
     /// Fails if the listener can no longer accept connections.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        let timeout = self.write_timeout;
-        let (server, builder) = (Arc::new(self), Arc::new(protocols()));
-        let mut connections = JoinSet::new();
-        loop {
-            let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
-            let (stream, peer) = accept(&listener).await?;
-            // Send small responses immediately. If this fails, they are only delayed.
-            let _ = stream.set_nodelay(true);
-            #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT);
-            while connections.try_join_next().is_some() {}
-            let mut stream = TimeoutStream::new(stream);
-            stream.set_write_timeout(Some(timeout));
-            let stream = Box::pin(stream);
-            let (server, builder) = (server.clone(), builder.clone());
-            let tls = server.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
-            connections.spawn(async move {
-                let _permit = permit;
-                let answer = |request| {
-                    let server = server.clone();
-                    async move { Ok::<_, Infallible>(server.answer(request, &peer).await) }
-                };
-                let served = match tls {
-                    None => {
-                        builder.serve_connection(TokioIo::new(stream), service_fn(answer)).await
-                    }
-                    Some(tls) => match tokio::time::timeout(HEAD_TIMEOUT, tls.accept(stream)).await
-                    {
-                        Ok(Ok(stream)) => {
-                            builder.serve_connection(TokioIo::new(stream), service_fn(answer)).await
-                        }
-                        Ok(Err(error)) => Err(error.into()),
-                        Err(late) => Err(late.into()),
-                    },
-                };
-                if let Err(error) = served {
-                    tracing::debug!(%peer, %error, "a connection ended early");
-                }
-            });
+        connection::accept_all(Arc::new(self), listener).await
+    }
+
+    async fn answer(&self, mut request: Request<Incoming>, from: &Connection) -> Response<Body> {
+        let mut visitor = self.forwarding.identify(&mut request, from.peer, self.tls.is_some());
+        let (client, is_secure) = (visitor.address().unwrap_or(from.peer), visitor.is_secure);
+        let (method, path) = (request.method().clone(), request.uri().clone());
+        let access = self.access_log.as_ref().map(|log| log.begin(&request, client));
+        let takes_interim = request.version() == Version::HTTP_11;
+        visitor.interim = takes_interim.then(|| from.interim.sender());
+        let tunnel = Tunnel::requested(&mut request);
+        let (request, drain) = Upload::wrap(request);
+        let mut response = self.forward(request, visitor).await;
+        if takes_interim {
+            from.interim.finish().await;
+        }
+        if let Some(tunnel) = tunnel.and_then(|tunnel| tunnel.open(&mut response)) {
+            from.spawn(tunnel);
+        }
+        if let Some(policy) = self.hsts.as_ref().filter(|_| is_secure) {
+            let own = response.headers_mut().entry(header::STRICT_TRANSPORT_SECURITY);
+            own.or_insert_with(|| policy.clone());
+        }
+        access_log::trace(client, &method, &path, &response);
+        let response = drain.attach(response);
+        match access {
+            Some(access) => access.attach(response),
+            None => response,
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>, peer: &SocketAddr) -> Response<Body> {
-        let (method, path) = (request.method().clone(), request.uri().clone());
-        let (origin, host) = self.site_for(&request);
-        let (request, drain) = Upload::wrap(request);
-        let refused = self.limiter.as_ref().and_then(|limiter| limiter.throttle(peer.ip()));
-        let response = match refused {
-            Some(seconds) => {
-                let mut response =
-                    text_response(StatusCode::TOO_MANY_REQUESTS, "too many requests");
-                response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
-                response
-            }
-            None => self.cache.answer(sanitize(request, host.clone()), origin).await,
-        };
-        log(peer, &method, &path, &response);
-        drain.attach(response)
+    async fn forward(&self, mut request: Request<Body>, visitor: Visitor) -> Response<Body> {
+        let limited = self.limiter.as_ref().zip(visitor.address());
+        if let Some(seconds) = limited.and_then(|(limiter, client)| limiter.throttle(client)) {
+            let mut response = text_response(StatusCode::TOO_MANY_REQUESTS, "too many requests");
+            response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+            return response;
+        }
+        if request.method() == Method::CONNECT {
+            return text_response(StatusCode::NOT_IMPLEMENTED, "this is no forward proxy");
+        }
+        let (origin, host) = self.site_for(&request, &visitor);
+        request.extensions_mut().insert(visitor);
+        self.cache.answer(sanitize(request, host.clone()), origin).await
     }
 
     /// Returns the site that a request is addressed to.
-    fn site_for(&self, request: &Request<Incoming>) -> &(O, HeaderValue) {
+    fn site_for(&self, request: &Request<Body>, visitor: &Visitor) -> &(O, HeaderValue) {
         if self.virtual_hosts.is_empty() {
             return &self.site;
         }
-        let authority = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-        let authority = authority.and_then(|host| host.parse::<Authority>().ok());
-        let host = request.uri().host().or(authority.as_ref().map(Authority::host));
-        let named = host.and_then(|host| self.virtual_hosts.get(&host.to_ascii_lowercase()));
-        named.unwrap_or(&self.site)
+        let named = visitor.host.as_ref().and_then(|host| host.parse().ok());
+        let name = named.or_else(|| authority(request)).map(|it| it.host().to_ascii_lowercase());
+        let site = name.and_then(|name| self.virtual_hosts.get(name.trim_end_matches('.')));
+        site.unwrap_or(&self.site)
     }
-}
-
-fn protocols() -> auto::Builder<TokioExecutor> {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    let mut first = builder.http1();
-    first.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_headers(MAX_FIELDS);
-    first.max_buf_size(MAX_HEAD);
-    let mut second = builder.http2();
-    second.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
-    second.max_header_list_size(u32::try_from(MAX_HEAD).unwrap_or(u32::MAX));
-    second.keep_alive_interval(PING_INTERVAL);
-    builder
-}
-
-/// Writes a line to the access log.
-fn log(peer: &SocketAddr, method: &Method, path: &Uri, response: &Response<Body>) {
-    tracing::debug!(
-        target: "aether_cdn::access",
-        peer = %peer.ip(),
-        %method,
-        %path,
-        status = response.status().as_u16(),
-        bytes = http_body::Body::size_hint(response.body()).exact(),
-        cache = response.headers().get("cache-status").and_then(|value| value.to_str().ok()),
-        "request"
-    );
-}
-
-/// The errors for too many open sockets: `WSAEMFILE` and `WSAENOBUFS`, or `ENFILE` and `EMFILE`.
-const EXHAUSTED: [i32; 2] = if cfg!(windows) { [10024, 10055] } else { [23, 24] };
-
-/// Accepts the next connection. A connection aborted in the backlog isn't fatal.
-async fn accept(listener: &TcpListener) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
-    loop {
-        match listener.accept().await {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-            Err(error) if error.raw_os_error().is_some_and(|code| EXHAUSTED.contains(&code)) => {
-                tracing::warn!(%error, "no connection is taken until others have ended");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            taken => return taken,
-        }
-    }
-}
-
-/// Sets the host and strips unkeyed headers, so that the origin sees only the keyed URL.
-pub(crate) fn sanitize(mut request: Request<Body>, host: HeaderValue) -> Request<Body> {
-    let path = request.uri().path_and_query().cloned();
-    *request.uri_mut() = path.map_or_else(Default::default, Uri::from);
-    let fields = request.headers_mut();
-    for name in UNKEYED {
-        fields.remove(name);
-    }
-    fields.insert(header::HOST, host);
-    request
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::SystemTime,
 };
@@ -32,6 +33,12 @@ pub(crate) struct Stored {
     /// The path as requested, if it wasn't in normal form. The origin may tell spellings apart, so
     /// the response matches only requests with the same spelling.
     pub(crate) spelling: Option<Arc<str>>,
+    /// The scheme and host that the origin was told, if any. It matches only requests with those.
+    pub(crate) base: Option<Arc<str>>,
+    /// A number that tells this body from earlier ones at its URL, for rows derived from it.
+    pub(crate) generation: u64,
+    /// The layout of a body that is stored in slices. `content` is empty then.
+    pub(crate) slices: Option<Slices>,
     pub(crate) audience: Audience,
     pub(crate) policy: Policy,
     pub(crate) content: Arc<SharedBody>,
@@ -42,6 +49,14 @@ pub(crate) struct Stored {
     /// The body's name in the disk tier, if it is stored separately.
     #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only a disk is a depot"))]
     pub(crate) name: Option<Arc<str>>,
+}
+
+/// The layout of a body that is too large for one row. Lengths are in bytes.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) struct Slices {
+    pub(crate) total: u64,
+    pub(crate) each: u64,
 }
 
 /// Persistent storage for responses. It may lose them, in which case they are refetched.
@@ -68,13 +83,14 @@ impl Stored {
     /// Whether this response matches the same requests as `other`, and so replaces it.
     fn replaces(&self, other: &Self) -> bool {
         (&self.selection, &self.spelling) == (&other.selection, &other.spelling)
+            && (self.base == other.base || self.base.is_none() || other.base.is_none())
     }
 
     fn weight(&self) -> u64 {
         let fields = self.fields.iter().map(|(name, value)| name.as_str().len() + value.len());
         let tags = self.tags.iter().map(String::len);
-        let spelling = self.spelling.as_ref().map_or(0, |spelling| spelling.len());
-        let small = fields.chain(tags).sum::<usize>() + self.selection.len() + spelling;
+        let names: usize = self.spelling.iter().chain(&self.base).map(|it| it.len()).sum();
+        let small = fields.chain(tags).sum::<usize>() + self.selection.len() + names;
         self.len.unwrap_or_default() + u64::try_from(small).unwrap_or(u64::MAX) + OVERHEAD
     }
 }
@@ -128,8 +144,9 @@ pub(crate) enum FlightOutcome {
     Nothing,
     /// The origin failed.
     Failed(StatusCode),
-    /// A response for all requests that are already waiting.
-    Shared(Arc<Stored>),
+    /// A response for the waiting requests of the client at this address. Nothing says that it is
+    /// the same for others.
+    Shared(Arc<Stored>, Option<IpAddr>),
 }
 
 /// A request's role in fetching a URL.
@@ -283,7 +300,8 @@ impl ResponseStore {
             if matched == 0 {
                 continue;
             }
-            count += matched;
+            // Slices and compressed copies are no responses of their own.
+            count += if key.contains('#') { 0 } else { matched };
             let left = known.iter().filter_map(|it| match (is_match(it), purge.is_soft) {
                 (false, _) => Some(it.clone()),
                 (true, false) => None,
@@ -337,18 +355,20 @@ impl Flight {
     }
 
     /// Sends a response to the waiters unless it was purged in flight. Returns whether it was sent.
-    pub(crate) fn share(&self, stored: &Arc<Stored>) -> bool {
+    pub(crate) fn share(&self, stored: &Arc<Stored>, client: Option<IpAddr>) -> bool {
         let is_purged = self.is_purged(&self.store.in_flight(), stored);
         if !is_purged {
-            self.notify(FlightOutcome::Shared(stored.clone()));
+            self.notify(FlightOutcome::Shared(stored.clone(), client));
         }
         !is_purged
     }
 
-    /// Loads the URL's responses from the disk tier into memory.
+    /// Returns the URL's responses, which it loads from the disk tier unless they are in memory.
     pub(crate) async fn load(&self) -> Arc<[Arc<Stored>]> {
-        let Some(disk) = self.store.disk() else { return Arc::default() };
-        let found = disk.find(&self.key).await;
+        let found = match self.store.disk() {
+            Some(disk) => disk.find(&self.key).await,
+            None => Vec::new(),
+        };
         let in_flight = self.store.in_flight();
         // A solo flight may have been overtaken by one that stored a newer response.
         if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
@@ -414,6 +434,9 @@ mod tests {
             fields,
             selection,
             spelling: None,
+            base: None,
+            generation: 0,
+            slices: None,
             audience: Audience::All,
             policy,
             content,

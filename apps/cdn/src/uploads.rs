@@ -15,12 +15,11 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderMap, Request, Response, StatusCode, Uri, Version, header};
+use http::{HeaderMap, Request, Response, Uri, Version, header};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::{
     body::Incoming,
-    ext::on_informational,
     rt::{Read, ReadBufCursor, Write},
 };
 use hyper_util::{
@@ -120,7 +119,7 @@ impl DrainGuard {
         if self.0.is_none() {
             return response;
         }
-        response.map(|body| Body::new(GuardedBody { body, _guard: self }))
+        response.map(|body| body.guard(self))
     }
 }
 
@@ -148,32 +147,6 @@ impl Drop for DrainGuard {
     }
 }
 
-/// A body with a guard that lives until the body has been read.
-struct GuardedBody<T> {
-    body: Body,
-    _guard: T,
-}
-
-impl<T: Unpin> http_body::Body for GuardedBody<T> {
-    type Data = Bytes;
-    type Error = Failure;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 /// The server's reaction to `Expect: 100-continue`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ExpectState {
@@ -185,22 +158,15 @@ enum ExpectState {
 
 /// Withholds the body of a request with `Expect: 100-continue` until the server requests it. The
 /// returned signal must be attached to the response.
-pub(crate) fn expect_continue(mut request: Request<Body>) -> (Request<Body>, ContinueSignal) {
+pub(crate) fn expect_continue(request: Request<Body>) -> (Request<Body>, ContinueSignal) {
     if !has_expect(request.headers()) || http_body::Body::is_end_stream(request.body()) {
         return (request, ContinueSignal(None));
     }
     let (sender, state) = watch::channel(ExpectState::Pending);
-    let sender = Arc::new(sender);
-    let notifier = sender.clone();
-    on_informational(&mut request, move |response| {
-        if response.status() == StatusCode::CONTINUE {
-            notifier.send_replace(ExpectState::Continue);
-        }
-    });
     let gate: BoxFuture<'static, _> = Box::pin(wait_for_continue(state));
     (
         request.map(|body| Body::new(GatedBody { gate: Some(gate), body })),
-        ContinueSignal(Some(sender)),
+        ContinueSignal(Some(Arc::new(sender))),
     )
 }
 
@@ -220,9 +186,16 @@ async fn wait_for_continue(mut state: watch::Receiver<ExpectState>) -> Result<()
 }
 
 /// Signals the server's reaction to a withheld body.
+#[derive(Clone)]
 pub(crate) struct ContinueSignal(Option<Arc<watch::Sender<ExpectState>>>);
 
 impl ContinueSignal {
+    pub(crate) fn on_continue(&self) {
+        if let Some(sender) = &self.0 {
+            sender.send_replace(ExpectState::Continue);
+        }
+    }
+
     pub(crate) fn attach(self, response: Response<Body>) -> Response<Body> {
         let Some(sender) = &self.0 else { return response };
         sender.send_if_modified(|state| {
@@ -230,7 +203,7 @@ impl ContinueSignal {
             *state = if has_waited { ExpectState::Responded } else { *state };
             has_waited
         });
-        response.map(|body| Body::new(GuardedBody { body, _guard: self }))
+        response.map(|body| body.guard(self))
     }
 }
 
@@ -272,11 +245,7 @@ impl Progress {
         if http_body::Body::is_end_stream(request.body()) {
             return (request, Self(taken));
         }
-        let on_frame = move |frame| {
-            took.send_replace(());
-            frame
-        };
-        (request.map(|body| Body::new(body.map_frame(on_frame))), Self(taken))
+        (request.map(|body| body.inspect(move |_| took.send_replace(()))), Self(taken))
     }
 
     /// Waits for the response, for at most `timeout` since the upload last made progress.
@@ -296,9 +265,9 @@ impl Progress {
     }
 }
 
-/// A connector that produces [`OriginStream`]s.
+/// A connector that produces [`OriginStream`]s to one server.
 #[derive(Clone, Debug)]
-pub(crate) struct OriginConnector(pub(crate) HttpConnector);
+pub(crate) struct OriginConnector(pub(crate) HttpConnector, pub(crate) Uri);
 
 impl Service<Uri> for OriginConnector {
     type Response = OriginStream;
@@ -309,8 +278,8 @@ impl Service<Uri> for OriginConnector {
         self.0.poll_ready(cx)
     }
 
-    fn call(&mut self, server: Uri) -> Self::Future {
-        let connecting = self.0.call(server);
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let connecting = self.0.call(self.1.clone());
         Box::pin(async move { Ok(OriginStream(connecting.await?)) })
     }
 }

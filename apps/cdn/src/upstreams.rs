@@ -35,6 +35,8 @@ const MAX_FAILURES: u32 = 2;
 const MAX_REQUESTS: usize = 16 << 10;
 /// Overall timeout for a request with a body.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// The longest wait for a server before another is asked too.
+const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
 
@@ -44,9 +46,9 @@ const MAX_OUTPUTS: usize = 16;
 /// load. A server that is unreachable, disconnects or times out, five times in a row or on half of
 /// its requests, is skipped for a second, then for longer, until it responds again. An idempotent
 /// request (RFC 9110, section 9.2.2) without a body is sent to another server if the first fails,
-/// returns 502, 503 or 504, or hasn't started to respond within a quarter of the timeout. Any
-/// response counts as healthy, whatever its status: otherwise one broken page could take the site
-/// down.
+/// returns 502, 503 or 504, or hasn't started to respond within a quarter of the timeout or 7.5
+/// seconds. Any response counts as healthy, whatever its status: otherwise one broken page could
+/// take the site down.
 ///
 /// A single server gets every request, as there is no alternative. It is retried only if the
 /// connection closes before it responds.
@@ -101,8 +103,8 @@ fn index_of(instance: &InstanceId) -> usize {
 }
 
 impl Upstreams {
-    /// Creates a set of servers from addresses such as `https://example.org`. Each is addressed by
-    /// its own host name. A response must start within `timeout`.
+    /// Creates a set of servers from addresses such as `https://example.org`. A response must start
+    /// within `timeout`.
     ///
     /// If `health` is set, that path is requested from each server every five seconds, and this
     /// function must be called within a Tokio runtime. A server that twice in a row fails to return
@@ -182,10 +184,8 @@ impl Upstreams {
                 Some(output) = pending.outputs.recv() => match output {
                     Output::Attempt { attempt, instance, .. } => {
                         let index = index_of(&instance);
-                        let mut again = Request::new(body.take().unwrap_or_else(Body::empty));
-                        *again.method_mut() = request.method().clone();
-                        *again.uri_mut() = request.uri().clone();
-                        *again.headers_mut() = request.headers().clone();
+                        let body = body.take().unwrap_or_else(Body::empty);
+                        let again = request.clone().map(|()| body);
                         let server = &self.inner.servers[index];
                         attempts.push(async move { (attempt, index, server.fetch(again).await) });
                     }
@@ -337,7 +337,7 @@ impl<'a> PendingCall<'a> {
         };
         let deadline = inner.started.elapsed() + timeout;
         let deadline = Time::ZERO + deadline;
-        let hedge = Hedge::After(inner.timeout / 4);
+        let hedge = Hedge::After(MAX_HEDGE.min(inner.timeout / 4));
         inner.handle(Input::Call(Call { id, deadline, idempotent, target: Target::Any, hedge }));
         Self { inner, id, outputs }
     }

@@ -18,7 +18,7 @@
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
 //! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, metrics |
-//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, submit transactions to ledgers, set the served site's source and purge it, set the node's presence in spaces, read tickets except those of stores and sharded maps |
+//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores and sharded maps |
 //! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain and split sharded maps; remove blobs; read and write files on the node's machine |
 //!
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
@@ -108,10 +108,11 @@ pub use self::{
         Mesh, NewGroup, NewKvStore, NewLedger, NewPmap, NewShardmap, NewSpace, NewStaking,
         NodeReply, Peer, PeerAccess, PeerPath, PeerState, Pmap, PmapMember, PmapMembers, PmapPage,
         PmapStatus, Pmaps, PresenceEvent, Present, Published, Revoked, Roll, RollMember, Services,
-        Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps, Site, SitePurge,
-        SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed, Space, SpaceAccess,
-        SpaceCompacted, SpaceImported, SpaceMember, SpaceMembers, SpaceRole, SpaceStatus,
-        SpaceTicket, Spaces, Status, Token, TopicEvent, Topics,
+        Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps, Site, SiteEdge,
+        SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
+        SiteUncached, SiteVariant, SiteWarmed, Space, SpaceAccess, SpaceCompacted, SpaceImported,
+        SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status, Token,
+        TopicEvent, Topics,
     },
 };
 

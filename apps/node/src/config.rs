@@ -218,12 +218,47 @@ pub struct Cdn {
     pub origin: Vec<String>,
     /// The path requested for health checks of the origin servers.
     pub health: Option<String>,
-    /// Additional sites, each as `HOST=SITE`, where `SITE` has the same form as `site`.
+    /// Additional sites, each as `HOST=SITE`, where `SITE` is an origin's URL or as in `site`.
     #[serde(deserialize_with = "values::words")]
     pub hosts: Vec<String>,
     /// Maximum requests per second from one client.
     #[serde(deserialize_with = "values::some_word")]
     pub rate: Option<NonZeroU32>,
+    /// Maximum open connections of one client.
+    #[serde(deserialize_with = "values::some_word")]
+    pub connections: Option<NonZeroU32>,
+    /// The `Host` that origin servers see.
+    #[serde(deserialize_with = "values::word")]
+    pub origin_host: aether_cdn::OriginHost,
+    /// The domains for which a certificate is ordered by ACME.
+    #[serde(deserialize_with = "values::words")]
+    pub domains: Vec<String>,
+    /// The directory URL of the ACME authority, unless it is Let's Encrypt.
+    pub acme_directory: Option<String>,
+    /// The address to which that authority may write.
+    pub acme_email: Option<String>,
+    /// PEM file with the roots that its server is trusted by, unless they are the system's.
+    pub acme_ca: Option<PathBuf>,
+    /// The address on which plain HTTP is redirected to HTTPS.
+    #[serde(deserialize_with = "values::some_word")]
+    pub redirect: Option<SocketAddr>,
+    /// How long browsers are to insist on HTTPS.
+    #[serde(deserialize_with = "values::some_time", serialize_with = "values::time_text")]
+    pub hsts: Option<Duration>,
+    /// Whether to compress responses; `None` means yes.
+    #[serde(deserialize_with = "values::some_word")]
+    pub compress: Option<bool>,
+    /// The addresses and networks of proxies in front of the node.
+    #[serde(deserialize_with = "values::words")]
+    pub trusted_proxies: Vec<String>,
+    /// Whether those proxies speak the PROXY protocol.
+    #[serde(deserialize_with = "values::word")]
+    pub proxy_protocol: bool,
+    /// The file to which requests are logged.
+    pub access_log: Option<PathBuf>,
+    /// The format of that file.
+    #[serde(deserialize_with = "values::word")]
+    pub access_log_format: AccessLogFormat,
     /// Size of the memory cache, in bytes.
     #[serde(deserialize_with = "values::some_word")]
     pub memory: Option<u64>,
@@ -233,6 +268,17 @@ pub struct Cdn {
     /// The eviction policy of the memory cache.
     #[serde(deserialize_with = "values::word")]
     pub eviction: Eviction,
+}
+
+/// The format of an access log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessLogFormat {
+    /// That of Apache and nginx, followed by the cache's status, the host and the seconds taken.
+    #[default]
+    Combined,
+    /// A JSON object on each line.
+    Json,
 }
 
 /// An eviction policy.

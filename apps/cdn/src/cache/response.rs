@@ -1,22 +1,25 @@
 //! Responses to clients: full or partial stored responses, stale fallbacks for a failing origin,
 //! and errors.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{ops::Range, sync::Arc, time::SystemTime};
 
-use http::{HeaderName, Method, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
-use super::request::KeyedRequest;
+use super::{Uncached, request::KeyedRequest};
 use crate::{
     body::{Body, Failure},
     origin::TimedOut,
-    rules::{
-        conditions,
-        ranges::{self, RequestedRange},
-        status::CacheStatus,
-    },
+    rules::{conditions, ranges, status::CacheStatus},
     store::{FlightOutcome, Stored},
     upstreams::Unavailable,
 };
+
+pub(crate) const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
+
+/// A response extension: the stored response that it is from, and the part of its body. If that is
+/// sliced, the body has yet to be added.
+#[derive(Clone)]
+pub(super) struct Source(pub(super) Arc<Stored>, pub(super) Range<u64>);
 
 /// Whether the status indicates an origin failure (RFC 5861, section 4).
 pub(super) fn has_failed(response: &Response<Body>) -> bool {
@@ -38,8 +41,9 @@ pub(super) fn serve_collapsed(
                 (text_response(status, "the origin failed"), CacheStatus::Collapsed)
             }))
         }
-        FlightOutcome::Shared(stored) => {
-            let response = respond(&*req.find(&[stored])?, req, None)?;
+        FlightOutcome::Shared(_, client) if client != req.client() => None,
+        FlightOutcome::Shared(stored, _) => {
+            let response = respond(&req.find(&[stored])?, req, None)?;
             Some((response, CacheStatus::Collapsed))
         }
     }
@@ -47,7 +51,7 @@ pub(super) fn serve_collapsed(
 
 /// Serves a stale response after an origin failure, if allowed.
 pub(super) fn serve_stale(
-    stored: &Stored,
+    stored: &Arc<Stored>,
     req: &KeyedRequest,
     now: SystemTime,
 ) -> Option<(Response<Body>, CacheStatus)> {
@@ -58,7 +62,7 @@ pub(super) fn serve_stale(
 /// Builds a response from a stored one. `used` is the current time, if the response was stored
 /// earlier. Returns `None` if its body was discarded.
 pub(super) fn respond(
-    stored: &Stored,
+    stored: &Arc<Stored>,
     req: &KeyedRequest,
     used: Option<SystemTime>,
 ) -> Option<Response<Body>> {
@@ -78,29 +82,19 @@ pub(super) fn respond(
     if req.parts.method == Method::HEAD {
         return Some(response);
     }
-    let len = stored.content.len().or(stored.len);
-    let wanted = match len {
-        Some(len) if is_ok => ranges::wanted(req.fields(), fields, len),
-        _ => RequestedRange::All,
+    let len = stored.slices.map(|it| it.total).or_else(|| stored.content.len()).or(stored.len);
+    let (status, part) = match len {
+        Some(len) if is_ok => ranges::select(req.fields(), fields, len),
+        _ => (stored.status, 0..len.unwrap_or_default()),
     };
-    let of = len.unwrap_or_default();
-    let body = match wanted {
-        RequestedRange::All => stored.content.read(0, len)?,
-        RequestedRange::Part(part) => {
-            let range = format!("bytes {}-{}/{of}", part.start, part.end - 1);
-            fields.insert(header::CONTENT_RANGE, range.parse().expect("digits"));
-            fields.insert(header::CONTENT_LENGTH, (part.end - part.start).into());
-            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-            stored.content.read(part.start, Some(part.end))?
-        }
-        RequestedRange::Nothing => {
-            fields.insert(header::CONTENT_RANGE, format!("bytes */{of}").parse().expect("digits"));
-            fields.remove(header::CONTENT_LENGTH);
-            *response.status_mut() = StatusCode::RANGE_NOT_SATISFIABLE;
-            Body::empty()
-        }
-    };
-    *response.body_mut() = body;
+    *response.status_mut() = status;
+    if stored.slices.is_none() && status != StatusCode::RANGE_NOT_SATISFIABLE {
+        *response.body_mut() = stored.content.read(part.start, len.map(|_| part.end))?;
+    }
+    let may_be_needed = [header::ACCEPT_ENCODING, header::RANGE];
+    if stored.slices.is_some() || may_be_needed.iter().any(|it| req.fields().contains_key(it)) {
+        response.extensions_mut().insert(Source(stored.clone(), part));
+    }
     Some(response)
 }
 
@@ -118,6 +112,7 @@ pub(super) fn apply_conditions(mut response: Response<Body>, req: &KeyedRequest)
 pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {
     let mut response = Response::new(Body::from(format!("{text}\n")));
     *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response
 }
 
@@ -137,9 +132,10 @@ pub(super) fn gateway_error(error: &Failure) -> Response<Body> {
 pub(super) fn with_cache_status(
     mut response: Response<Body>,
     status: CacheStatus,
+    reason: Option<Uncached>,
 ) -> Response<Body> {
-    let fields = response.headers_mut();
-    let name = HeaderName::from_static("cache-status");
-    fields.append(name, status.to_string().parse().expect("it is plain text"));
+    let mut text = status.to_string();
+    text.extend(reason.into_iter().flat_map(|reason| ["; detail=", reason.name()]));
+    response.headers_mut().append(CACHE_STATUS, text.try_into().expect("it is plain text"));
     response
 }

@@ -1,25 +1,29 @@
-//! Requests between the edges of a site.
+//! Requests between the edges of a site, and from them to the origin.
 
 use aether_core::{BlobId, Domain};
-use aether_mesh::{Failure as Refusal, PeerId, blobs::Entry};
+use aether_mesh::{Call, Failure as Refusal, PeerId, Service};
 use ciborium::Value;
 use futures::{StreamExt as _, future, stream};
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Limited};
 use serde::{Deserialize, Serialize};
 
-use super::{Edge, PEER_TIMEOUT, SiteOrigin};
+use super::{Edge, PEER_TIMEOUT, SiteOrigin, edge_row, state::State};
 use crate::{
     body::{Body, Failure},
+    cache::CACHE_STATUS,
     files,
-    origin::{Origin, Storable},
-    server::sanitize,
+    forwarding::{Visitor, sanitize},
+    origin::{Origin, OwnContent, Storable},
+    rules::control::Control,
     wire::{decode_fields, encode_fields},
 };
 
 const RANK: Domain = Domain::new("aether 2026-12 cdn rank v1");
 /// Maximum size of a body sent inline between edges. Larger ones are sent as blobs.
 const MAX_INLINE: usize = 256 << 10;
+/// Maximum size of a blob that an edge makes for another: it passes through memory.
+const MAX_BLOB: u64 = 64 << 20;
 /// Maximum number of pages fetched concurrently while warming.
 const MAX_PREFETCHES: usize = 8;
 /// The header for directives targeted at CDN caches (RFC 9213).
@@ -32,6 +36,8 @@ pub(super) struct PeerRequest {
     fields: Vec<(String, Value)>,
     /// Digest of the sender's view of the source and purges.
     digest: u64,
+    #[serde(default)]
+    visitor: Option<Visitor>,
 }
 
 /// A response from another edge.
@@ -40,6 +46,9 @@ pub(super) struct PeerResponse {
     status: u16,
     fields: Vec<(String, Value)>,
     body: PeerBody,
+    /// Whether the request's visitor was heeded, which earlier releases don't do.
+    #[serde(default)]
+    is_for_visitor: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +62,50 @@ enum PeerBody {
 }
 
 impl Edge {
+    /// Returns the endpoints that the other edges call.
+    pub(super) fn service(&self) -> Service {
+        let [asked, purging, warming, explaining] = [(); 4].map(|()| self.clone());
+        Service::new()
+            .endpoint("get", move |call: Call<PeerRequest>| {
+                let edge = asked.clone();
+                async move { edge.on_get(&call.caller, call.value).await }
+            })
+            .endpoint("purged", move |call: Call<(String, u64)>| {
+                let edge = purging.clone();
+                async move {
+                    let (row, at) = call.value;
+                    let purged = |state: &State| {
+                        let purged = state.purged.get(&row).filter(|purged| purged.at >= at);
+                        purged.map(|purged| purged.count)
+                    };
+                    // Don't trust the caller: wait for the purge to arrive through the space.
+                    Ok::<usize, Refusal>(edge.wait_for(purged).await)
+                }
+            })
+            .endpoint("warm", move |call: Call<Vec<String>>| {
+                let edge = warming.clone();
+                async move {
+                    // Warming is expensive for the origin.
+                    edge.require_edge(&call.caller)?;
+                    Ok::<_, Refusal>(edge.prefetch_all(call.value).await)
+                }
+            })
+            .endpoint("explain", move |call: Call<String>| {
+                let edge = explaining.clone();
+                async move {
+                    edge.require_edge(&call.caller)?;
+                    Ok::<_, Refusal>(edge.explain_here(&call.value).await)
+                }
+            })
+    }
+
+    fn require_edge(&self, peer: &PeerId) -> Result<(), Refusal> {
+        let is_known = self.state().edges.contains(&edge_row(peer));
+        is_known
+            .then_some(())
+            .ok_or_else(|| Refusal::new(2, "only edges of the site may ask for this"))
+    }
+
     /// Returns the edge that fetches `path` from the origin, or `None` if it is this one. All edges
     /// pick the same owner by rendezvous hashing (Thaler and Ravishankar, "A Name-Based Mapping
     /// Scheme for Rendezvous", 1996).
@@ -64,29 +117,39 @@ impl Edge {
     }
 
     /// Handles a request from another edge.
-    pub(super) async fn on_get(&self, req: PeerRequest) -> Result<PeerResponse, Refusal> {
+    async fn on_get(&self, caller: &PeerId, req: PeerRequest) -> Result<PeerResponse, Refusal> {
         let failed = |error: Failure| Refusal::new(1, error.to_string());
+        // Another node would pass for a visitor, or for this machine, to the origin.
+        self.require_edge(caller)?;
+        let mut reply = PeerResponse {
+            status: 200,
+            fields: Vec::new(),
+            body: PeerBody::Nothing,
+            is_for_visitor: true,
+        };
         if req.digest != self.state().digest {
-            return Ok(PeerResponse { status: 200, fields: Vec::new(), body: PeerBody::Nothing });
+            return Ok(reply);
         }
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = req.path.parse().map_err(|_| failed("it is no path".into()))?;
         *request.headers_mut() = decode_fields(req.fields).map_err(failed)?;
         // The response is stored for everyone, so it must depend on the path, not the caller.
-        let request = sanitize(request, self.host());
-        let response = self.inner.cache.answer(request, &self.origin().map_err(failed)?).await;
+        let mut request = sanitize(request, self.host());
+        if let Some(visitor) = req.visitor {
+            request.extensions_mut().insert(visitor);
+        }
+        self.origin().map_err(failed)?;
+        let response = self.inner.cache.answer(request, &Direct(self.clone())).await;
         let (parts, body) = response.into_parts();
         let is_shared = is_stored(&parts.headers);
         let size = http_body::Body::size_hint(&body);
-        let mut reply = PeerResponse {
-            status: parts.status.as_u16(),
-            fields: encode_fields(&parts.headers),
-            body: PeerBody::Nothing,
-        };
-        if !is_shared && size.upper().is_none_or(|most| most > MAX_INLINE as u64) {
+        (reply.status, reply.fields) = (parts.status.as_u16(), encode_fields(&parts.headers));
+        let most =
+            if is_shared { MAX_BLOB.min(self.inner.cache.largest()) } else { MAX_INLINE as u64 };
+        if size.upper().map_or(!is_shared, |len| len > most) {
             return Ok(reply);
         }
-        let bytes = body.collect().await.map_err(failed)?.to_bytes();
+        let bytes = Limited::new(body, most as usize).collect().await.map_err(failed)?.to_bytes();
         reply.body = if bytes.len() <= MAX_INLINE {
             PeerBody::Whole(Value::Bytes(bytes.into()))
         } else {
@@ -111,7 +174,10 @@ impl Edge {
     }
 
     async fn prefetch(&self, path: &str) -> Result<bool, Failure> {
-        let request = sanitize(Request::get(path).body(Body::empty())?, self.host());
+        let mut request = sanitize(Request::get(path).body(Body::empty())?, self.host());
+        if let Some(usual) = self.state().usual.0.clone() {
+            request.extensions_mut().insert(usual);
+        }
         let response = self.inner.cache.answer(request, self).await;
         let is_cached = response.status().is_success() && is_stored(response.headers());
         let mut body = response.into_body();
@@ -133,6 +199,7 @@ impl Edge {
                 path: path.to_owned(),
                 fields: encode_fields(request.headers()),
                 digest,
+                visitor: request.extensions().get().cloned(),
             };
             match self.fetch_from(&owner, &req).await {
                 Ok(Some(response)) => return Ok(response),
@@ -152,6 +219,9 @@ impl Edge {
         let client = self.inner.node.client(&self.inner.service);
         let call = client.call::<PeerResponse>("get", req).peer(owner).deadline(PEER_TIMEOUT);
         let reply = call.idempotent().await?;
+        if req.visitor.is_some() && !reply.is_for_visitor {
+            return Ok(None);
+        }
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::from_u16(reply.status)?;
         *response.headers_mut() = decode_fields(reply.fields)?;
@@ -165,7 +235,7 @@ impl Edge {
             PeerBody::Blob(id, size) => {
                 let (blobs, id) = (self.inner.node.blobs(), id.parse::<BlobId>()?);
                 blobs.get(id).from(*owner).await?;
-                files::body(blobs, Entry { id, size })
+                files::body(blobs, id, 0..size)
             }
             PeerBody::Whole(_) | PeerBody::Nothing => return Ok(None),
         };
@@ -178,20 +248,60 @@ fn is_stored(fields: &HeaderMap) -> bool {
     has_cache_status(fields, &["; hit", "; stored", "; collapsed"])
 }
 
-/// Whether `Cache-Status` contains any of these parameters.
+/// Whether the nearest cache's `Cache-Status` contains any of these parameters.
 fn has_cache_status(fields: &HeaderMap, what: &[&str]) -> bool {
-    let status = fields.get("cache-status").and_then(|status| status.to_str().ok());
+    let status = fields.get_all(CACHE_STATUS).iter().next_back().and_then(|it| it.to_str().ok());
     status.is_some_and(|status| what.iter().any(|what| status.contains(what)))
+}
+
+impl Edge {
+    /// Applies the site's maintenance page and rules to a fetch of `path`.
+    async fn apply_settings(
+        &self,
+        path: &str,
+        fetch: impl Future<Output = Result<Response<Body>, Failure>>,
+    ) -> Result<Response<Body>, Failure> {
+        if let Some(page) = self.state().maintenance.clone() {
+            let response = Response::builder()
+                .status(StatusCode::SERVICE_UNAVAILABLE)
+                .header(header::CONTENT_TYPE, "text/html; charset=utf-8")
+                .header(header::CACHE_CONTROL, "no-store")
+                .header(header::RETRY_AFTER, "120");
+            return Ok(response.extension(OwnContent).body(page.into())?);
+        }
+        let mut response = fetch.await?;
+        let rule = self.state().rule(path).and_then(|(_, control)| control.parse().ok());
+        let rule: HeaderMap = rule.map(|control| (CONTROL, control)).into_iter().collect();
+        let forbids = Control::targeted(&rule).is_some_and(|it| it.no_store || it.private);
+        // A rule's lifetime is meant for pages, not for a failure or a refusal of the moment.
+        if forbids || matches!(response.status().as_u16(), ..400 | 404 | 410) {
+            response.headers_mut().extend(rule);
+        }
+        Ok(response)
+    }
+}
+
+fn path_of(request: &Request<Body>) -> String {
+    request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned()
 }
 
 impl Origin for Edge {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let mut response = self.route(request, &path).await?;
-        let rule = self.state().rule(&path).and_then(|control| control.parse().ok());
-        if let Some(control) = rule {
-            response.headers_mut().insert(CONTROL, control);
+        if let Some(visitor) = request.extensions().get() {
+            self.state().vote(visitor);
         }
-        Ok(response)
+        let path = path_of(&request);
+        self.apply_settings(&path, self.route(request, &path)).await
+    }
+}
+
+/// An edge as an origin that asks no other edge.
+#[derive(Clone)]
+struct Direct(Edge);
+
+impl Origin for Direct {
+    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let (path, origin) = (path_of(&request), self.0.origin()?);
+        self.0.apply_settings(&path, origin.fetch(request)).await
     }
 }

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use aether_core::Domain;
 use aether_crdt::LookupError;
 use aether_store::{Batch, Durability};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Edge, EdgeError, LocalService, SiteOrigin, Source};
 use crate::{
+    forwarding::Visitor,
     purge::{Purge, Scope},
     rules::addresses::normal,
 };
@@ -16,6 +18,8 @@ use crate::{
 const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 /// Key of the row that holds the site's source.
 pub(super) const SOURCE: &str = "source";
+/// Key of the row that holds the maintenance page.
+pub(super) const MAINTENANCE: &str = "maintenance";
 /// Key prefix of the rows that hold rules. The rest of the key is the path prefix.
 pub(super) const RULE: &str = "rule ";
 
@@ -33,6 +37,8 @@ pub(super) enum Record {
         is_soft: bool,
         at: u64,
     },
+    /// The page that stands in for the whole site, or `None` if it is served again.
+    Maintenance(Option<String>),
 }
 
 /// An edge's local view of its site.
@@ -43,6 +49,9 @@ pub(super) struct State {
     pub(super) local: Option<LocalService>,
     /// Caching directives, by path prefix.
     pub(super) rules: BTreeMap<String, String>,
+    pub(super) maintenance: Option<Bytes>,
+    /// The scheme and host that most misses named, and their lead over all others.
+    pub(super) usual: (Option<Visitor>, u16),
     /// Row keys of the trusted edges.
     pub(super) edges: BTreeSet<String>,
     /// Applied purges, by row key.
@@ -68,11 +77,23 @@ impl State {
         self.digest ^= u64::from_be_bytes(*first);
     }
 
-    /// Returns the directives of the rule with the longest prefix matching `path`.
-    pub(super) fn rule(&self, path: &str) -> Option<&str> {
+    /// Counts a visitor's scheme and host in a majority vote (Boyer and Moore, 1981).
+    pub(super) fn vote(&mut self, visitor: &Visitor) {
+        let is_same = |it: &Visitor| (it.is_secure, &it.host) == (visitor.is_secure, &visitor.host);
+        match &mut self.usual {
+            (Some(usual), lead) if is_same(usual) => *lead = lead.saturating_add(1),
+            (_, lead @ 1..) => *lead -= 1,
+            usual => {
+                *usual = (Some(Visitor { path: Vec::new(), interim: None, ..visitor.clone() }), 1)
+            }
+        }
+    }
+
+    /// Returns the prefix and directives of the rule with the longest prefix matching `path`.
+    pub(super) fn rule(&self, path: &str) -> Option<(&String, &String)> {
         let path = normal(path);
         let rules = self.rules.iter().filter(|(prefix, _)| path.starts_with(&*normal(prefix)));
-        rules.max_by_key(|(prefix, _)| prefix.len()).map(|(_, control)| &control[..])
+        rules.max_by_key(|(prefix, _)| prefix.len())
     }
 }
 
@@ -134,12 +155,13 @@ impl Edge {
     }
 
     pub(super) fn apply_row(&self, row: String) -> Result<(), LookupError> {
-        // Apply the source first, so that purged responses aren't refetched from the old one.
-        let source = SOURCE.to_owned();
-        if row != source
-            && let Some(Some(record)) = readable(self.inner.records.get(&source))?
-        {
-            self.apply(source, record);
+        // Apply these first, so that purged responses aren't refetched from the old source.
+        for first in [SOURCE, MAINTENANCE].map(str::to_owned) {
+            if row != first
+                && let Some(Some(record)) = readable(self.inner.records.get(&first))?
+            {
+                self.apply(first, record);
+            }
         }
         match readable(self.inner.records.get(&row))? {
             None => {}
@@ -166,6 +188,10 @@ impl Edge {
         match record {
             Record::Edge => {
                 state.edges.insert(row);
+                0
+            }
+            Record::Maintenance(page) => {
+                state.maintenance = page.map(Bytes::from);
                 0
             }
             Record::Rule(control) => {

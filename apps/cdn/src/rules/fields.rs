@@ -31,7 +31,22 @@ pub fn date(fields: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     let mut lines = fields.get_all(name).into_iter();
     let (line, others) = (lines.next()?, lines.next());
     let text = line.to_str().ok().filter(|_| others.is_none())?;
-    httpdate::parse_http_date(text.trim()).ok()
+    httpdate::parse_http_date(text.trim()).ok().or_else(|| parse_leniently(text.trim()))
+}
+
+/// Parses a date in any letter case, and whatever weekday it names (RFC 9111, section 4.2).
+fn parse_leniently(text: &str) -> Option<SystemTime> {
+    const DAYS: [&str; 7] =
+        ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+    let (weekday, rest) = text.split_at(text.find([',', ' '])?);
+    let mut is_inner = false;
+    let capitalize = |letter: char| match std::mem::replace(&mut is_inner, letter.is_alphabetic()) {
+        true => letter.to_ascii_lowercase(),
+        false => letter.to_ascii_uppercase(),
+    };
+    let rest = rest.chars().map(capitalize).collect::<String>().replace("Gmt", "GMT");
+    let days = DAYS.iter().map(|day| if weekday.len() == 3 { &day[..3] } else { day });
+    days.into_iter().find_map(|day| httpdate::parse_http_date(&format!("{day}{rest}")).ok())
 }
 
 /// Removes hop-by-hop headers, which are neither forwarded nor stored (RFC 9110, section 7.6.1):
@@ -44,7 +59,6 @@ pub fn remove_hops(fields: &mut HeaderMap) {
         header::PROXY_AUTHENTICATE,
         header::PROXY_AUTHORIZATION,
         header::TE,
-        header::TRAILER,
         header::TRANSFER_ENCODING,
         header::UPGRADE,
         HeaderName::from_static("keep-alive"),
@@ -82,6 +96,23 @@ mod tests {
         ]);
         remove_hops(&mut all);
         assert_eq!(all, fields(&[("b", "2")]));
+    }
+
+    #[test]
+    fn a_date_may_have_any_case_and_weekday_but_no_other_form() {
+        let of = |text| date(&fields(&[("date", text)]), &header::DATE);
+        let right = of("Mon, 08 Aug 2050 02:01:18 GMT");
+        assert!(right.is_some());
+        for same in [
+            "MON, 08 AUG 2050 02:01:18 gMT",
+            "Thu Aug  8 02:01:18 2050",
+            "monday, 08-aug-50 02:01:18 gmt",
+        ] {
+            assert_eq!(of(same), right, "{same}");
+        }
+        for wrong in ["Mon, 08 Aug 2050 02:01:18 UTC", "Mon 08 Aug 2050 02:01:18 GMT", ","] {
+            assert_eq!(of(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

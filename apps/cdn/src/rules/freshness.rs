@@ -10,8 +10,9 @@ use super::{
 };
 
 const OLDEST: SystemTime = SystemTime::UNIX_EPOCH;
-/// Maximum heuristic freshness lifetime.
-const MAX_HEURISTIC: Duration = Duration::from_secs(24 * 3600);
+/// Maximum heuristic freshness lifetime. It spares the origin a crowd, and a new release or a
+/// deleted file shows without a purge.
+const MAX_HEURISTIC: Duration = Duration::from_secs(10);
 
 /// The request time and response time of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub struct Times {
 /// Lifetimes for responses that don't specify their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Defaults {
-    /// How long a stale response may be served if the origin fails.
+    /// How long a stale response may be served if the origin fails, provided it was once fresh.
     pub grace: Duration,
     /// How long a client error such as 404 or 405 stays fresh.
     pub errors: Duration,
@@ -56,7 +57,8 @@ pub struct Policy {
 
 impl Policy {
     /// Computes a response's policy from its explicit directives, or else from a tenth of the time
-    /// since it was last modified (RFC 9111, section 4.2), or else from `defaults`.
+    /// since it was last modified (RFC 9111, section 4.2) but at most ten seconds, or else from
+    /// `defaults`.
     pub fn new(
         status: StatusCode,
         fields: &HeaderMap,
@@ -66,16 +68,19 @@ impl Policy {
     ) -> Self {
         let (age, forbids) = (age(fields, times), control.forbids_stale());
         let unless = |time: Duration| if forbids { Duration::ZERO } else { time };
+        let lifetime = match age < MAX_AGE {
+            true => lifetime(status, fields, control, (times, defaults)),
+            false => Duration::ZERO,
+        };
+        // What must be asked for each time may be a page of the one who asked.
+        let grace = if lifetime.is_zero() { Duration::ZERO } else { defaults.grace };
         Self {
             // No response predates HTTP; one that claims to is of unknown age.
             born: times.came.checked_sub(age).map_or(OLDEST, |born| born.max(OLDEST)),
-            lifetime: match age < MAX_AGE {
-                true => lifetime(status, fields, control, (times, defaults)),
-                false => Duration::ZERO,
-            },
+            lifetime,
             is_always_asked: control.no_cache,
             while_revalidate: unless(control.stale_while_revalidate.unwrap_or_default()),
-            if_error: unless(control.stale_if_error.unwrap_or(defaults.grace)),
+            if_error: unless(control.stale_if_error.unwrap_or(grace)),
         }
     }
 
@@ -118,6 +123,19 @@ impl Policy {
     pub fn expire(&mut self, now: SystemTime) {
         self.lifetime = self.lifetime.min(self.age(now));
     }
+}
+
+/// Whether a request wants a stored response of this age revalidated, as a browser's reload does
+/// (RFC 9111, section 5.2.1). Anyone can ask for that, so directives targeted at this cache
+/// overrule it.
+pub fn is_reload(request: &HeaderMap, stored: &HeaderMap, age: Duration) -> bool {
+    let is_wanted = if request.contains_key(header::CACHE_CONTROL) {
+        let control = Control::of(request);
+        control.no_cache || control.max_age.is_some_and(|max_age| max_age <= age)
+    } else {
+        members(request, &header::PRAGMA).any(|it| it.eq_ignore_ascii_case(b"no-cache"))
+    };
+    is_wanted && Control::targeted(stored).is_none()
 }
 
 fn age(fields: &HeaderMap, times: Times) -> Duration {
@@ -236,6 +254,7 @@ mod tests {
             assert_eq!(strict.state(at(111)), State::Stale);
             assert!(!strict.stands_in(at(111)));
         }
+        assert!(!explicit("max-age=0").stands_in(at(111)), "it never was for all");
         let mut expired = quiet;
         expired.expire(at(105));
         assert_eq!(expired.state(at(105)), State::Stale);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use http::{HeaderMap, header};
+use http::{HeaderMap, StatusCode, header};
 
 use super::conditions::is_same;
 
@@ -25,6 +25,34 @@ pub fn wanted(request: &HeaderMap, fields: &HeaderMap, len: u64) -> RequestedRan
         return RequestedRange::All;
     }
     parse(range.as_bytes(), len).unwrap_or(RequestedRange::All)
+}
+
+/// Turns the headers of a full response of `len` bytes into those for what the request selects.
+/// Returns the status, and the bytes to send.
+pub(crate) fn select(
+    request: &HeaderMap,
+    fields: &mut HeaderMap,
+    len: u64,
+) -> (StatusCode, Range<u64>) {
+    let (status, range, part) = match wanted(request, fields, len) {
+        RequestedRange::All => return (StatusCode::OK, 0..len),
+        RequestedRange::Part(part) => {
+            (StatusCode::PARTIAL_CONTENT, format!("{}-{}", part.start, part.end - 1), part)
+        }
+        RequestedRange::Nothing => (StatusCode::RANGE_NOT_SATISFIABLE, "*".to_owned(), 0..0),
+    };
+    fields.insert(header::CONTENT_RANGE, format!("bytes {range}/{len}").parse().expect("digits"));
+    fields.insert(header::CONTENT_LENGTH, (part.end - part.start).into());
+    (status, part)
+}
+
+/// Parses `Content-Range` into the part, and the length of the whole.
+pub(crate) fn content_range(fields: &HeaderMap) -> Option<(Range<u64>, u64)> {
+    let text = fields.get(header::CONTENT_RANGE)?.to_str().ok()?.strip_prefix("bytes ")?;
+    let (part, len) = text.split_once('/')?;
+    let ((first, last), len) = (part.split_once('-')?, len.parse().ok()?);
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    (first <= last && last < len).then(|| (first..last + 1, len))
 }
 
 fn parse(range: &[u8], len: u64) -> Option<RequestedRange> {

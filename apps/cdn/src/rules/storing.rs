@@ -104,7 +104,8 @@ pub fn check(
     }
     let is_understood = status.canonical_reason().is_some();
     if status.is_informational()
-        || matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED)
+        // These answer a range or a precondition, and neither is part of the cache key.
+        || matches!(status.as_u16(), 206 | 304 | 412 | 416)
         || control.must_understand && !is_understood
     {
         return Err(Uncacheable::Status);

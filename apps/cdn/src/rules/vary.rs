@@ -1,6 +1,6 @@
 //! Selection among the stored variants of a URL (RFC 9111, section 4.1).
 
-use http::{HeaderMap, HeaderName, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use super::fields::members;
 
@@ -58,6 +58,13 @@ impl FromIterator<(HeaderName, Vec<u8>)> for Selection {
     }
 }
 
+/// Adds `Accept-Encoding` to a response's `Vary`, unless it is there.
+pub(crate) fn vary_on_encoding(fields: &mut HeaderMap) {
+    if !members(fields, &header::VARY).any(|name| name.eq_ignore_ascii_case(b"accept-encoding")) {
+        fields.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    }
+}
+
 /// Normalizes a list header: strips whitespace, and sorts and lowercases preferences.
 fn normalize(request: &HeaderMap, name: &HeaderName) -> Vec<u8> {
     if [header::ACCEPT_LANGUAGE, header::ACCEPT_ENCODING].contains(name) {
@@ -80,7 +87,7 @@ fn normalize(request: &HeaderMap, name: &HeaderName) -> Vec<u8> {
 
 /// Parses a list of preferences. Each weight is `1 - q` in thousandths, so lower is better (RFC
 /// 9110, section 12.4.2).
-fn preferences(request: &HeaderMap, name: &HeaderName) -> Vec<(u16, Vec<u8>)> {
+pub(crate) fn preferences(request: &HeaderMap, name: &HeaderName) -> Vec<(u16, Vec<u8>)> {
     let read = |member: &[u8]| {
         let mut parts = member.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
         let what = parts.next().unwrap_or_default().to_ascii_lowercase();

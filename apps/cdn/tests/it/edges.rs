@@ -456,3 +456,65 @@ async fn a_soft_purge_does_not_hide_a_hard_one_from_an_offline_edge() {
     let _edge = Edge::open(&node, &space, cache.clone()).await.unwrap();
     assert_eq!(stored(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_edges_explain_a_page_and_close_for_maintenance() {
+    let web = Web::new(page).await;
+    let edges = three("cdn maintenance", Source::server(&web.address())).await;
+    edges[0].get("/a").await;
+    let known = edges[1].edge.explain("/a").await.unwrap();
+    let of_first = known.iter().find(|(peer, _)| *peer == edges[0].node.id()).unwrap();
+    assert_eq!((known.len(), of_first.1.as_ref().unwrap().stored[0].status), (3, 200));
+    assert!(edges[0].edge.set_maintenance(Some(&"a".repeat(1 << 16))).await.is_err());
+    for (page, status) in [(Some("back soon"), 503), (None, 200)] {
+        assert_eq!(edges[2].edge.set_maintenance(page).await.unwrap().done, 3);
+        for one in &edges {
+            let (got, text, _) = one.get("/a").await;
+            assert_eq!((got, &text[..]), (status, page.unwrap_or("/a ")));
+        }
+    }
+    for one in edges {
+        one.node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_holds_on_the_edge_that_fetches_for_another_and_keeps_no_failure() {
+    let failing = |request: &Request<Incoming>| match request.uri().path() {
+        "/static/a" => crate::response(500, "", ""),
+        _ => page(request),
+    };
+    let web = Web::new(failing).await;
+    let edges = three("cdn owner's rules", Source::server(&web.address())).await;
+    edges[0].edge.set_rule("/static/", Some("max-age=600")).await.unwrap();
+    edges[0].edge.set_rule("/own/", Some("no-store")).await.unwrap();
+    for path in (0..10).map(|number| format!("/own/{number}")).chain(["/static/a".to_owned()]) {
+        for one in edges.iter().chain(&edges) {
+            assert!(!one.get(&path).await.2.contains("hit"), "{path}");
+        }
+    }
+    for one in edges {
+        one.node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn published_files_have_ranges_and_keep_their_encoding() {
+    let (one, _) = TestEdge::new("cdn parts", None).await;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("old.html"), b"caf\xe9").unwrap();
+    std::fs::write(folder.path().join("new.html"), "caf\u{e9}").unwrap();
+    std::fs::write(folder.path().join("film"), "0123456789".repeat(100_000)).unwrap();
+    let added = one.node.blobs().add_path(folder.path(), |_| {}).await.unwrap();
+    one.edge.set_source(Source::Files(added.id().to_string())).await.unwrap();
+    let cache = EdgeCache::new(Options { largest: 1000, ..Options::default() });
+    let get = async |path, said| cache.answer(crate::request("GET", path, said), &one.edge).await;
+    assert_eq!(get("/old.html", "").await.headers()["content-type"], "text/html");
+    assert_eq!(get("/new.html", "").await.headers()["content-type"], "text/html; charset=utf-8");
+    for _ in 0..2 {
+        let part = get("/film", "range: bytes=500003-500005").await;
+        assert_eq!(part.headers()["content-range"], "bytes 500003-500005/1000000");
+        assert_eq!(part.into_body().collect().await.unwrap().to_bytes(), "345");
+    }
+    one.node.shutdown().await;
+}

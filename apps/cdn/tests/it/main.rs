@@ -4,12 +4,17 @@
 
 mod addresses;
 mod attacks;
+#[cfg(feature = "compression")]
+mod compression;
 #[cfg(feature = "mesh")]
 mod edges;
 mod origins;
+mod privacy;
+mod proxying;
 #[cfg(feature = "mesh")]
 mod released;
 mod serving;
+mod slices;
 #[cfg(feature = "mesh")]
 mod tampering;
 mod uploads;

@@ -59,7 +59,7 @@ async fn nobody_waits_for_what_is_for_one_user() {
     // If the requests were collapsed, the origin would never reach this count.
     let all = join_all((0..100).map(|_| get(&cache, &origin, "/a")));
     let (all, ()) = tokio::join!(all, origin.resume_after(101));
-    assert!(all.iter().all(|(_, _, outcome)| outcome == "aether; fwd=bypass; fwd-status=200"));
+    assert!(all.iter().all(|(_, _, outcome)| outcome.starts_with("aether; fwd=bypass;")));
     assert_eq!(origin.asked(), 101);
 }
 
@@ -78,8 +78,8 @@ async fn what_is_stale_stands_in_for_an_origin_that_fails_if_it_may() {
     let asked = std::sync::atomic::AtomicUsize::new(0);
     let origin = MockOrigin::new(move |request| {
         let said = match request.uri().path() {
-            "/a" => "cache-control: max-age=0\netag: \"1\"",
-            _ => "cache-control: max-age=0, must-revalidate\netag: \"1\"",
+            "/a" => "cache-control: max-age=1\nage: 1\netag: \"1\"",
+            _ => "cache-control: max-age=1, must-revalidate\nage: 1\netag: \"1\"",
         };
         if asked.fetch_add(1, Ordering::Relaxed) < 2 {
             return Ok(response(200, said, "old"));
@@ -252,4 +252,67 @@ async fn a_change_is_seen_at_once() {
         hits.push(get(&cache, &origin, path).await.2.contains("hit"));
     }
     assert_eq!(hits, [false, false, false, true]);
+}
+
+#[tokio::test]
+async fn a_reload_asks_the_origin_unless_the_edge_is_told_otherwise() {
+    for (said, asked) in [("cache-control: max-age=600", 4), ("cdn-cache-control: max-age=600", 1)]
+    {
+        let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+        let reloads = ["cache-control: max-age=0", "cache-control: no-cache", "pragma: no-cache"];
+        for said in ["", "cache-control: max-age=60"].into_iter().chain(reloads).chain([""]) {
+            ask(&cache, &origin, request("GET", "/", said)).await;
+        }
+        assert_eq!(origin.asked(), asked, "{said}");
+    }
+}
+
+#[tokio::test]
+async fn a_page_that_a_reload_finds_gone_is_gone_for_all() {
+    let (cache, before) = (EdgeCache::default(), MockOrigin::of("cache-control: max-age=600", "a"));
+    let after = MockOrigin::new(|_| Ok(response(404, "cache-control: no-store", "")));
+    get(&cache, &before, "/").await;
+    assert_eq!(ask(&cache, &after, request("GET", "/", "cache-control: no-cache")).await.0, 404);
+    assert_eq!(get(&cache, &after, "/").await.0, 404);
+}
+
+#[tokio::test]
+async fn only_the_origin_judges_whether_a_download_may_resume() {
+    let origin = MockOrigin::new(|request| match request.headers().contains_key("if-match") {
+        true => Ok(response(412, "cache-control: max-age=600", "")),
+        false => Ok(response(200, "cache-control: max-age=600\netag: \"2\"", "new")),
+    });
+    let cache = EdgeCache::default();
+    for _ in 0..2 {
+        let resumed = request("GET", "/", "range: bytes=1-\nif-match: \"1\"");
+        assert_eq!(ask(&cache, &origin, resumed).await.0, 412);
+        assert_eq!(get(&cache, &origin, "/").await.1, "new");
+    }
+}
+
+#[tokio::test]
+async fn the_cache_says_why_it_stores_nothing() {
+    for (asked, said, reason) in [
+        ("", "", "no-lifetime"),
+        ("cookie: a=b", "etag: \"1\"", "credentials"),
+        ("", "cache-control: max-age=60\nset-cookie: a=b", "set-cookie"),
+        ("", "cache-control: private", "private"),
+        ("", "cache-control: no-store", "no-store"),
+        ("", "cache-control: max-age=60\nvary: *", "vary"),
+    ] {
+        let (cache, origin) = (EdgeCache::default(), MockOrigin::of(said, "a"));
+        let (_, _, status) = ask(&cache, &origin, request("GET", "/a?secret", asked)).await;
+        assert!(status.ends_with(&format!("; detail={reason}")), "{status}");
+        let why = cache.explain("A.example/%61?secret").await.uncached.unwrap();
+        assert_eq!(
+            (why.name(), &cache.uncached("a.example")[&why]),
+            (reason, &vec!["/a".to_owned()])
+        );
+        get(&cache, &MockOrigin::of("cache-control: max-age=60", "a"), "/a?secret").await;
+        let known = cache.explain("a.example/a?secret").await;
+        assert_eq!(
+            (known.uncached, &known.stored[0].because[..]),
+            (None, "cache-control: max-age=60")
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! Routes for the sites that the node serves.
 
-use aether_cdn::{EdgeError, Purge};
+use aether_cdn::{EdgeError, Explanation, Purge};
 use axum::{
     Json,
     extract::{Query, State},
@@ -8,8 +8,10 @@ use axum::{
 };
 
 use super::{
-    Api, Problem, Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed,
-    spaces::open_problem, types::SiteMeant,
+    Api, Problem, Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt,
+    SiteRule, SiteServer, SiteSource, SiteWarmed,
+    spaces::open_problem,
+    types::{SiteAddress, SiteMeant},
 };
 use crate::site::{HostedSite, SiteHost};
 
@@ -27,6 +29,7 @@ pub(super) async fn show(
 ) -> Result<Json<Site>, Problem> {
     let (serving, HostedSite { edge, space, .. }) = (site_host(&api)?, find_site(&api, &query)?);
     let stats = edge.cache().stats();
+    let uncached = edge.cache().uncached(edge.host().to_str().unwrap_or_default());
     Ok(Json(Site {
         url: serving.url.clone(),
         source: edge.source().map(SiteSource::from),
@@ -38,8 +41,54 @@ pub(super) async fn show(
         misses: stats.misses,
         addresses: stats.addresses,
         bytes: stats.bytes,
+        uncached: uncached.into_iter().map(Into::into).collect(),
+        in_maintenance: edge.is_in_maintenance(),
         ticket: space.ticket().await.map_err(open_problem)?.to_string(),
     }))
+}
+
+/// Returns what each edge has stored of an address and for how long, or why it has nothing.
+#[utoipa::path(get, path = "/v1/cdn/explanation", params(SiteAddress), responses(
+    (status = 200, body = SiteExplanation),
+    (status = 404, description = "The node doesn't serve the site.", body = Problem),
+    (status = 422, description = "That is no path.", body = Problem),
+))]
+pub(super) async fn explain(
+    State(api): State<Api>,
+    Query(SiteAddress { host, path }): Query<SiteAddress>,
+) -> Result<Json<SiteExplanation>, Problem> {
+    let (edge, path) =
+        (&find_site(&api, &SiteMeant { host })?.edge, path.as_deref().unwrap_or("/"));
+    let edges = edge.explain(path).await.map_err(problem)?.into_iter().map(|(peer, known)| {
+        let answered = known.is_some();
+        let Explanation { stored, uncached, .. } = known.unwrap_or_default();
+        let bare = path.split('?').take(1).map(str::to_owned);
+        let uncached = uncached.map(|reason| (reason, bare.collect()).into());
+        let stored = stored.into_iter().map(Into::into).collect();
+        SiteEdge { peer: peer.to_string(), answered, stored, uncached }
+    });
+    Ok(Json(SiteExplanation { rule: edge.rule_for(path).map(Into::into), edges: edges.collect() }))
+}
+
+/// Has all edges answer with a page and status 503, or serve the site again. Purges the site.
+#[utoipa::path(
+    put,
+    path = "/v1/cdn/maintenance",
+    params(SiteMeant),
+    request_body = SiteMaintenance,
+    responses(
+        (status = 200, body = SiteReceipt),
+        (status = 404, description = "The node doesn't serve the site.", body = Problem),
+        (status = 422, description = "The page is too large.", body = Problem),
+    )
+)]
+pub(super) async fn maintenance(
+    State(api): State<Api>,
+    Query(query): Query<SiteMeant>,
+    Json(SiteMaintenance { page }): Json<SiteMaintenance>,
+) -> Result<Json<SiteReceipt>, Problem> {
+    let receipt = find_site(&api, &query)?.edge.set_maintenance(page.as_deref()).await;
+    Ok(Json(receipt.map_err(problem)?.into()))
 }
 
 /// Sets a site's source on all nodes that serve it, and clears their caches of the site.
@@ -152,6 +201,7 @@ fn problem(error: EdgeError) -> Problem {
     let status = match &error {
         EdgeError::Upstream(_)
         | EdgeError::Files { .. }
+        | EdgeError::Page
         | EdgeError::Path { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

@@ -107,6 +107,8 @@ fn for_writers() -> OpenApiRouter<Api> {
         .routes(routes!(pmaps::ticket))
         .routes(routes!(groups::ticket))
         .routes(routes!(cdn::show))
+        .routes(routes!(cdn::explain))
+        .routes(routes!(cdn::maintenance))
         .routes(routes!(cdn::purge))
         .routes(routes!(cdn::rule))
         .routes(routes!(cdn::source))

@@ -22,7 +22,10 @@ use utoipa::{
 
 pub use self::{
     access::{Revoked, Roll, RollMember},
-    cdn::{Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed},
+    cdn::{
+        Site, SiteEdge, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule,
+        SiteServer, SiteSource, SiteUncached, SiteVariant, SiteWarmed,
+    },
     doctor::{Diagnosis, Finding, PeerPath},
     documents::{
         Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent, DocumentOrigin,
@@ -48,7 +51,10 @@ pub use self::{
     },
     stores::{KvMember, KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore},
 };
-pub(super) use self::{cdn::SiteMeant, ledgers::LedgerQuery};
+pub(super) use self::{
+    cdn::{SiteAddress, SiteMeant},
+    ledgers::LedgerQuery,
+};
 
 /// The node's current status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::ArgPredicate::IsPresent};
 
 use super::{Remote, Run};
 use crate::config::Override;
@@ -19,9 +19,23 @@ pub(crate) struct Serve {
     /// Join a site, using the ticket that `aether cdn status` prints on another edge (cdn.site)
     #[arg(long, value_name = "TICKET")]
     site: Option<String>,
-    /// Address to serve the site on (cdn.listen)
+    /// Serve HTTPS for this domain, with a certificate from Let's Encrypt; may be repeated
+    /// (cdn.domains)
+    #[arg(long, value_name = "NAME")]
+    domain: Vec<String>,
+    /// Address to serve the site on; with --domain, 0.0.0.0:443 by default (cdn.listen)
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
+    #[arg(default_value_if("domain", IsPresent, "0.0.0.0:443"))]
     http: String,
+    /// Address to redirect to HTTPS from; with --domain, 0.0.0.0:80 by default (cdn.redirect)
+    #[arg(long, value_name = "ADDR", default_value_if("domain", IsPresent, "0.0.0.0:80"))]
+    redirect: Option<String>,
+    /// The Host that the origin sees: client, origin or auto (cdn.origin_host)
+    #[arg(long, value_name = "WHOSE")]
+    origin_host: Option<String>,
+    /// File to log requests to (cdn.access_log)
+    #[arg(long, value_name = "FILE")]
+    access_log: Option<String>,
     /// Memory for the site's cache, in bytes (cdn.memory)
     #[arg(long, value_name = "BYTES")]
     memory: Option<String>,
@@ -35,14 +49,19 @@ impl Serve {
             ("--health", "cdn.health", self.health.as_ref()),
             ("--site", "cdn.site", self.site.as_ref()),
             ("--http", "cdn.listen", Some(&self.http)),
+            ("--redirect", "cdn.redirect", self.redirect.as_ref()),
+            ("--origin-host", "cdn.origin_host", self.origin_host.as_ref()),
+            ("--access-log", "cdn.access_log", self.access_log.as_ref()),
             ("--memory", "cdn.memory", self.memory.as_ref()),
         ];
         let texts = texts.into_iter().filter_map(|(flag, key, text)| {
             text.map(|text| Override::flag(flag, key, text.clone()))
         });
-        let origin = Some(&self.origin).filter(|urls| !urls.is_empty());
-        let origin = origin.map(|urls| Override::flag("--origin", "cdn.origin", urls.clone()));
-        self.node.overrides().into_iter().chain(texts).chain(origin).collect()
+        let lists =
+            [("--origin", "cdn.origin", &self.origin), ("--domain", "cdn.domains", &self.domain)];
+        let lists = lists.into_iter().filter(|(_, _, list)| !list.is_empty());
+        let lists = lists.map(|(flag, key, list)| Override::flag(flag, key, list.clone()));
+        self.node.overrides().into_iter().chain(texts).chain(lists).collect()
     }
 }
 
@@ -60,6 +79,23 @@ pub(crate) enum Cdn {
 pub(crate) enum SiteCommand {
     /// Show the site that the node serves, its cache statistics, and the ticket for other edges
     Status(SiteArgs),
+    /// Show what each edge has stored of an address and for how long, or why it has nothing
+    Explain {
+        /// A URL of the site, or a path with its query, such as /a?b
+        url: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Have all edges answer with a maintenance page and status 503, and purge the site
+    Maintenance {
+        /// HTML file of at most 48 KiB [default: a plain page]
+        page: Option<PathBuf>,
+        /// Serve the site again
+        #[arg(long, conflicts_with = "page")]
+        off: bool,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
     /// Publish a folder on the node's machine as the site; edges serve it without an origin server
     Publish {
         /// The folder

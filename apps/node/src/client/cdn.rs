@@ -3,13 +3,37 @@
 use reqwest::Url;
 
 use super::{Client, ClientError, TIMEOUT};
-use crate::api::{Site, SitePurge, SiteReceipt, SiteRule, SiteSource, SiteWarmed};
+use crate::api::{
+    Site, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource,
+    SiteWarmed,
+};
 
 impl Client {
     /// Returns a site and the node's cache statistics.
     pub async fn site(&self, host: Option<&str>) -> Result<Site, ClientError> {
         let url = self.site_url(None, host)?;
         self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Returns what each edge has stored of a path, or why it has nothing.
+    pub async fn explain_path(
+        &self,
+        host: Option<&str>,
+        path: &str,
+    ) -> Result<SiteExplanation, ClientError> {
+        let mut url = self.site_url(Some("explanation"), host)?;
+        url.query_pairs_mut().append_pair("path", path);
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Sets or removes a site's maintenance page.
+    pub async fn set_maintenance(
+        &self,
+        host: Option<&str>,
+        maintenance: &SiteMaintenance,
+    ) -> Result<SiteReceipt, ClientError> {
+        let url = self.site_url(Some("maintenance"), host)?;
+        self.json(self.http.put(url).json(maintenance).timeout(TIMEOUT)).await
     }
 
     /// Sets a site's source.

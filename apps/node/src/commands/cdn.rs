@@ -11,7 +11,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{Connected, blob::follow};
 use crate::{
-    api::{Site, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource, SiteWarmed},
+    api::{
+        Site, SiteEdge, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
+        SiteUncached, SiteVariant, SiteWarmed,
+    },
     cli::{Common, Output, PurgeArgs, SiteArgs, SiteCommand},
     output,
 };
@@ -20,10 +23,21 @@ use crate::{
 const PIN: &str = "site";
 /// The number of paths per prefetch request.
 const WARM_BATCH: usize = 100;
+const MAINTENANCE_PAGE: &str = "<!doctype html><meta name=viewport content='width=device-width'>\
+    <title>Maintenance</title><body style='font: 1.2em system-ui; margin: 20vh 1em; \
+    text-align: center'><h1>Back soon</h1><p>This site is down for maintenance.";
 
 pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
     match command {
         SiteCommand::Status(place) => status(common, &place).await,
+        SiteCommand::Explain { url, place } => explain(common, &place, &url).await,
+        SiteCommand::Maintenance { page, off, place: SiteArgs { host, remote } } => {
+            let page = page.as_deref().map_or(Ok(MAINTENANCE_PAGE.to_owned()), read_page)?;
+            let (node, page) = (Connected::new(common, &remote)?, (!off).then_some(page));
+            let receipt =
+                node.client.set_maintenance(host.as_deref(), &SiteMaintenance { page }).await;
+            print_receipt(common.output, &node.explain(receipt)?)
+        }
         SiteCommand::Publish { folder, place } => publish(common, &place, &folder).await,
         SiteCommand::Origin { urls, health, place: SiteArgs { host, remote } } => {
             let (node, source) =
@@ -64,7 +78,7 @@ async fn status(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
         return Ok(output::json(&site)?);
     }
     let Site { url, source, servers, rules, edges, hosts, .. } = site;
-    let Site { hits, misses, addresses, bytes, ticket, .. } = site;
+    let Site { hits, misses, addresses, bytes, ticket, uncached, in_maintenance, .. } = site;
     let source = match source {
         Some(SiteSource::Servers { .. }) => servers.iter().map(server).collect(),
         Some(SiteSource::Files(id)) => vec![format!("the folder {id}")],
@@ -80,13 +94,17 @@ async fn status(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
         ("rule", output::sanitize(&format!("{prefix} {}", control.unwrap_or_default())))
     });
     let hosts = hosts.into_iter().map(|host| ("also", output::sanitize(&host)));
-    let lines = [("served at", url)].into_iter().chain(source).chain(rules).chain(hosts);
-    let lines = lines.chain([
-        ("edges", edges.to_string()),
-        ("hits", share),
-        ("stored", stored),
-        ("ticket", ticket),
-    ]);
+    let closed = "for maintenance: see `aether cdn maintenance --off`";
+    let closed = in_maintenance.then(|| ("closed", closed.to_owned()));
+    let uncached =
+        uncached.into_iter().map(|SiteUncached { addresses, example, advice, .. }| {
+            let others =
+                if addresses > 1 { format!(" and {} more", addresses - 1) } else { String::new() };
+            ("uncached", output::sanitize(&format!("{example}{others}: {advice}")))
+        });
+    let lines = [("served at", url)].into_iter().chain(closed).chain(source).chain(rules);
+    let counts = [("edges", edges.to_string()), ("hits", share), ("stored", stored)];
+    let lines = lines.chain(hosts).chain(counts).chain(uncached).chain([("ticket", ticket)]);
     let lines: Vec<String> = lines.map(|(name, text)| format!("{name:<10} {text}")).collect();
     Ok(output::line(&lines.join("\n"))?)
 }
@@ -98,6 +116,61 @@ fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
         (true, Some(millis)) => format!("{url}, {millis} ms"),
         (true, None) => url,
     }
+}
+
+async fn explain(common: &Common, place: &SiteArgs, url: &str) -> anyhow::Result<()> {
+    let node = Connected::new(common, &place.remote)?;
+    let (mut host, mut path) = (place.host.clone(), url.to_owned());
+    if let Some(url) = reqwest::Url::parse(url).ok().filter(reqwest::Url::has_host) {
+        let hosts = node.explain(node.client.site(None).await)?.hosts;
+        host = host.or_else(|| hosts.into_iter().find(|host| url.host_str() == Some(host)));
+        path = [url.path()].into_iter().chain(url.query()).collect::<Vec<_>>().join("?");
+    }
+    let explanation = node.explain(node.client.explain_path(host.as_deref(), &path).await)?;
+    if common.output == Output::Json {
+        return Ok(output::json(&explanation)?);
+    }
+    let mut lines = Vec::new();
+    if let Some(SiteRule { prefix, control }) = explanation.rule {
+        lines.push(format!("rule {prefix} {}", control.unwrap_or_default()));
+    }
+    for (at, SiteEdge { peer, answered, stored, uncached }) in explanation.edges.iter().enumerate()
+    {
+        lines.push(format!("edge {peer}{}", if at == 0 { " (this node)" } else { "" }));
+        lines.extend(stored.iter().map(variant));
+        lines.extend(match (answered, uncached) {
+            (false, _) => Some("  doesn't answer".to_owned()),
+            (_, Some(uncached)) => Some(format!("  not stored: {}", uncached.advice)),
+            _ => stored.is_empty().then(|| "  nothing: not asked for lately, or purged".to_owned()),
+        });
+    }
+    let lines: Vec<String> = lines.iter().map(|line| output::sanitize(line)).collect();
+    Ok(output::line(&lines.join("\n"))?)
+}
+
+fn variant(stored: &SiteVariant) -> String {
+    let mut parts = vec![format!("  status {}", stored.status)];
+    let how = if stored.sliced { " in slices" } else { "" };
+    parts.extend(stored.bytes.map(|bytes| format!("{bytes} bytes{how}")));
+    parts.push(match stored.ttl {
+        ttl @ 1.. => format!("fresh for {ttl} s ({})", stored.because),
+        _ => format!("the origin is asked before its next use ({})", stored.because),
+    });
+    let audience = match &stored.audience[..] {
+        "anonymous" => "visitors without cookies",
+        "cookies" => "visitors without Authorization",
+        _ => "all visitors",
+    };
+    let base = stored.base.as_ref().map(|base| format!(" of {base}"));
+    parts.push(format!("for {audience}{}", base.unwrap_or_default()));
+    parts
+        .extend((!stored.varies.is_empty()).then(|| format!("by {}", stored.varies.join(" and "))));
+    parts.join(", ")
+}
+
+fn read_page(file: &Path) -> anyhow::Result<String> {
+    let bytes = std::fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
+    String::from_utf8(bytes).with_context(|| format!("save {} as UTF-8", file.display()))
 }
 
 async fn publish(common: &Common, place: &SiteArgs, folder: &Path) -> anyhow::Result<()> {

@@ -137,7 +137,7 @@ async fn open_components(node: &Node, settings: &Settings) -> anyhow::Result<(Co
         Groups::open(node, options).await.context("can't open the groups").map_err(hint)?;
     let stores = Stores::open(node).await.context("can't open the stores").map_err(hint)?;
     let doors = Doors::open(&stores, &settings.kv).await?;
-    let site = site::start(node, &spaces, &settings.cdn).await?;
+    let site = site::start(node, &spaces, settings).await?;
     let (node, urls) = (node.clone(), doors.urls.clone());
     Ok((Components { node, spaces, groups, stores, doors: urls, site }, doors))
 }

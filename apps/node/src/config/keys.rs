@@ -161,14 +161,63 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "cdn.hosts",
-        "Additional sites by host name, as HOST=SITE, where SITE is a ticket or the name of a \
-         local space (`aether space create`).",
-        "[\"blog.example.org=space-...\"]",
+        "Additional sites by host name, as HOST=SITE, where SITE is an origin's URL, a ticket, \
+         or the name of a local space (`aether space create`).",
+        "[\"blog.example.org=http://127.0.0.1:2368\"]",
     ),
     key(
         "cdn.rate",
         "Maximum requests per second per client; more are rejected. Default: no limit.",
         "100",
+    ),
+    key("cdn.connections", "Maximum open connections per client. Default: no limit.", "100"),
+    key(
+        "cdn.origin_host",
+        "The Host that origin servers see: client, origin (their own), or auto: their own if it \
+         is a public name, else the client's.",
+        "\"auto\"",
+    ),
+    key(
+        "cdn.trusted_proxies",
+        "Addresses or networks of proxies in front of this node, whose X-Forwarded-For, -Proto \
+         and -Host are believed. Default: none.",
+        "[\"10.0.0.0/8\"]",
+    ),
+    key("cdn.proxy_protocol", "Expect the PROXY protocol from the trusted proxies.", "false"),
+    key("cdn.compress", "Compress text with Brotli, Zstandard or gzip.", "true"),
+    key(
+        "cdn.access_log",
+        "File to append a line to for each request. It may be rotated at any time. Default: none.",
+        "\"/var/log/aether/access.log\"",
+    ),
+    key("cdn.access_log_format", "That file's format: combined or json.", "\"combined\""),
+    key(
+        "cdn.domains",
+        "Serve HTTPS with a certificate for each of these, ordered and renewed by ACME. This \
+         accepts the authority's terms of service.",
+        "[\"example.org\", \"www.example.org\"]",
+    ),
+    key(
+        "cdn.acme_directory",
+        "The ACME authority's directory URL. Default: Let's Encrypt.",
+        "\"https://acme-v02.api.letsencrypt.org/directory\"",
+    ),
+    key("cdn.acme_email", "An address that the authority may write to.", "\"ops@example.org\""),
+    key(
+        "cdn.acme_ca",
+        "PEM file with the roots of a private authority's server. Default: the system's roots.",
+        "\"/etc/aether/acme-ca.pem\"",
+    ),
+    key(
+        "cdn.redirect",
+        "Address on which to redirect plain HTTP to HTTPS, and to answer ACME's HTTP-01. \
+         Default: none, and ACME uses TLS-ALPN-01.",
+        "\"0.0.0.0:80\"",
+    ),
+    key(
+        "cdn.hsts",
+        "How long browsers are to refuse plain HTTP for the site. Default: they aren't told.",
+        "\"365d\"",
     ),
     key(
         "cdn.certificate",

@@ -23,7 +23,7 @@ fn messages(node: &Node, topic: &str) -> String {
 }
 
 /// All paths in the OpenAPI document.
-const PATHS: [&str; 113] = [
+const PATHS: [&str; 115] = [
     "/health",
     "/health/live",
     "/health/ready",
@@ -38,6 +38,8 @@ const PATHS: [&str; 113] = [
     "/v1/blobs/{id}/get",
     "/v1/blobs/{id}/pins/{name}",
     "/v1/cdn",
+    "/v1/cdn/explanation",
+    "/v1/cdn/maintenance",
     "/v1/cdn/purge",
     "/v1/cdn/rules",
     "/v1/cdn/source",

@@ -182,8 +182,8 @@ async fn a_site_is_served_by_tls() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     fs::write(home.path().join("cert.pem"), made.cert.pem()).unwrap();
     fs::write(home.path().join("key.pem"), made.key_pair.serialize_pem()).unwrap();
-    let settings =
-        "[cdn]\nlisten = \"127.0.0.1:0\"\ncertificate = \"cert.pem\"\nkey = \"key.pem\"\n";
+    let settings = "[cdn]\nlisten = \"127.0.0.1:0\"\ncertificate = \"cert.pem\"\n\
+                    key = \"key.pem\"\nhsts = \"1d\"\n";
     fs::write(home.path().join("site.toml"), settings).unwrap();
     let node = Node::start_in(home, "by tls", &["--config", "site.toml"]).await;
     let site = node.client.site(None).await.unwrap().url.replace("127.0.0.1", "localhost");
@@ -193,7 +193,49 @@ async fn a_site_is_served_by_tls() {
     let answer = http.get(&site).send().await.unwrap();
     assert_eq!(answer.status().as_u16(), 502, "it has no source yet");
     assert!(answer.headers().contains_key("cache-status"));
+    assert_eq!(answer.headers()["strict-transport-security"], "max-age=86400");
     let metrics = crate::support::http().get(format!("{}/metrics", node.client.url()));
     let metrics = metrics.send().await.unwrap().text().await.unwrap();
     assert!(metrics.contains("aether_cdn_misses_total 1"), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_sees_what_is_asked_and_stored_and_can_close_a_site() {
+    let mut tasks = JoinSet::new();
+    let (url, _) = origin(&mut tasks).await;
+    let home = tempfile::tempdir().unwrap();
+    let settings = format!(
+        "[cdn]\nlisten = \"127.0.0.1:0\"\nhosts = [\"a.example={url}\"]\naccess_log = \"access\"\n"
+    );
+    fs::write(home.path().join("site.toml"), settings).unwrap();
+    let node = Node::start_in(home, "operated", &["--config", "site.toml"]).await;
+    let run = |arguments: &[&str]| stdout(&output(&mut node.aether(arguments)));
+    let site = node.client.site(None).await.unwrap().url;
+    let get = async |path: &str| {
+        let get = http().get(format!("{site}{path}")).header("host", "a.example");
+        get.header("user-agent", "a \"b\"").send().await.unwrap().status().as_u16()
+    };
+    run(&["cdn", "rule", "/own/", "private", "--host", "a.example"]);
+    assert_eq!((get("/a?b").await, get("/own/a?token").await), (200, 200));
+    let stored = run(&["cdn", "explain", "http://a.example/a?b"]);
+    assert!(stored.contains("(cache-control: max-age=3600), for visitors"), "{stored}");
+    let refused = run(&["cdn", "explain", "http://a.example/own/a?token"]);
+    assert!(
+        refused.starts_with("rule /own/ private") && refused.contains("not stored"),
+        "{refused}"
+    );
+    assert!(run(&["cdn", "status", "--host", "a.example"]).contains("uncached   /own/a: "));
+
+    run(&["cdn", "maintenance", "--host", "a.example"]);
+    assert_eq!(get("/a?b").await, 503);
+    assert!(run(&["cdn", "status", "--host", "a.example"]).contains("for maintenance"));
+    run(&["cdn", "maintenance", "--off", "--host", "a.example"]);
+    assert_eq!(get("/a?b").await, 200);
+
+    let read = || fs::read_to_string(node.home.path().join("access")).unwrap();
+    while read().lines().count() < 4 {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    let line = r#" +0000] "GET /a?b HTTP/1.1" 200 30 "-" "a \"b\"" "aether; fwd=uri-miss; "#;
+    assert!(read().starts_with("127.0.0.1 - - [") && read().contains(line), "{}", read());
 }

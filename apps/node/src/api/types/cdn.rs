@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use aether_cdn::{Receipt, Rule, Scope, Source, UpstreamStatus, WarmReport};
+use aether_cdn::{
+    Receipt, Rule, Scope, Source, Uncached, UpstreamStatus, Variant, WarmReport,
+    rules::storing::Audience,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -74,6 +77,12 @@ pub struct Site {
     pub addresses: usize,
     /// Size of the cache, in bytes.
     pub bytes: u64,
+    /// Why pages weren't stored, among the last thousand that weren't.
+    #[serde(default)]
+    pub uncached: Vec<SiteUncached>,
+    /// Whether all edges show a maintenance page.
+    #[serde(default)]
+    pub in_maintenance: bool,
     /// A ticket that lets another node serve the site. Its holder can change the site's source.
     pub ticket: String,
 }
@@ -173,5 +182,104 @@ pub struct SiteReceipt {
 impl From<Receipt> for SiteReceipt {
     fn from(Receipt { edges, done, responses, took }: Receipt) -> Self {
         Self { edges, done, responses, took }
+    }
+}
+
+/// A reason why pages weren't stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteUncached {
+    /// The reason's name, as in `Cache-Status`.
+    #[schema(example = "set-cookie")]
+    pub reason: String,
+    /// The cause in words, and what to change.
+    pub advice: String,
+    /// Number of addresses with this reason.
+    pub addresses: usize,
+    /// The path of the latest, without its query.
+    pub example: String,
+}
+
+impl From<(Uncached, Vec<String>)> for SiteUncached {
+    fn from((reason, paths): (Uncached, Vec<String>)) -> Self {
+        let (advice, addresses) = (reason.advice().to_owned(), paths.len());
+        let example = paths.into_iter().next().unwrap_or_default();
+        Self { reason: reason.name().to_owned(), advice, addresses, example }
+    }
+}
+
+/// A site's maintenance page.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteMaintenance {
+    /// At most 48 KiB of HTML; `null` serves the site again.
+    pub page: Option<String>,
+}
+
+/// The query parameters that select an address.
+#[derive(Clone, Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct SiteAddress {
+    /// The site's host name. Omit it for the first site.
+    pub(in crate::api) host: Option<String>,
+    /// A path with its query [default: /].
+    pub(in crate::api) path: Option<String>,
+}
+
+/// The edges' knowledge of an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteExplanation {
+    /// The rule that applies, if any.
+    pub rule: Option<SiteRule>,
+    /// All live edges, this node first.
+    pub edges: Vec<SiteEdge>,
+}
+
+/// An edge's knowledge of an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteEdge {
+    /// The edge's peer id.
+    pub peer: String,
+    /// Whether it has answered.
+    pub answered: bool,
+    /// Its stored responses, newest first.
+    pub stored: Vec<SiteVariant>,
+    /// Why it didn't store the latest response, if it still knows.
+    pub uncached: Option<SiteUncached>,
+}
+
+/// A stored response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SiteVariant {
+    /// The status code.
+    pub status: u16,
+    /// The length of the body; `null` while it arrives.
+    pub bytes: Option<u64>,
+    /// Whether the body is stored in slices, as clients want them.
+    pub sliced: bool,
+    /// The seconds for which it is still fresh. From 0 down, the origin is asked before each use.
+    pub ttl: i64,
+    /// The header that its lifetime comes from.
+    #[schema(example = "cache-control: max-age=600")]
+    pub because: String,
+    /// Who may get it: `anonymous`, `cookies` (also requests with cookies) or `all`.
+    pub audience: String,
+    /// The scheme and host for which it is stored; `null` for any.
+    pub base: Option<String>,
+    /// The request headers that select it.
+    pub varies: Vec<String>,
+}
+
+impl From<Variant> for SiteVariant {
+    fn from(variant: Variant) -> Self {
+        let Variant {
+            status, len: bytes, is_sliced: sliced, left: ttl, because, base, varies, ..
+        } = variant;
+        let audience = match variant.audience {
+            Audience::Strangers => "anonymous",
+            Audience::Visitors => "cookies",
+            Audience::All => "all",
+        };
+        Self { status, bytes, sliced, ttl, because, audience: audience.to_owned(), base, varies }
     }
 }

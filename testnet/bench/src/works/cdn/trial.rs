@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use aether_cdn::{EdgeCache, Upstream, serve};
+use aether_cdn::{EdgeCache, OriginHost, Upstream};
 use anyhow::{Context as _, ensure};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -201,7 +201,8 @@ async fn serve_connection(
     requests: &AtomicUsize,
 ) -> std::io::Result<()> {
     let (len, head) = (body.len(), "HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\n");
-    let response = [format!("{head}content-length: {len}\r\n\r\n").as_bytes(), body].concat();
+    let kind = "content-type: text/html\r\n";
+    let response = [format!("{head}{kind}content-length: {len}\r\n\r\n").as_bytes(), body].concat();
     let mut line = Vec::new();
     while stream.read_until(b'\n', &mut line).await? > 0 {
         if line == b"\r\n" {
@@ -228,19 +229,22 @@ fn start(
             std::thread::spawn(move || {
                 runtime.block_on(async move {
                     let listener = TcpListener::bind(at).await?;
-                    let host = upstream.host();
-                    serve(listener, EdgeCache::default(), upstream, host).await
+                    let (cache, host) = (EdgeCache::default().compressing(), upstream.host());
+                    let server = aether_cdn::Server::new(cache, upstream, host);
+                    server.forward_host(OriginHost::Auto).run(listener).await
                 })
             });
             return Ok(None);
         }
         Subject::Nginx => {
+            // nginx enforces `max_size` only every ten seconds, but its number of keys at once. A
+            // zone of 2 MiB has 16,000, which in pages of 16 KiB is the others' 256 MiB.
             let (config, here) = (folder.join("nginx.conf"), folder.display());
             let text = format!(
                 "daemon off; worker_processes 1; user root; pid {here}/pid; error_log {here}/log;
                  events {{ worker_connections 1024; }}
                  http {{ access_log off; sendfile on; keepalive_requests 100000000;
-                 proxy_cache_path {here}/cache keys_zone=all:10m max_size=256m use_temp_path=off;
+                 proxy_cache_path {here}/cache keys_zone=all:2m max_size=256m use_temp_path=off;
                  upstream origin {{ server {origin}; keepalive 64; }}
                  client_body_temp_path {here}/1; proxy_temp_path {here}/2;
                  fastcgi_temp_path {here}/3; uwsgi_temp_path {here}/4; scgi_temp_path {here}/5;

@@ -1,0 +1,297 @@
+//! Admission: what becomes of the origin's response. It is stored whole or in slices, shared with
+//! the requests that wait for it, or only passed on.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
+    header::{self, Entry},
+    response::Parts,
+};
+use http_body_util::BodyExt as _;
+
+use super::{
+    EdgeCache, Uncached, control, generation,
+    request::KeyedRequest,
+    response::{apply_conditions, respond},
+    slices::{SLICE_SIZE, is_sliceable},
+};
+use crate::{
+    body::{Body, SharedBody},
+    origin::OwnContent,
+    purge,
+    rules::{
+        conditions,
+        control::Control,
+        fields::remove_hops,
+        freshness::{Policy, Times},
+        ranges::content_range,
+        storing::{self, Audience, Uncacheable},
+        vary::{Selection, vary_on_encoding},
+    },
+    store::{Flight, Row, Slices, Stored},
+};
+
+/// How long requests for a URL aren't collapsed after it returned an uncacheable response.
+const BYPASS_TTL: Duration = Duration::from_secs(120);
+
+/// A response's head, judged as if it were that of the whole body.
+struct Verdict {
+    /// The response as it would be stored.
+    stored: Stored,
+    /// The headers that only the requester gets.
+    own: Vec<(HeaderName, HeaderValue)>,
+    refusal: Option<Uncached>,
+    /// Whether the requests that wait may have it even if it is refused.
+    is_shareable: bool,
+}
+
+impl EdgeCache {
+    /// Stores a response if allowed, and serves it. Also returns whether it was stored; why not is
+    /// an `Option<Uncached>` among the response's extensions.
+    pub(super) fn admit(
+        &self,
+        flight: &Flight,
+        req: &KeyedRequest,
+        response: Response<Body>,
+        times: Times,
+    ) -> (Response<Body>, bool) {
+        let (mut parts, body) = response.into_parts();
+        remove_hops(&mut parts.headers);
+        let is_part = parts.status == StatusCode::PARTIAL_CONTENT;
+        let part = content_range(&parts.headers).filter(|_| is_part);
+        let is_whole = match &part {
+            Some((range, len)) => *range == (0..*len),
+            None => !is_part && parts.status != StatusCode::NOT_MODIFIED,
+        };
+        let len = http_body::Body::size_hint(&body).exact().filter(|_| is_whole);
+        let len = part.as_ref().map(|(_, len)| *len).or(len);
+        let mut verdict = self.judge(req, &parts, len, times);
+        let too_large = len.filter(|len| *len > self.options.largest);
+        if let (Some(total), None) = (too_large, verdict.refusal) {
+            let is_own = parts.extensions.get::<OwnContent>().is_some();
+            let each = SLICE_SIZE.min(self.options.largest);
+            if is_sliceable(parts.status, &parts.headers) && !is_own && each > 0 {
+                let body = (body, part.map_or(0, |(range, _)| range.start));
+                let slices = Slices { total, each };
+                return self.admit_sliced(flight, req, (verdict.stored, slices), parts, body);
+            }
+            verdict.refusal = Some(Uncached::TooLarge);
+        }
+        parts.extensions.insert(verdict.refusal);
+        if verdict.refusal.is_some() || !is_whole {
+            record_hint(flight, req, (parts.status, &verdict), times.came);
+        }
+        // A body of unknown length is treated as a stream: each client needs its own.
+        let is_shareable = verdict.is_shareable && !flight.is_solo() && len.is_some();
+        if !is_whole || too_large.is_some() || verdict.refusal.is_some() && !is_shareable {
+            let response = Response::from_parts(parts, body);
+            return (
+                if flight.is_solo() { response } else { apply_conditions(response, req) },
+                false,
+            );
+        }
+        let stored = Arc::new(verdict.stored);
+        let mut response = respond(&stored, req, None).expect("all of it is still to come");
+        response.headers_mut().extend(verdict.own);
+        response.extensions_mut().insert(verdict.refusal);
+        let is_stored = verdict.refusal.is_none() && flight.store(stored.clone());
+        let is_shared = is_shareable && flight.share(&stored, req.client());
+        if !(is_stored || is_shared) {
+            stored.content.release();
+        }
+        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
+        (response, is_stored)
+    }
+
+    /// Judges a response whose whole body has `len` bytes.
+    fn judge(&self, req: &KeyedRequest, parts: &Parts, len: Option<u64>, times: Times) -> Verdict {
+        let (mut status, mut fields) = (parts.status, parts.headers.clone());
+        if matches!(status, StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED) {
+            status = StatusCode::OK;
+            fields.remove(header::CONTENT_RANGE);
+            fields.extend(len.map(|len| (Some(header::CONTENT_LENGTH), HeaderValue::from(len))));
+        }
+        // Trailers aren't stored.
+        fields.remove(header::TRAILER);
+        if fields.contains_key(header::CONTENT_ENCODING) {
+            // nginx, for one, doesn't say so by default.
+            vary_on_encoding(&mut fields);
+        }
+        let control = control(&fields);
+        let policy = Policy::new(status, &fields, &control, times, self.options.defaults);
+        let selection = Selection::new(req.fields(), &fields);
+        let question = (&req.parts.method, req.fields());
+        let checked = storing::check(question, (status, &fields), &control, &policy);
+        let checked = selection.as_ref().map_or(Err(Uncacheable::Varies), |_| checked);
+        let refusal = checked.err().map(|why| Uncached::of(why, (status, &fields), &control));
+        let is_shareable = storing::is_of_the_moment(status, &fields, &control)
+            && matches!(checked, Ok(()) | Err(Uncacheable::Useless))
+            && !parts.headers.contains_key(header::TRAILER);
+        let audience = Audience::of(&fields, &control, &policy);
+        let own = take_private(&mut fields, &control);
+        let stored = Stored {
+            status,
+            selection: selection.unwrap_or_default(),
+            spelling: req.spelling.clone(),
+            base: req.base.clone().filter(|_| parts.extensions.get::<OwnContent>().is_none()),
+            generation: generation(),
+            slices: None,
+            audience,
+            policy,
+            content: SharedBody::new(true),
+            len,
+            tags: purge::tags(&fields).into(),
+            fields,
+            name: None,
+        };
+        Verdict { stored, own, refusal, is_shareable }
+    }
+
+    /// Stores the head of a large response, and passes on its body, which begins at an offset.
+    fn admit_sliced(
+        &self,
+        flight: &Flight,
+        req: &KeyedRequest,
+        (stored, slices): (Stored, Slices),
+        parts: Parts,
+        body: (Body, u64),
+    ) -> (Response<Body>, bool) {
+        let content = SharedBody::from_bytes(bytes::Bytes::new());
+        let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
+        let is_stored = flight.store(head.clone());
+        let body = if is_stored { self.tee((head, slices), req, body) } else { body.0 };
+        let response = Response::from_parts(parts, body);
+        (if flight.is_solo() { response } else { apply_conditions(response, req) }, is_stored)
+    }
+
+    /// Updates and serves a stored response that the origin has revalidated. Also returns whether
+    /// it is still stored. Returns `None` if its body was discarded.
+    pub(super) fn freshen(
+        &self,
+        flight: &Flight,
+        req: &KeyedRequest,
+        stored: &Stored,
+        new: &HeaderMap,
+        times: Times,
+    ) -> Option<(Response<Body>, bool)> {
+        let (before, mut stored) = (stored, stored.clone());
+        conditions::freshen(&mut stored.fields, new);
+        if stored.fields.contains_key(header::CONTENT_ENCODING) {
+            vary_on_encoding(&mut stored.fields);
+        }
+        let control = control(&stored.fields);
+        let varied = |it: &Stored| Selection::new(&HeaderMap::new(), &it.fields);
+        // The body may be one visitor's. Neither another `Vary` nor a lifetime that comes with a
+        // cookie may hand it to others.
+        let is_widened = varied(before) != varied(&stored)
+            || new.contains_key(header::SET_COOKIE) && !before.policy.is_of_use();
+        let own = take_private(&mut stored.fields, &control);
+        stored.policy =
+            Policy::new(stored.status, &stored.fields, &control, times, self.options.defaults);
+        stored.audience = Audience::of(&stored.fields, &control, &stored.policy);
+        // The current request has no bearing on a response stored for earlier ones.
+        let checked = storing::check(
+            (&Method::GET, &HeaderMap::new()),
+            (stored.status, &stored.fields),
+            &control,
+            &stored.policy,
+        );
+        let stored = Arc::new(stored);
+        let may_stay = checked.is_ok() && !is_widened;
+        let is_stored = may_stay && flight.store(stored.clone());
+        if !may_stay {
+            self.store.finalize(flight.key(), &stored.content, (false, None));
+        }
+        let mut response = respond(&stored, req, None)?;
+        response.headers_mut().extend(own);
+        Some((response, is_stored))
+    }
+
+    /// Spawns a task that receives the body, then commits or removes the stored response.
+    pub(super) fn fill(
+        &self,
+        key: Arc<str>,
+        content: Arc<SharedBody>,
+        (body, is_stored): (Body, bool),
+    ) {
+        let (store, largest) = (self.store.clone(), self.options.largest);
+        #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
+        tokio::spawn(async move {
+            let gone = || store.finalize(&key, &content, (false, None));
+            let is_whole = pump(body, &content, (largest, gone)).await;
+            let name = match store.disk().filter(|_| is_whole && is_stored) {
+                Some(disk) => disk.hold(content.clone()).await,
+                None => None,
+            };
+            store.finalize(&key, &content, (is_whole, name));
+        });
+    }
+}
+
+/// Removes the headers meant only for the requester: cookies and those marked private.
+fn take_private(fields: &mut HeaderMap, control: &Control) -> Vec<(HeaderName, HeaderValue)> {
+    let mut own = Vec::new();
+    for name in control.hidden.iter().chain([&header::SET_COOKIE]) {
+        if let Entry::Occupied(entry) = fields.entry(name) {
+            let (name, values) = entry.remove_entry_mult();
+            own.extend(values.map(|value| (name.clone(), value)));
+        }
+    }
+    own
+}
+
+/// Records a hint for a URL whose response wasn't stored.
+fn record_hint(
+    flight: &Flight,
+    req: &KeyedRequest,
+    (status, verdict): (StatusCode, &Verdict),
+    now: SystemTime,
+) {
+    // If this request made the response uncacheable, others may still get a cacheable one.
+    let is_own = req.parts.method != Method::GET
+        || flight.is_solo() && req.audience > Audience::Strangers
+        || status == StatusCode::RANGE_NOT_SATISFIABLE;
+    match verdict.refusal {
+        None => flight.set_hint(Row::Partial(verdict.stored.audience)),
+        Some(_) if is_own || status.is_server_error() => {}
+        Some(_) => flight.set_hint(Row::Bypass(now + BYPASS_TTL)),
+    }
+}
+
+/// Reads a body until it ends or has no readers, and returns whether it is complete and may be
+/// retained. For an oversized body, calls `gone` before discarding any bytes.
+async fn pump(
+    mut body: Body,
+    content: &Arc<SharedBody>,
+    (largest, gone): (u64, impl Fn()),
+) -> bool {
+    let mut is_retained = true;
+    loop {
+        match body.frame().await {
+            None => {
+                content.end(Ok(()));
+                return is_retained;
+            }
+            Some(Err(error)) => {
+                content.end(Err(&error));
+                return false;
+            }
+            Some(Ok(frame)) => {
+                let Ok(bytes) = frame.into_data() else { continue };
+                match content.push(bytes).await {
+                    Ok(len) if is_retained && len > largest => {
+                        is_retained = false;
+                        gone();
+                        content.release();
+                    }
+                    Ok(_) => {}
+                    Err(_) => return false,
+                }
+            }
+        }
+    }
+}

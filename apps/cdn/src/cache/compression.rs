@@ -1,0 +1,153 @@
+//! Compression of responses that the origin hasn't compressed.
+//!
+//! A stored response is compressed well, once for each coding, into a [derived](super::derived)
+//! row. Any other is compressed quickly as it passes, and flushed whenever the origin pauses.
+
+mod encoder;
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use http_body_util::BodyExt as _;
+use tokio::sync::Semaphore;
+
+use self::encoder::{Coding, Encoded, encode};
+use super::{EdgeCache, derived::derived_key, request::KeyedRequest, response::Source};
+use crate::{
+    body::{Body, Failure},
+    rules::{
+        fields::members,
+        storing::Audience,
+        vary::{preferences, vary_on_encoding},
+    },
+    store::Stored,
+};
+
+/// Smaller bodies fit a packet as they are.
+const MIN_LEN: u64 = 512;
+/// Maximum concurrent encoders, of a few MiB each. Further responses go uncompressed.
+const MAX_ENCODERS: usize = 64;
+
+/// The budget of encoders.
+#[derive(Clone)]
+pub(super) struct Compression(Arc<Semaphore>);
+
+/// The coding of the copy that a client has, as the suffix of its entity tag told.
+pub(super) struct ClientCopy(Option<Coding>);
+
+impl EdgeCache {
+    /// Returns a handle to the same cache that compresses text, and other media that gain by it,
+    /// with Brotli, Zstandard or gzip.
+    ///
+    /// Left as they are: ranges, event streams, `no-transform`, and responses to another site's
+    /// requests with a visitor's cookies, whose size could betray secrets (BREACH).
+    pub fn compressing(mut self) -> Self {
+        self.compression = Some(Compression(Arc::new(Semaphore::new(MAX_ENCODERS))));
+        self
+    }
+
+    pub(super) async fn compress(
+        &self,
+        Compression(encoders): &Compression,
+        (req, copy): (&KeyedRequest, ClientCopy),
+        response: &mut Response<Body>,
+    ) {
+        if let (StatusCode::NOT_MODIFIED, Some(coding)) = (response.status(), copy.0) {
+            vary_on_encoding(response.headers_mut());
+            return mark_tag(response.headers_mut(), coding);
+        }
+        if !is_compressible(response) {
+            return;
+        }
+        vary_on_encoding(response.headers_mut());
+        let Some(coding) = negotiate(req) else { return };
+        let source = response.extensions_mut().remove::<Source>().map(|source| source.0);
+        let body = match source.filter(|it| it.slices.is_none() && it.content.len().is_some()) {
+            Some(stored) => {
+                let make = async {
+                    let _permit = encoders.try_acquire()?;
+                    encode_stored(&stored, coding).await
+                };
+                let key = derived_key(req, &stored, coding.name());
+                let derived = self.derive(key, &stored, make).await.ok();
+                derived.and_then(|(derived, _)| derived.content.read(0, derived.len))
+            }
+            None => encoders.clone().try_acquire_owned().ok().and_then(|permit| {
+                Some(Body::new(Encoded::new(response.body_mut(), coding).ok()?).guard(permit))
+            }),
+        };
+        let Some(body) = body else { return };
+        *response.body_mut() = body;
+        let fields = response.headers_mut();
+        for name in
+            ["content-length", "accept-ranges", "content-md5", "content-digest", "repr-digest"]
+        {
+            fields.remove(name);
+        }
+        fields.insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
+        mark_tag(fields, coding);
+    }
+}
+
+async fn encode_stored(stored: &Stored, coding: Coding) -> Result<Body, Failure> {
+    let body = stored.content.read(0, None).ok_or("it is gone")?;
+    let bytes = body.collect().await?.to_bytes();
+    Ok(tokio::task::spawn_blocking(move || encode(&bytes, coding)).await??.into())
+}
+
+fn is_compressible(response: &Response<Body>) -> bool {
+    let fields = response.headers();
+    let Some(kind) = fields.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()) else {
+        return false;
+    };
+    let kind = kind.split(';').next().unwrap_or_default().trim();
+    let gains = kind.starts_with("text/") && kind != "text/event-stream"
+        || ["json", "xml", "javascript", "/wasm", "/ttf", "/otf", "icon"]
+            .iter()
+            .any(|it| kind.ends_with(it));
+    let is_kept = |directive: &[u8]| directive.eq_ignore_ascii_case(b"no-transform");
+    gains
+        && !matches!(response.status().as_u16(), 100..200 | 204..=206 | 304 | 416)
+        && http_body::Body::size_hint(response.body()).upper().is_none_or(|len| len >= MIN_LEN)
+        && !fields.contains_key(header::CONTENT_ENCODING)
+        && !members(fields, &header::CACHE_CONTROL).any(is_kept)
+}
+
+/// Returns the coding that a client likes best, if it may have one.
+fn negotiate(req: &KeyedRequest) -> Option<Coding> {
+    let is_foreign = req.fields().get("sec-fetch-site").is_some_and(|site| site == "cross-site");
+    if req.parts.method == Method::HEAD || is_foreign && req.audience > Audience::Strangers {
+        return None;
+    }
+    let wanted = preferences(req.fields(), &header::ACCEPT_ENCODING);
+    let rank = |coding: Coding| {
+        let (rank, _) = wanted.iter().find(|(_, name)| name == coding.name().as_bytes())?;
+        (*rank < 1000).then_some((*rank, coding))
+    };
+    Coding::ALL.into_iter().filter_map(rank).min().map(|(_, coding)| coding)
+}
+
+/// Gives a strong entity tag a suffix, as the bytes differ. Making it weak would fail `If-Match`.
+fn mark_tag(fields: &mut HeaderMap, coding: Coding) {
+    let tag = fields.get(header::ETAG).and_then(|tag| tag.to_str().ok());
+    let open = tag.filter(|tag| tag.starts_with('"')).and_then(|tag| tag.strip_suffix('"'));
+    if let Some(Ok(tag)) = open.map(|open| format!("{open}{}", coding.suffix()).parse()) {
+        fields.insert(header::ETAG, tag);
+    }
+}
+
+/// Turns the entity tags in a request's conditions back into the origin's.
+pub(super) fn unmark_tags(fields: &mut HeaderMap) -> ClientCopy {
+    let mut copy = None;
+    for name in [header::IF_NONE_MATCH, header::IF_MATCH] {
+        let Some(tags) = fields.get_mut(name) else { continue };
+        for coding in Coding::ALL {
+            let marked = tags.to_str().ok().filter(|tags| tags.contains(coding.suffix()));
+            if let Some(Ok(plain)) = marked.map(|tags| tags.replace(coding.suffix(), "\"").parse())
+            {
+                (*tags, copy) = (plain, Some(coding));
+            }
+        }
+    }
+    ClientCopy(copy)
+}

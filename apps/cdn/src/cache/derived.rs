@@ -1,0 +1,73 @@
+//! Rows derived from a stored response: its slices, and its compressed copies.
+//!
+//! Their keys contain the response's generation after a `#`, which no URL has. So they need no
+//! freshness of their own: once the response is replaced or purged, nothing finds them, and they
+//! are evicted.
+
+use std::{fmt::Display, sync::Arc};
+
+use http::HeaderMap;
+
+use super::{EdgeCache, request::KeyedRequest};
+use crate::{
+    body::{Body, Failure, SharedBody},
+    rules::vary::Selection,
+    store::{Flight, FlightRole, Row, Stored},
+};
+
+pub(super) fn derived_key(req: &KeyedRequest, parent: &Stored, name: impl Display) -> Arc<str> {
+    format!("{}#{:x}-{name}", req.key, parent.generation).into()
+}
+
+impl EdgeCache {
+    /// Returns a derived row, and whether it existed. Of concurrent callers, one awaits `make`.
+    pub(super) async fn derive(
+        &self,
+        key: Arc<str>,
+        parent: &Stored,
+        make: impl Future<Output = Result<Body, Failure>>,
+    ) -> Result<(Arc<Stored>, bool), Failure> {
+        let mut has_waited = false;
+        let flight = loop {
+            if let Some(Row::Stored(known, _)) = self.store.get(&key) {
+                return Ok((known[0].clone(), true));
+            }
+            match self.store.join_flight(&key, None) {
+                FlightRole::Leader(flight) => break flight,
+                FlightRole::Changed => {}
+                FlightRole::Follower(_) if has_waited => break self.store.solo_flight(&key),
+                FlightRole::Follower(mut receiver) => {
+                    while receiver.changed().await.is_ok() {}
+                    has_waited = true;
+                }
+            }
+        };
+        match flight.load().await.first() {
+            Some(stored) => Ok((stored.clone(), true)),
+            None => Ok((self.store_derived(&flight, parent, Box::pin(make).await?), false)),
+        }
+    }
+
+    pub(super) fn store_derived(
+        &self,
+        flight: &Flight,
+        parent: &Stored,
+        body: Body,
+    ) -> Arc<Stored> {
+        let stored = Arc::new(Stored {
+            fields: HeaderMap::new(),
+            selection: Selection::default(),
+            spelling: None,
+            base: None,
+            slices: None,
+            content: SharedBody::new(true),
+            len: http_body::Body::size_hint(&body).exact(),
+            tags: parent.tags.clone(),
+            name: None,
+            ..*parent
+        });
+        let is_stored = flight.store(stored.clone());
+        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
+        stored
+    }
+}

@@ -1,0 +1,206 @@
+//! Explanations for operators: what is stored of a URL, or why nothing is.
+
+use std::{
+    collections::BTreeMap,
+    num::NonZeroUsize,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use http::{HeaderMap, StatusCode, header};
+use lru::LruCache;
+
+use super::{EdgeCache, clock, control};
+use crate::{
+    rules::{
+        control::Control,
+        storing::{Audience, Uncacheable},
+    },
+    store::Stored,
+};
+
+/// The number of URLs whose reasons are remembered, and the longest of them.
+const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("it isn't zero");
+const MAX_URL_LEN: usize = 2048;
+
+/// The reason why a response wasn't stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Uncached {
+    /// It has neither a lifetime nor a validator.
+    NoLifetime,
+    /// The request had a cookie or credentials, and the response doesn't say that it is for all.
+    Credentials,
+    /// It sets a cookie.
+    SetCookie,
+    /// It is marked `private`.
+    Private,
+    /// It, a rule or the request says `no-store`.
+    NoStore,
+    /// It has `Vary: *`.
+    Varies,
+    /// Its status can't be stored, or only with a lifetime.
+    Status,
+    /// It is too large to be stored whole, and can't be sliced.
+    TooLarge,
+}
+
+impl Uncached {
+    /// Returns the reason's name, which is the `detail` in `Cache-Status`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoLifetime => "no-lifetime",
+            Self::Credentials => "credentials",
+            Self::SetCookie => "set-cookie",
+            Self::Private => "private",
+            Self::NoStore => "no-store",
+            Self::Varies => "vary",
+            Self::Status => "status",
+            Self::TooLarge => "too-large",
+        }
+    }
+
+    /// Returns the cause in words, and what to change.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::NoLifetime => {
+                "nothing says how long it is good; if it is the same for all, send \
+                 Cache-Control: max-age, or add a rule"
+            }
+            Self::Credentials => {
+                "the visitor had a cookie or credentials; if it is the same for all, send \
+                 Cache-Control: public with a max-age, or add such a rule"
+            }
+            Self::SetCookie => {
+                "it sets a cookie; if the rest is the same for all, add the rule \
+                 'max-age=60, private=\"set-cookie\"'"
+            }
+            Self::Private => "the origin or a rule says that it is one visitor's",
+            Self::NoStore => "the origin, a rule or the client says no-store",
+            Self::Varies => "the origin sends Vary: *; have it name the headers that matter",
+            Self::Status => "an error or redirect is stored only if it has a max-age",
+            Self::TooLarge => {
+                "it exceeds an eighth of the memory; to be stored in slices it needs \
+                 Content-Length, Accept-Ranges, and ETag or Last-Modified"
+            }
+        }
+    }
+
+    pub(super) fn of(
+        why: Uncacheable,
+        (status, fields): (StatusCode, &HeaderMap),
+        control: &Control,
+    ) -> Self {
+        let sets_cookie = fields.contains_key(header::SET_COOKIE)
+            && !control.hidden.contains(&header::SET_COOKIE);
+        match why {
+            Uncacheable::Forbidden => Self::NoStore,
+            Uncacheable::Private if control.private => Self::Private,
+            Uncacheable::Private if sets_cookie => Self::SetCookie,
+            Uncacheable::Private => Self::Credentials,
+            Uncacheable::Varies => Self::Varies,
+            Uncacheable::Useless | Uncacheable::Method if status.is_success() => Self::NoLifetime,
+            Uncacheable::Useless | Uncacheable::Method | Uncacheable::Status => Self::Status,
+        }
+    }
+}
+
+/// The latest reasons, by cache key.
+pub(super) struct Reasons(Mutex<LruCache<Arc<str>, Uncached>>);
+
+impl Reasons {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(LruCache::new(MAX_URLS)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, LruCache<Arc<str>, Uncached>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn record(&self, key: &Arc<str>, reason: Option<Uncached>) {
+        match reason.filter(|_| key.len() <= MAX_URL_LEN) {
+            Some(reason) => self.lock().put(key.clone(), reason),
+            None => self.lock().pop(key),
+        };
+    }
+}
+
+/// A cache's knowledge of one URL.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Explanation {
+    /// The stored responses, newest first.
+    pub stored: Vec<Variant>,
+    /// Why the latest response wasn't stored, if that is still known.
+    pub uncached: Option<Uncached>,
+}
+
+/// A stored response, in an [`Explanation`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Variant {
+    /// The status code.
+    pub status: u16,
+    /// The length of the body, unless it is still arriving.
+    pub len: Option<u64>,
+    /// Whether the body is stored in slices, of which any may be missing.
+    pub is_sliced: bool,
+    /// The seconds of freshness left, or if negative, since it must be revalidated.
+    pub left: i64,
+    /// The header that its lifetime comes from.
+    pub because: String,
+    /// The requests that it may serve.
+    pub audience: Audience,
+    /// The scheme and host of those requests, if that matters.
+    pub base: Option<String>,
+    /// The request headers that select it. Their values may be secrets.
+    pub varies: Vec<String>,
+}
+
+impl Variant {
+    fn of(stored: &Stored) -> Self {
+        let (fields, has_lifetime) = (&stored.fields, control(&stored.fields).lifetime().is_some());
+        let names: &[&str] = match Control::targeted(fields) {
+            Some(_) if has_lifetime => &["cdn-cache-control", "surrogate-control"],
+            None if has_lifetime => &["cache-control"],
+            _ => &["expires", "last-modified", "etag"],
+        };
+        let line = |name: &&str| Some(format!("{name}: {}", fields.get(*name)?.to_str().ok()?));
+        let left = stored.policy.left(clock());
+        Self {
+            status: stored.status.as_u16(),
+            len: stored.slices.map(|slices| slices.total).or(stored.len),
+            is_sliced: stored.slices.is_some(),
+            left: if stored.policy.is_of_use() { left } else { left.min(0) },
+            because: names.iter().find_map(line).unwrap_or_else(|| "the default".to_owned()),
+            audience: stored.audience,
+            base: stored.base.as_deref().map(str::to_owned),
+            varies: stored.selection.iter().map(|(name, _)| name.to_string()).collect(),
+        }
+    }
+}
+
+impl EdgeCache {
+    /// Explains an address: a host and a path with its query, such as `example.org/a?b`.
+    pub async fn explain(&self, address: &str) -> Explanation {
+        let key = crate::purge::normal_address(address).into();
+        let stored = self.store.solo_flight(&key).load().await;
+        let uncached = self.reasons.lock().peek(&key).copied();
+        Explanation { stored: stored.iter().map(|it| Variant::of(it)).collect(), uncached }
+    }
+
+    /// Groups the paths of a host among the last thousand URLs whose responses weren't stored, by
+    /// reason and latest first. Queries are left out, as they may hold secrets.
+    pub fn uncached(&self, host: &str) -> BTreeMap<Uncached, Vec<String>> {
+        let mut paths = BTreeMap::<_, Vec<String>>::new();
+        for (key, reason) in self.reasons.lock().iter() {
+            let path = key.strip_prefix(host).filter(|path| path.starts_with('/'));
+            if let Some(path) = path.and_then(|path| path.split('?').next()) {
+                paths.entry(*reason).or_default().push(path.to_owned());
+            }
+        }
+        paths
+    }
+}

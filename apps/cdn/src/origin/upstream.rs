@@ -1,0 +1,288 @@
+//! An origin server, and the pools of connections to it.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::InvalidUri};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
+use hyper_util::{
+    client::legacy::{self, Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
+use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName};
+use rustls_platform_verifier::Verifier;
+use tokio::sync::Semaphore;
+
+use super::{Origin, Upgrade, translation::Translation};
+use crate::{
+    body::{Body, Failure},
+    forwarding::Visitor,
+    rules::ranges::content_range,
+    uploads::{OriginConnector, Progress, expect_continue},
+};
+
+type Http = Client<HttpsConnector<OriginConnector>, Body>;
+
+/// The longest wait for a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an idle connection stays in the pool, and when TCP probes a silent one.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Idle timeout of the pools for non-retryable requests: shorter than those of servers.
+const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum concurrent requests by HTTP/2; further ones go by HTTP/1.1. They share a connection, on
+/// which most servers allow 100, so a hundred event streams would block the site.
+const MAX_STREAMS: usize = 64;
+/// The maximum number of headers in a response, and their size by HTTP/2.
+const MAX_FIELDS: usize = 500;
+const MAX_HEAD: u32 = 256 << 10;
+/// The bytes that a server may send ahead on one HTTP/2 stream, and on all: no number of paused
+/// downloads blocks the others.
+const STREAM_WINDOW: u32 = 1 << 20;
+const CONNECTION_WINDOW: u32 = 1 << 30;
+
+/// An origin server, with or without TLS. It is asked by HTTP/2 if it offers that with TLS, or if
+/// the request is gRPC, and else by HTTP/1.1.
+#[derive(Clone)]
+pub struct Upstream {
+    pools: Arc<Pools>,
+    base: Arc<Uri>,
+    timeout: Duration,
+}
+
+struct Pools {
+    usual: Http,
+    /// Only recently used connections. Many servers close a connection after a few idle seconds,
+    /// and a request sent at that moment is lost.
+    fresh: Http,
+    http1: Http,
+    grpc: Http,
+    streams: Arc<Semaphore>,
+}
+
+impl fmt::Debug for Upstream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Upstream({})", self.base)
+    }
+}
+
+/// An error configuring an upstream.
+#[derive(Debug, thiserror::Error)]
+pub enum UpstreamError {
+    /// The address is invalid.
+    #[error("{address} is no address: give one like http://127.0.0.1:3000")]
+    Address {
+        /// The rejected address.
+        address: String,
+        /// The parse error, if any.
+        source: Option<InvalidUri>,
+    },
+    /// No address was given.
+    #[error("no server is given: give at least one address, like http://127.0.0.1:3000")]
+    Nobody,
+    /// The health check path is invalid.
+    #[error("{path} is no path: give one like /health")]
+    Health {
+        /// The rejected path.
+        path: String,
+    },
+    /// TLS can't be set up.
+    #[error("TLS can't be set up")]
+    Tls(#[from] rustls::Error),
+}
+
+impl Upstream {
+    /// Creates an upstream for an address such as `https://example.org`. A response must start
+    /// within `timeout`, counted from when the server last accepted part of the request. With TLS,
+    /// the server must present a certificate that this system trusts.
+    ///
+    /// # Errors
+    /// Fails if the address isn't an HTTP or HTTPS URL, or has a path.
+    pub fn new(address: &str, timeout: Duration) -> Result<Self, UpstreamError> {
+        let wrong = |source| UpstreamError::Address { address: address.to_owned(), source };
+        let base: Uri = address.parse().map_err(|error| wrong(Some(error)))?;
+        let name = match (base.scheme_str(), base.host(), base.path()) {
+            (Some("https"), Some(host), "" | "/") => host.trim_matches(['[', ']']),
+            (Some("http"), Some(_), "" | "/") => "unused",
+            _ => return Err(wrong(None)),
+        };
+        let name = ServerName::try_from(name.to_owned()).map_err(|_| wrong(None))?;
+        let mut http = HttpConnector::new();
+        http.enforce_http(false);
+        http.set_nodelay(true);
+        http.set_keepalive(Some(IDLE_TIMEOUT));
+        http.set_connect_timeout(Some(timeout.min(CONNECT_TIMEOUT)));
+        let (connector, tls) = (OriginConnector(http, base.clone()), tls()?);
+        let pool = |protocols: &[&str], idle| {
+            let mut tls = tls.clone();
+            tls.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+            let name = Arc::new(FixedServerNameResolver::new(name.clone()));
+            let mut client = Client::builder(TokioExecutor::new());
+            client.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
+            client.http2_only(protocols == ["h2"]).http2_initial_stream_window_size(STREAM_WINDOW);
+            client.http2_initial_connection_window_size(CONNECTION_WINDOW);
+            client.http1_max_headers(MAX_FIELDS).http2_max_header_list_size(MAX_HEAD);
+            client.http1_allow_obsolete_multiline_headers_in_responses(true);
+            client.http1_ignore_invalid_headers_in_responses(true);
+            client.build(HttpsConnector::new(connector.clone(), tls, false, name))
+        };
+        let pools = Pools {
+            usual: pool(&["h2", "http/1.1"], IDLE_TIMEOUT),
+            fresh: pool(&["h2", "http/1.1"], FRESH_IDLE_TIMEOUT),
+            http1: pool(&["http/1.1"], FRESH_IDLE_TIMEOUT),
+            grpc: pool(&["h2"], IDLE_TIMEOUT),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+        };
+        Ok(Self { pools: Arc::new(pools), base: Arc::new(base), timeout })
+    }
+
+    /// Returns the server's address, without a path.
+    pub fn address(&self) -> String {
+        self.base.to_string().trim_end_matches('/').to_owned()
+    }
+
+    /// Returns the server's host, with the port if the address has one.
+    pub fn host(&self) -> HeaderValue {
+        let host = self.base.authority().and_then(|host| host.as_str().parse().ok());
+        host.expect("an address has a host, which is plain text")
+    }
+
+    fn has_tls(&self) -> bool {
+        self.base.scheme_str() == Some("https")
+    }
+
+    /// Addresses a request to `host`. Whatever that is, connections go to this server.
+    fn address_to(&self, request: &mut Request<Body>, host: HeaderValue) -> Result<(), Failure> {
+        let mut parts = request.uri().clone().into_parts();
+        parts.scheme = self.base.scheme().cloned();
+        // HTTP/2 takes the host from the URI. Pools do too, so it stays the same where possible.
+        if self.has_tls() || is_grpc(request) {
+            parts.authority = Some(host.as_bytes().try_into()?);
+            request.headers_mut().remove(header::HOST);
+        } else {
+            parts.authority = self.base.authority().cloned();
+            request.headers_mut().insert(header::HOST, host);
+        }
+        *request.uri_mut() = Uri::from_parts(parts)?;
+        *request.version_mut() = Version::HTTP_11;
+        Ok(())
+    }
+
+    /// Sends a request by the pool that suits it, and again if that is safe and of use.
+    async fn dispatch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let Pools { usual, fresh, http1, grpc, streams } = &*self.pools;
+        if is_grpc(&request) {
+            return self.send(grpc, request).await;
+        }
+        let needs_http1 = request.extensions().get::<Upgrade>().is_some()
+            || request.headers().contains_key(header::EXPECT);
+        let stream = self.has_tls().then(|| streams.clone().try_acquire_owned()).transpose();
+        let (false, Ok(stream)) = (needs_http1, stream) else {
+            return self.send(http1, request).await;
+        };
+        let response = if is_retryable(&request) {
+            let (head, body) = request.into_parts();
+            let again = Request::from_parts(head.clone(), Body::empty());
+            match self.send(usual, Request::from_parts(head, body)).await {
+                Err(error) if has_hung_up(&error) => self.send(http1, again).await?,
+                response => response?,
+            }
+        } else {
+            self.send(fresh, request).await?
+        };
+        Ok(match stream.filter(|_| response.version() == Version::HTTP_2) {
+            Some(stream) => response.map(|body| body.guard(stream)),
+            None => response,
+        })
+    }
+
+    async fn send(&self, client: &Http, request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let (mut request, signal) = expect_continue(request);
+        let interim = request.extensions().get().and_then(|it: &Visitor| it.interim.clone());
+        let gate = signal.clone();
+        hyper::ext::on_informational(&mut request, move |response| match &interim {
+            _ if response.status() == StatusCode::CONTINUE => gate.on_continue(),
+            Some(interim) => interim.send(response.status(), response.headers()),
+            None => {}
+        });
+        let has_range = request.headers().contains_key(header::RANGE);
+        let (request, progress) = Progress::track(request);
+        let answer = progress.wait(self.timeout, client.request(request)).await;
+        let mut answer = answer.ok_or(TimedOut { patience: self.timeout })??;
+        repair(&mut answer, has_range);
+        Ok(signal.attach(answer.map(Body::new)))
+    }
+}
+
+/// Corrects what sloppy servers send and browsers forgive.
+fn repair<B>(response: &mut Response<B>, has_range: bool) {
+    // The client's connection would otherwise fall back to HTTP/1.0 too.
+    if response.version() == Version::HTTP_10 {
+        *response.version_mut() = Version::HTTP_11;
+    }
+    // RFC 9112, section 6.3.
+    if response.headers().contains_key(header::TRANSFER_ENCODING) {
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+    }
+    // A part must not be stored as the whole.
+    if has_range
+        && response.status() == StatusCode::OK
+        && content_range(response.headers()).is_some()
+    {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+}
+
+fn is_grpc(request: &Request<Body>) -> bool {
+    let kind = request.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
+    // gRPC-Web is made for HTTP/1.1.
+    rest.is_some_and(|rest| !rest.starts_with(b"-"))
+}
+
+/// Builds the TLS client configuration. On a system without root certificates, HTTPS requests fail
+/// but plain HTTP still works.
+fn tls() -> Result<ClientConfig, rustls::Error> {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let config = ClientConfig::builder_with_provider(provider.clone());
+    let config = config.with_safe_default_protocol_versions()?;
+    Ok(match Verifier::new(provider) {
+        Ok(verifier) => {
+            let verifier = Arc::new(verifier);
+            config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()
+        }
+        Err(error) => {
+            tracing::debug!(%error, "this system has no certificates to trust");
+            config.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
+        }
+    })
+}
+
+/// The error for a server that didn't respond in time.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the origin hasn't answered within {} s", patience.as_secs_f32())]
+pub(crate) struct TimedOut {
+    pub(crate) patience: Duration,
+}
+
+/// Whether a request is idempotent (RFC 9110, section 9.2.2) and has no body.
+pub(crate) fn is_retryable(request: &Request<Body>) -> bool {
+    request.method().is_idempotent() && http_body::Body::is_end_stream(request.body())
+}
+
+/// Whether the connection closed without a response.
+fn has_hung_up(error: &Failure) -> bool {
+    error.downcast_ref::<legacy::Error>().is_some_and(|error| !error.is_connect())
+}
+
+impl Origin for Upstream {
+    async fn fetch(&self, mut request: Request<Body>) -> Result<Response<Body>, Failure> {
+        let Some(translation) = Translation::new(&request, &self.base) else {
+            self.address_to(&mut request, self.host())?;
+            return self.dispatch(request).await;
+        };
+        translation.inbound(&mut request);
+        self.address_to(&mut request, translation.host().parse()?)?;
+        let mut response = self.dispatch(request).await?;
+        translation.outbound(&mut response);
+        Ok(response)
+    }
+}

@@ -1,0 +1,85 @@
+//! The answers to an authority's challenges: HTTP-01 (RFC 8555, section 8.3) and TLS-ALPN-01 (RFC
+//! 8737). They are kept in the site's space, since the authority may come to any of its edges.
+
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+
+use aether_cdn::Edge;
+use aether_crdt::{Map, WriteError};
+use rcgen::{CertificateParams, CustomExtension, KeyPair};
+use rustls::{pki_types::PrivateKeyDer, sign::CertifiedKey};
+use sha2::{Digest as _, Sha256};
+
+use super::HostedSite;
+use crate::tls;
+
+/// The protocol that an authority asks for in TLS-ALPN-01.
+pub(super) const ACME_ALPN: &[u8] = b"acme-tls/1";
+const ACME_PATH: &str = "/.well-known/acme-challenge/";
+/// The time for an answer to reach the other edges. If it doesn't, the order is tried again.
+const SPREADING: Duration = Duration::from_secs(2);
+
+/// A site's key authorizations, by token for HTTP-01 and by domain for TLS-ALPN-01.
+type Answers = (Map<String, String>, Edge);
+
+/// The answers of the first site, and of the others by host. A site answers for its own hosts only.
+#[derive(Clone)]
+pub(super) struct Challenges(Arc<(Answers, BTreeMap<String, Answers>)>);
+
+impl fmt::Debug for Challenges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Challenges")
+    }
+}
+
+impl Challenges {
+    pub(super) fn new(first: &HostedSite, by_host: &BTreeMap<String, HostedSite>) -> Self {
+        let answers = |site: &HostedSite| (site.space.map("acme"), site.edge.clone());
+        let others = by_host.iter().map(|(host, site)| (host.clone(), answers(site)));
+        Self(Arc::new((answers(first), others.collect())))
+    }
+
+    fn of(&self, domain: &str) -> &Answers {
+        self.0.1.get(domain).unwrap_or(&self.0.0)
+    }
+
+    /// Has all edges of a domain give an answer.
+    pub(super) async fn publish(
+        &self,
+        domain: &str,
+        key: &str,
+        answer: &str,
+    ) -> Result<(), WriteError> {
+        let (answers, edge) = self.of(domain);
+        answers.put(&key.to_owned(), &answer.to_owned()).await?;
+        if edge.edges().await > 1 {
+            tokio::time::sleep(SPREADING).await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn withdraw(&self, domain: &str, key: &str) {
+        // An answer that stays is of no use to anyone.
+        let _ = self.of(domain).0.remove(&key.to_owned()).await;
+    }
+
+    fn get(&self, domain: &str, key: &str) -> Option<String> {
+        self.of(domain).0.get(&key.to_owned()).ok()?
+    }
+
+    /// Returns the body for a request of HTTP-01.
+    pub(super) fn answer(&self, domain: &str, path: &str) -> Option<String> {
+        self.get(domain, path.strip_prefix(ACME_PATH)?)
+    }
+
+    /// Returns the certificate for a handshake of TLS-ALPN-01.
+    pub(super) fn certificate(&self, domain: &str) -> Option<CertifiedKey> {
+        let digest = Sha256::digest(self.get(domain, domain)?);
+        let (key, mut params) =
+            (KeyPair::generate().ok()?, CertificateParams::new([domain.to_owned()]).ok()?);
+        params.custom_extensions.push(CustomExtension::new_acme_identifier(&digest));
+        let certificate = params.self_signed(&key).ok()?;
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+        let key = tls::provider().key_provider.load_private_key(key).ok()?;
+        Some(CertifiedKey::new(vec![certificate.into()], key))
+    }
+}
