@@ -14,6 +14,7 @@
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             slow, full and damaged disks;
 #             the test suites of etcd's clients; and the same histories on openraft
+#   web       real web applications, bare and behind edges
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
@@ -72,6 +73,10 @@ store() {
     return "$status"
 }
 
+web() {
+    ./apps/cdn/tests/applications/run.sh all
+}
+
 tour() {
     ./testnet/run.sh --nodes 25 && ./testnet/run.sh --nodes 50
 }
@@ -116,10 +121,10 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds values kills store tour networks systems compat soak fuzz mutants bench)
+    parts=(seeds values kills store web tour networks systems compat soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | store | tour | networks | systems | compat) ;;
+        seeds | values | kills | store | web | tour | networks | systems | compat) ;;
         soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac
