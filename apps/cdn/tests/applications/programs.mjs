@@ -68,14 +68,18 @@ export async function freePort() {
   const port = randomInt(11_000, 32_000);
   if (given.has(port)) return freePort();
   given.add(port);
+  return (await isFree(port)) ? port : freePort();
+}
+
+export async function isFree(port) {
   const probe = createServer().listen(port, "127.0.0.1");
   try {
     await once(probe, "listening");
   } catch {
-    return freePort();
+    return false;
   }
   await once(probe.close(), "close");
-  return port;
+  return true;
 }
 
 /** Waits until a program listens at an address, as `net.connect` takes it. */

@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { dirname, join } from "node:path";
 
-import { end, freePort, isRunning, launch, listens, run } from "./programs.mjs";
+import { end, freePort, isFree, isRunning, launch, listens, run } from "./programs.mjs";
 import { eventually } from "./tools.mjs";
 import { Visitor } from "./visitor.mjs";
 
@@ -114,6 +114,8 @@ export class Site {
   async restart(meanwhile) {
     const { command, env, child } = this.#served;
     await end(child);
+    // Its workers may hold the port a moment longer.
+    await eventually("its port to close", () => isFree(this.port));
     try {
       return await meanwhile?.();
     } finally {

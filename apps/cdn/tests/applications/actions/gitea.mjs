@@ -89,8 +89,11 @@ export const actions = [
     "a raw file changes: before, after, a reload",
     "old, new, new",
     async (site) => {
+      // A first visit gets cookies, and a response with those is never stored.
+      const visitor = site.visitor();
+      await visitor.ask("/ann/open");
       const raw = async (...flags) =>
-        (await site.visitor().ask("/ann/open/raw/branch/main/a.txt", ...flags)).text;
+        (await visitor.ask("/ann/open/raw/branch/main/a.txt", ...flags)).text;
       await push(site, "a.txt", "old");
       const before = await raw();
       await push(site, "a.txt", "new");

@@ -28,7 +28,7 @@ export const actions = [
       await submit(page, { password: "secret" });
       await page.getByText("| Idle").waitFor();
       await page.locator(".jp-Cell .cm-content").first().press("Shift+Enter");
-      return (await page.locator(".jp-OutputArea-output").innerText()).trim();
+      return (await page.locator(".jp-OutputArea-output", { hasText: /\S/ }).innerText()).trim();
     },
     { inTurn: true },
   ),
