@@ -95,7 +95,8 @@ export const actions = [
       const raw = async (...flags) =>
         (await visitor.ask("/ann/open/raw/branch/main/a.txt", ...flags)).text;
       await push(site, "a.txt", "old");
-      const before = await raw();
+      // Once at each edge.
+      const [before] = [await raw(), await raw(), await raw()];
       await push(site, "a.txt", "new");
       return [before, await raw(), await raw(...RELOAD)];
     },
