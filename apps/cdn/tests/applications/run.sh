@@ -21,7 +21,7 @@ cache=$(realpath -m "${APPLICATIONS_CACHE:-$scratch/cache}")
 PATH=$PATH:/usr/sbin
 
 case $* in
-'') set -- django express fastapi flask grpc ;;
+'') set -- django express fastapi grpc ;;
 all)
     set -- "$here"/actions/*.mjs
     set -- "${@##*/}"
