@@ -26,8 +26,9 @@ async fn a_member_is_replaced_by_one_command_and_its_door_follows() {
     assert!(failure(&kv(&one, &["create"]), 1).contains("already"));
     ok(&one, &["put", "a/b c", "-1"]);
     assert!(failure(&kv(&one, &["leave"]), 1).contains("last member"));
-    assert!(failure(&kv(&one, &["recover"]), 1).contains("works"));
     assert!(failure(&kv(&two, &["join", &ticket[..40]]), 1).contains("copy all of it"));
+    ok(&two, &["join", &ticket]);
+    assert!(failure(&kv(&two, &["recover"]), 1).contains("works"));
 
     let old = one.client.status().await.unwrap().peer.to_string();
     let status = ok(&two, &["join", &ticket, "--replace", &old]);
@@ -55,6 +56,8 @@ async fn a_store_survives_a_kill_and_its_backup_restores() {
     let node = Node::start_in(home, "stores-backup", &[]).await;
     ok(&node, &["restore", "saved", "copy", "--members", "1"]);
     assert_eq!(["shop", "copy"].map(|store| ok(&node, &["get", "-s", store, "tea"])), ["11", "12"]);
+    // As after a recovery that was interrupted, the node is alone.
+    ok(&node, &["recover", "-s", "copy"]);
     ok(&node, &["delete", "-s", "copy", "tea"]);
     failure(&kv(&node, &["get", "-s", "copy", "tea"]), 1);
     ok(&node, &["leave", "-s", "copy", "--force"]);
