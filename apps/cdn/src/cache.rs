@@ -101,13 +101,15 @@ impl Stats {
 /// reused, even if it was in flight during the purge.
 ///
 /// Private responses stay private: requests with a `Cookie` or `Authorization` share only responses
-/// marked as shareable ([`Audience`]), and are collapsed only for URLs that have returned such a
+/// marked as [shareable][audience], and are collapsed only for URLs that have returned such a
 /// response. A response that sets a cookie isn't stored.
 ///
 /// **Bounds.** [`Options`] sets the capacity and [`Eviction`] the eviction policy. A response that
 /// isn't stored buffers at most 1 MiB in transit.
 ///
 /// Cloning is cheap, and clones share the same cache.
+///
+/// [audience]: crate::rules::storing::Audience
 #[derive(Clone)]
 pub struct EdgeCache {
     store: Arc<ResponseStore>,
