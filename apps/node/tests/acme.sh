@@ -31,7 +31,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -su
 cat >pebble.json <<JSON
 {"pebble": {"listenAddress": "127.0.0.1:$acme", "managementListenAddress": "127.0.0.1:$admin",
   "certificate": "pebble.pem", "privateKey": "key.pem", "httpPort": $plain, "tlsPort": $secure,
-  "certificateValidityPeriod": 24}}
+  "certificateValidityPeriod": 60}}
 JSON
 pebble-challtestsrv -dns01 "127.0.0.1:$dns" -management "127.0.0.1:$control" -defaultIPv6 '' \
     -http01 '' -https01 '' -tlsalpn01 '' >dns.log 2>&1 &
