@@ -6,6 +6,7 @@
 //! compact, and the store runs the engine's strategy on a thread of its own.
 
 use std::{
+    collections::BTreeMap,
     io, iter,
     sync::{
         Arc, MutexGuard,
@@ -19,7 +20,7 @@ use std::{
 use fjall::{AbstractTree as _, Keyspace, PersistMode, compaction::Leveled};
 use lsm_tree::compaction::PullDown;
 
-use crate::{WriteError, writer::Shared};
+use crate::{WriteError, views::Versions, writer::Shared};
 
 /// Number of level-0 tables that triggers a compaction. Each spans all keys, so a lookup may have
 /// to read them all.
@@ -63,10 +64,11 @@ impl Compactor {
         // The previous run may have left these with tables to compact.
         let recovered = shared.all_keyspaces();
         let merge = move || {
-            let strategy = Arc::new(strategy);
+            let (strategy, mut held) = (Arc::new(strategy), BTreeMap::new());
             let notified = iter::from_fn(|| next_due(&shared, &waiting));
             for keyspace in recovered.into_iter().chain(notified) {
-                compact_due(&shared, &keyspace, &strategy, &ends);
+                let versions = held.entry(keyspace.name().to_string()).or_default();
+                compact_due(&shared, (&keyspace, versions), &strategy, &ends);
             }
         };
         let thread = thread::Builder::new().name("aether-merges".to_owned()).spawn(merge)?;
@@ -108,12 +110,12 @@ fn next_due(shared: &Shared, queue: &Receiver<Keyspace>) -> Option<Keyspace> {
 /// Compacts a keyspace until the strategy finds nothing more to do.
 fn compact_due(
     shared: &Shared,
-    keyspace: &Keyspace,
+    (keyspace, versions): (&Keyspace, &mut Option<Versions>),
     strategy: &Arc<Leveled>,
     is_stopping: &AtomicBool,
 ) {
     while !is_stopping.load(Relaxed) {
-        shared.views.prune_versions(keyspace);
+        *versions = Some(shared.views.prune_versions(keyspace));
         let before = keyspace.tree.current_version().id();
         let merged = shared.can_compact(keyspace).then(|| {
             let _guard = shared.lock_compaction();

@@ -6,6 +6,7 @@
 //! prunes the versions in between.
 
 use std::{
+    any::Any,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak},
 };
@@ -17,6 +18,9 @@ const NOWHERE: &str = "/nonexistent";
 
 /// The sequence number that selects the engine's oldest version.
 const OLDEST: SeqNo = 0;
+
+/// Some versions of a keyspace, which keep their tables' files. The engine's type is private.
+pub(crate) type Versions = Box<dyn Any>;
 
 /// The state of all keyspaces as of some commit.
 pub(crate) struct View {
@@ -60,8 +64,12 @@ impl Views {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes the versions of a keyspace that no view needs.
-    pub(crate) fn prune_versions(&self, keyspace: &Keyspace) {
+    /// Removes the versions of a keyspace that no view needs, and returns the others.
+    ///
+    /// Keep them until the next call. Whoever drops a compacted table last deletes its file, which
+    /// can take long, and the engine would do so under the lock that every read and write takes.
+    #[must_use]
+    pub(crate) fn prune_versions(&self, keyspace: &Keyspace) -> Versions {
         // Hold the lock throughout: a view opened meanwhile might need a pruned version.
         let open = self.open();
         let mut ends: Vec<SeqNo> =
@@ -69,9 +77,6 @@ impl Views {
         ends.sort_unstable();
         ends.dedup();
         let mut versions = keyspace.tree.get_version_history_lock();
-        if versions.free_list_len() <= ends.len() {
-            return;
-        }
         // The engine removes versions and their manifest files from the oldest up to the one that a
         // view needs. No version may be listed twice: removing the first would delete its file.
         let path = &keyspace.tree.tree_config().path;
@@ -86,12 +91,13 @@ impl Views {
                 needed.push(versions.get_version_for_snapshot(OLDEST));
             }
         }
-        for (at, version) in needed.into_iter().enumerate() {
+        for (at, version) in needed.iter().cloned().enumerate() {
             match at {
                 0 => versions.replace_latest_version(version),
                 _ => versions.append_version(version),
             }
         }
+        Box::new(needed)
     }
 }
 
@@ -115,6 +121,29 @@ mod tests {
     use crate::{Batch, Durability, Options, Store};
 
     use super::*;
+
+    #[test]
+    fn the_files_of_compacted_tables_go_with_the_versions_that_were_held() {
+        let store = Store::temporary(Options::default()).unwrap();
+        let (keyspace, views) = (store.keyspace("k").unwrap(), &store.inner.shared.views);
+        let files = || std::fs::read_dir(keyspace.engine.path().join("tables")).unwrap().count();
+        let put = || {
+            let mut batch = Batch::new();
+            batch.put(&keyspace, [0], &[0]);
+            store.commit(batch, Durability::Buffered).wait().unwrap();
+        };
+        for _ in 0..3 {
+            put();
+            keyspace.engine.rotate_memtable_and_wait().unwrap();
+        }
+        let held = views.prune_versions(&keyspace.engine);
+        keyspace.merge().unwrap();
+        put();
+        drop(views.prune_versions(&keyspace.engine));
+        assert_eq!(files(), 4);
+        drop(held);
+        assert_eq!(files(), 1);
+    }
 
     #[test]
     fn an_open_snapshot_keeps_little_in_memory_and_sees_what_it_saw() {
