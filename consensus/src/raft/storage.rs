@@ -26,7 +26,7 @@ use aether_core::{
     PublicKey,
     wire::{Reader, WireError, Writer},
 };
-use aether_store::{Batch, Durability, Keyspace, Slice, Store};
+use aether_store::{Batch, Keyspace, Slice, Store};
 
 use super::{
     error::OpenError,
@@ -55,8 +55,8 @@ pub(super) const APPLICATION: u8 = 0;
 /// The first byte of the sessions in a table.
 pub(super) const SESSIONS: u8 = 1;
 
-/// The maximum rows that one commit deletes of a discarded table.
-const PURGE_ROWS: usize = 4096;
+/// The maximum rows in one commit while a table is filled or deleted.
+pub(super) const BULK_ROWS: usize = 1024;
 
 /// The number under which a node stores a group.
 pub(super) type Slot = u64;
@@ -261,7 +261,7 @@ impl Storage {
         let (mut batch, mut last) = (Batch::new(), None);
         let start = row_key(table, 0, &[]).max(cursor.to_vec());
         // A corrupt row is skipped, and stays.
-        let rows = self.rows.range(start..row_key(table, u8::MAX, &[])).take(PURGE_ROWS);
+        let rows = self.rows.range(start..row_key(table, u8::MAX, &[])).take(BULK_ROWS);
         for (key, _) in rows.flatten() {
             batch.remove(&self.rows, &*key);
             last = Some(key.to_vec());
@@ -270,7 +270,7 @@ impl Storage {
             self.set_garbage(&mut batch, table, false);
         }
         batch.use_reserve();
-        self.store.commit(batch, Durability::Buffered).wait()?;
+        self.store.commit_low_priority(batch)?;
         Ok(last)
     }
 }

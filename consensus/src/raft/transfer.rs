@@ -12,7 +12,7 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 use aether_mesh::{FrameReader, Node, Stream, identity::peer_id};
-use aether_store::{Batch, Durability, MAX_VALUE};
+use aether_store::{Batch, MAX_VALUE};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     sync::{mpsc, oneshot},
@@ -24,7 +24,7 @@ use tokio_util::bytes::Bytes;
 use super::{
     proto::{read_bytes, write_bytes},
     published::Snapshot,
-    storage::{APPLICATION, Head, SESSIONS, Storage, Table, encode, row_key},
+    storage::{APPLICATION, BULK_ROWS, Head, SESSIONS, Storage, Table, encode, row_key},
     ticket::Secret,
 };
 use crate::storage::source::Span;
@@ -138,14 +138,19 @@ pub(super) async fn fetch(
 
 /// Writes a chunk's rows. The table counts as garbage until it is installed. Blocks.
 fn store_chunk(storage: &Storage, table: Table, chunk: &[u8]) -> io::Result<()> {
-    let (mut reader, mut batch) = (Reader::new(chunk), Batch::new());
-    storage.set_garbage(&mut batch, table, true);
-    while let Ok(space) = reader.u8() {
-        let key = read_bytes(&mut reader).map_err(io::Error::other)?;
-        let value = read_bytes(&mut reader).map_err(io::Error::other)?;
-        batch.put(&storage.rows, row_key(table, space, key), value);
+    let mut reader = Reader::new(chunk);
+    while reader.clone().end().is_err() {
+        let mut batch = Batch::new();
+        storage.set_garbage(&mut batch, table, true);
+        for _ in 0..BULK_ROWS {
+            let Ok(space) = reader.u8() else { break };
+            let key = read_bytes(&mut reader).map_err(io::Error::other)?;
+            let value = read_bytes(&mut reader).map_err(io::Error::other)?;
+            batch.put(&storage.rows, row_key(table, space, key), value);
+        }
+        storage.store.commit_low_priority(batch).map_err(io::Error::other)?;
     }
-    storage.store.commit(batch, Durability::Buffered).wait().map_err(io::Error::other)
+    Ok(())
 }
 
 #[cfg(test)]

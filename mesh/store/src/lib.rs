@@ -66,8 +66,8 @@
 //!
 //! The store itself schedules flushes and compactions, and throttles commits meanwhile (`throttle`,
 //! `compaction`). Under heavy writes, commits therefore wait for milliseconds, and never
-//! indefinitely. Open snapshots cost disk space but little memory (`views`). A commit that takes a
-//! minute fails (`watchdog`).
+//! indefinitely. Bulk work can give way to them (`low_priority`). Open snapshots cost disk space
+//! but little memory (`views`). A commit that takes a minute fails (`watchdog`).
 
 mod batch;
 mod close;
@@ -80,6 +80,7 @@ mod folder;
 mod inventory;
 mod journal;
 mod log;
+mod low_priority;
 mod queue;
 mod read;
 mod recovery;

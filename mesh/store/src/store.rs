@@ -102,6 +102,8 @@ pub(crate) struct Inner {
     /// Capacity of each writer thread's queue, in batches.
     queue: usize,
     pub(crate) shared: Arc<Shared>,
+    /// Held by the one low-priority commit at a time: the number of syncs after the last.
+    pub(crate) low_priority: Mutex<u64>,
     trimmed: u64,
 }
 
@@ -153,6 +155,7 @@ impl Store {
             dedicated: Mutex::default(),
             queue: options.queue,
             shared,
+            low_priority: Mutex::default(),
             trimmed,
         };
         Ok(Self { inner: Arc::new(inner) })

@@ -133,6 +133,11 @@ pub(crate) fn can_accept(shared: &Shared, keyspaces: &[Keyspace]) -> bool {
     keyspaces.iter().all(|keyspace| has_capacity(shared, keyspace))
 }
 
+/// Whether one or two more tables would delay all commits.
+pub(crate) fn is_behind(keyspace: &Keyspace) -> bool {
+    keyspace.tree.l0_run_count() + keyspace.tree.sealed_memtable_count() >= SLOWDOWN_TABLES
+}
+
 fn has_capacity(shared: &Shared, keyspace: &Keyspace) -> bool {
     keyspace.tree.sealed_memtable_count() < MAX_SEALED
         && keyspace.tree.l0_run_count() < MAX_TABLES

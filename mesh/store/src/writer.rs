@@ -12,7 +12,7 @@ use std::{
 };
 
 use crate::{
-    Faults,
+    Batch, Faults,
     batch::{Change, sort_and_dedup},
     compaction,
     folder::Folder,
@@ -195,7 +195,7 @@ impl Shared {
 
     fn commit(&self, group: &mut Group, throttle: &mut Throttle) -> Result<(), CommitError> {
         self.check_poison()?;
-        let changed = self.changed(group);
+        let changed = self.changed(&group.batches);
         let allocate = || self.allocate(group.bytes, self.reserved.load(Relaxed));
         let capacity = allocate()
             .or_else(|_| {
@@ -230,9 +230,12 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the keyspaces that a group changes.
-    fn changed(&self, group: &Group) -> Vec<fjall::Keyspace> {
-        let changes = group.batches.iter().flat_map(|batch| &batch.changes);
+    /// Returns the keyspaces that some batches change.
+    pub(crate) fn changed<'a>(
+        &self,
+        batches: impl IntoIterator<Item = &'a Batch>,
+    ) -> Vec<fjall::Keyspace> {
+        let changes = batches.into_iter().flat_map(|batch| &batch.changes);
         let indices: BTreeSet<usize> = changes.map(|change| change.keyspace).collect();
         let disk = self.disk();
         indices.into_iter().map(|index| disk.keyspaces[index].1.clone()).collect()
