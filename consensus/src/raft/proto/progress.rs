@@ -1,11 +1,12 @@
 //! A leader's knowledge of one follower, and flow control.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use aether_core::Time;
 
-/// The maximum unacknowledged appends per follower.
-const MAX_APPENDS: usize = 256;
+/// The maximum unacknowledged entries per follower. One that catches up applies them at one go,
+/// and its node's other groups wait meanwhile.
+const MAX_ENTRIES: u64 = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Progress {
@@ -44,10 +45,11 @@ impl Progress {
         }
     }
 
-    /// Whether another append may be sent.
-    pub(super) fn has_window(&self, max_bytes: u64) -> bool {
+    /// Returns the indexes of the entries that may be sent now.
+    pub(super) fn window(&self, max_bytes: u64) -> Range<u64> {
         let bytes: u64 = self.inflight.iter().map(|(_, bytes)| bytes).sum();
-        !self.is_probing && self.inflight.len() < MAX_APPENDS && bytes < max_bytes
+        let is_open = !self.is_probing && bytes < max_bytes;
+        self.next..if is_open { self.matched + 1 + MAX_ENTRIES } else { self.next }
     }
 
     pub(super) fn on_sent(&mut self, last: u64, bytes: u64) {

@@ -4,6 +4,7 @@ use aether_core::Time;
 
 use super::{Output, Raft, State};
 use crate::raft::proto::{
+    config::Config,
     log::{Entry, Log, LogId, Payload},
     membership::ReplicaId,
     message::{Body, Message},
@@ -19,13 +20,13 @@ pub(super) fn probe(log: &Log, progress: &Progress, commit: u64) -> Body {
 }
 
 /// Returns an append with a follower's next entries, if there are any that it can use.
-fn next_append(log: &Log, progress: &mut Progress, commit: u64, max_bytes: u64) -> Option<Body> {
+fn next_append(log: &Log, progress: &mut Progress, commit: u64, config: &Config) -> Option<Body> {
     let prev = log.id(progress.next - 1)?;
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    for entry in (progress.next..).map_while(|index| log.entry(index)) {
+    for entry in progress.window(config.max_inflight).map_while(|index| log.entry(index)) {
         entries.push(entry.clone());
         bytes += entry.weight();
-        if bytes >= max_bytes {
+        if bytes >= config.max_append {
             break;
         }
     }
@@ -97,10 +98,7 @@ impl Raft {
             let mut send = |body| {
                 self.outputs.push_back(Output::Send { to: *to, message: Message { term, body } });
             };
-            while progress.has_window(config.max_inflight)
-                && let Some(append) =
-                    next_append(&self.log, progress, commit.index, config.max_append)
-            {
+            while let Some(append) = next_append(&self.log, progress, commit.index, &config) {
                 send(append);
             }
             let has_entry = !progress.is_probing && progress.next > commit.index;

@@ -31,10 +31,11 @@ fn a_full_window_moves_with_each_new_acknowledgement() {
 }
 
 #[test]
-fn the_number_of_appends_in_flight_is_bounded() {
+fn the_number_of_entries_in_flight_is_bounded() {
     let mut net = Net::led(2);
-    (0..300).for_each(|_| net.input(0, proposal()));
-    assert_eq!(net.take(1).len(), 256);
+    (0..6).for_each(|_| net.inputs(0, vec![proposal(); 100]));
+    assert_eq!(sizes(&net.take(1)), [100, 100, 56]);
+    assert_eq!(sizes(&net.tell(1, 0, 1, Body::Appended { index: 201 })), [200]);
 }
 
 #[test]
