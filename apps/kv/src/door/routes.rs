@@ -92,7 +92,7 @@ pub(super) async fn route(
         }
         "/health" | "/readyz" | "/livez" => {
             let is_local = path == "/livez" || head.uri.query() == Some("serializable=true");
-            return health(store, is_local).await;
+            return Box::pin(health(store, is_local)).await;
         }
         _ => {}
     }

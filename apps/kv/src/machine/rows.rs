@@ -36,7 +36,7 @@ const MOVED: u64 = 1 << 62;
 pub(crate) type Position = (i64, u64);
 
 /// Keys and values, in ascending order.
-type RowIter<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
+pub(crate) type RowIter<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Meta {

@@ -3,13 +3,13 @@
 //! Changes can't be rolled back. A transaction is therefore planned first: the comparisons choose
 //! the branches, and every operation on that path is checked against the state before it.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, ops::Range};
 
 use bytes::Bytes;
 
 use super::{
     range::{self, live},
-    rows::{Rows, Version, Writer},
+    rows::{Meta, RowIter, Rows, Version, Writer},
     validate::MAX_REQUEST,
 };
 use crate::{
@@ -120,11 +120,26 @@ trait Target {
     fn write(&mut self, op: &RequestOp) -> ResponseOp;
 }
 
-struct ReadOnly<'a, R>(&'a R);
+/// A snapshot, with its summary read once.
+struct ReadOnly<'a, R>(&'a R, Meta);
+
+impl<R: Rows> Rows for ReadOnly<'_, R> {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.0.get(key)
+    }
+
+    fn range(&self, range: Range<&[u8]>) -> RowIter<'_> {
+        self.0.range(range)
+    }
+
+    fn meta(&self) -> Meta {
+        self.1
+    }
+}
 
 impl<R: Rows> Target for ReadOnly<'_, R> {
     fn rows(&self) -> &impl Rows {
-        self.0
+        self
     }
 
     fn write(&mut self, _: &RequestOp) -> ResponseOp {
@@ -171,8 +186,9 @@ fn run(
 
 /// Runs a transaction that has no writes in any branch.
 pub(crate) fn query(rows: &impl Rows, request: &TxnRequest) -> Result<TxnResponse, Error> {
-    let (plan, mut budget) = (Plan::new(rows, request, false)?, MAX_QUERY);
-    run(&mut ReadOnly(rows), request, &mut plan.outcomes.into_iter(), &mut budget)
+    let mut rows = ReadOnly(rows, rows.meta());
+    let (plan, mut budget) = (Plan::new(&rows, request, false)?, MAX_QUERY);
+    run(&mut rows, request, &mut plan.outcomes.into_iter(), &mut budget)
 }
 
 pub(super) fn execute(

@@ -165,7 +165,7 @@ impl Raft {
         match body {
             // Requests and their answers are valid whatever the term.
             Body::Propose { data } => self.append_proposal(data),
-            Body::ReadIndex { id } => self.on_read_index(from, id),
+            Body::ReadIndex { id } => self.on_read_index(from, term, id),
             Body::ReadReply { id, index } => self.outputs.push_back(Output::Read { id, index }),
             Body::Change(change) => self.on_change(change),
             Body::Join { replica, member_at } => self.on_join(from, replica, member_at),

@@ -15,10 +15,14 @@ pub(super) struct PendingRead {
 }
 
 impl Raft {
-    pub(super) fn on_read_index(&mut self, from: ReplicaId, id: u64) {
-        if let State::Leader(leader) = &mut self.state
-            && leader.reads.len() < MAX_READS
-        {
+    pub(super) fn on_read_index(&mut self, from: ReplicaId, term: u64, id: u64) {
+        let State::Leader(leader) = &mut self.state else { return };
+        // A request of this term confirms the leader as a heartbeat's reply would: its sender was
+        // still in the term when the read began. Among three voters that saves the round.
+        let confirms = |id: &ReplicaId| *id == self.me || (*id == from && term == self.hard.term);
+        if self.log.membership().has_quorum(confirms) && self.commit >= leader.first {
+            self.answer_read(from, id);
+        } else if leader.reads.len() < MAX_READS {
             leader.reads.push_back(PendingRead { from, id, round: leader.round + 1 });
         }
     }
@@ -39,13 +43,15 @@ impl Raft {
         let confirmed = self.log.membership().quorum_value(round);
         let count = leader.reads.partition_point(|read| read.round <= confirmed);
         let reads: Vec<PendingRead> = leader.reads.drain(..count).collect();
-        for PendingRead { from, id, .. } in reads {
-            let index = self.commit;
-            if from == self.me {
-                self.outputs.push_back(Output::Read { id, index });
-            } else {
-                self.send(from, Body::ReadReply { id, index });
-            }
+        reads.into_iter().for_each(|read| self.answer_read(read.from, read.id));
+    }
+
+    fn answer_read(&mut self, to: ReplicaId, id: u64) {
+        let index = self.commit;
+        if to == self.me {
+            self.outputs.push_back(Output::Read { id, index });
+        } else {
+            self.send(to, Body::ReadReply { id, index });
         }
     }
 }

@@ -67,3 +67,16 @@ fn a_waiting_read_is_served_when_the_quorum_shrinks() {
     net.ask(0, remove(1));
     assert!(matches!(net.events(0)[..], [Output::Read { id: 1, .. }]));
 }
+
+#[test]
+fn a_request_of_a_voter_in_the_same_term_counts_as_its_confirmation() {
+    let answers = |voters, from, term| {
+        let mut net = Net::led_with(Config::default(), voters, 1);
+        let replies = net.tell(from, 0, term, Body::ReadIndex { id: 7 });
+        replies.iter().any(|it| matches!(it, Body::ReadReply { id: 7, .. }))
+    };
+    assert!(answers(3, 1, 1));
+    assert!(!answers(3, 1, 2), "it may have elected another");
+    assert!(!answers(3, 3, 1), "a learner");
+    assert!(!answers(5, 1, 1), "no majority");
+}
