@@ -57,6 +57,8 @@ mod host;
 #[cfg(feature = "net")]
 mod links;
 #[cfg(feature = "net")]
+mod metrics;
+#[cfg(feature = "net")]
 mod proposals;
 #[cfg(feature = "net")]
 mod published;

@@ -31,6 +31,7 @@ use self::{commit::Commit, opening::Deferred, tables::Done, witness::Witness};
 use super::{
     error::OpenError,
     links::{self, Envelope, Event, Greeting, Links},
+    metrics::Families,
     proposals::Reply,
     proto::{Input, Mark, ReplicaId},
     reads::Waiter,
@@ -138,10 +139,11 @@ impl Host {
         storage.store.commit(batch, Durability::Synced).wait()?;
         let (links, batch) = (Links::new(node.clone(), link_events), Batch::new());
         let deferred = deleted.into_iter().map(|slot| Deferred::Delete(slot, oneshot::channel().0));
+        let (metrics, syncs, fetches) = (Families::of(&node), Vec::new(), Vec::new());
         Ok(Self {
             node,
             clock: Clock::start(),
-            io: Io { storage, links, batch, syncs: Vec::new(), garbage, fetches: Vec::new() },
+            io: Io { storage, links, metrics, batch, syncs, garbage, fetches },
             witness,
             groups,
             replicas: BTreeMap::new(),

@@ -11,6 +11,7 @@ use super::{
     executor::{Executor, Machine},
     handle::Options,
     links::{Envelope, Links},
+    metrics::{Families, Metrics},
     proposals::{Proposals, Reply},
     proto::{Body, Input, Message, Output, Raft, ReplicaId, Write},
     published::{Published, Status},
@@ -28,6 +29,7 @@ const JOIN_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct Io {
     pub(super) storage: Storage,
     pub(super) links: Links,
+    pub(super) metrics: Arc<Families>,
     /// The next commit.
     pub(super) batch: Batch,
     /// The syncs that it will complete.
@@ -58,6 +60,7 @@ pub(super) struct Replica {
     proposals: Proposals,
     pub(super) reads: Reads,
     pub(super) published: watch::Sender<Published>,
+    metrics: Metrics,
     max_waiting: usize,
     /// The term and leader to which local requests were last sent.
     addressed: Option<(u64, ReplicaId)>,
@@ -71,7 +74,7 @@ pub(super) struct Replica {
 impl Replica {
     /// Opens a group from the store, which must have synced all its writes.
     pub(super) fn open(
-        storage: &Storage,
+        Io { storage, metrics, .. }: &Io,
         (slot, me, group): (Slot, ReplicaId, Invitation),
         (machine, options): (Arc<dyn Machine>, Options),
         now: Time,
@@ -85,6 +88,7 @@ impl Replica {
         Ok(Self {
             slot,
             run: random_number(),
+            metrics: Metrics::new(Arc::clone(metrics), &group.name),
             group,
             raft,
             executor,
@@ -244,6 +248,7 @@ impl Replica {
     pub(super) fn publish(&self) {
         let (head, name) = (&self.executor.head, &self.group.name);
         let status = status(&self.raft, head);
+        self.metrics.update(&status);
         self.published.send_if_modified(|published| {
             if status.leader != published.status.leader {
                 let leader = status.leader.map(|id| aether_mesh::identity::peer_id(&id.node));

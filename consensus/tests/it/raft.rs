@@ -249,3 +249,16 @@ async fn many_groups_share_their_syncs() {
     try_join_all(groups.iter().map(|group| group.submit(&1))).await.unwrap();
     assert!(node.store().stats().syncs - before < 100);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_has_metrics_while_it_is_open() {
+    let mesh = Mesh::new("raft-metrics", 1).await;
+    let group = form(&mesh, 1, options()).await.remove(0);
+    let height = group.submit(&1).await.unwrap().height;
+    let shows = |what: &str| mesh.node(0).metrics().encode().contains(what);
+    assert!(shows(&format!("aether_raft_applied{{group=\"counter\"}} {height}\n")));
+    assert!(shows("aether_raft_is_leader{group=\"counter\"} 1\n"));
+    assert!(shows("aether_raft_sync_seconds_count") && !shows("aether_raft_sync_seconds_count 0"));
+    group.shutdown().await;
+    assert!(!shows("group=\"counter\""));
+}

@@ -52,7 +52,8 @@ impl Host {
     }
 
     pub(super) fn on_committed(&mut self, result: Result<(), CommitError>) {
-        let Some(Commit { mark, syncs, garbage, deferred, .. }) = self.commit.take() else {
+        let Some(Commit { started, mark, syncs, garbage, deferred, .. }) = self.commit.take()
+        else {
             return;
         };
         self.refusal = result.clone().err();
@@ -71,6 +72,9 @@ impl Host {
             }
         }
         let now = self.clock.now();
+        if !syncs.is_empty() {
+            self.io.metrics.syncs.observe(now.since(started).as_secs_f64());
+        }
         for (slot, run, serial) in syncs {
             if let Some(replica) = self.replica(slot, run) {
                 replica.raft.handle(now, Input::Synced(serial));

@@ -204,7 +204,7 @@ impl Host {
     ) -> Result<Opened, OpenError> {
         let (group, storage) = (self.closed_group(slot)?, self.io.storage.clone());
         let (identity, now) = ((slot, self.replica_id(slot), group.clone()), self.clock.now());
-        let mut replica = Replica::open(&storage, identity, (machine, options), now)?;
+        let mut replica = Replica::open(&self.io, identity, (machine, options), now)?;
         replica.on_tick(now, &mut self.io.links);
         let (run, published) = (replica.run, replica.published.subscribe());
         self.slots.insert(group.secret, slot);
