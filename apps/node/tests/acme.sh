@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Has edges order certificates from Pebble, the test authority of Let's Encrypt, on loopback: by
 # HTTP-01, by TLS-ALPN-01, and with a challenge that comes to another edge. One is renewed while
-# its edge runs, and one is kept over a restart. A domain that leads nowhere holds up no other.
+# its edge runs, and one is kept over a restart. A domain that leads nowhere holds up no other,
+# and an account that the authority has lost is made anew.
 #
 # Needs pebble, curl, openssl and python3; exits with 77 without them. AETHER_BUILT names a folder
 # with an `aether` that is built already.
@@ -35,12 +36,18 @@ cat >pebble.json <<JSON
 JSON
 pebble-challtestsrv -dns01 "127.0.0.1:$dns" -management "127.0.0.1:$control" -defaultIPv6 '' \
     -http01 '' -https01 '' -tlsalpn01 '' >dns.log 2>&1 &
-PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 \
-    pebble -config pebble.json -dnsserver "127.0.0.1:$dns" >pebble.log 2>&1 &
 mkdir www && echo hello >www/page
 python3 -m http.server -b 127.0.0.1 -d www "$origin" >origin.log 2>&1 &
-until_ok "Pebble starts" curl -fsS --noproxy '*' --cacert pebble.pem -o root.pem \
-    "https://127.0.0.1:$admin/roots/0"
+
+# Sets $authority to its process. Each start has a new root, and knows no account.
+start_pebble() {
+    PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 \
+        pebble -config pebble.json -dnsserver "127.0.0.1:$dns" >pebble.log 2>&1 &
+    authority=$!
+    until_ok "Pebble starts" curl -fsS --noproxy '*' --cacert pebble.pem -o root.pem \
+        "https://127.0.0.1:$admin/roots/0"
+}
+start_pebble
 
 curl -fsS --noproxy '*' -d '{"host": "a-gone.test"}' "http://127.0.0.1:$control/set-servfail"
 
@@ -85,3 +92,8 @@ ticket=$("$aether" --data first cdn status | awk '$1 == "ticket" { print $2 }')
 edge second "$other" --site "$ticket"
 until_ok "a challenge to another edge" get "https://aether.test:$other/page"
 echo "ordered by an edge that the authority doesn't come to"
+
+stop "$authority" || true
+start_pebble
+until_ok "a new account" get "https://aether.test:$secure/page"
+echo "renewed after the authority lost its accounts"

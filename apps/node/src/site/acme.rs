@@ -121,12 +121,8 @@ impl Acme {
                 (*due, *retry) = (next.max(now() + least), FIRST_RETRY);
             }
             Err(error) => {
-                let (error, port) = (format!("{error:#}"), if *by_http { 80 } else { 443 });
-                tracing::warn!(
-                    error,
-                    ?retry,
-                    "no certificate: does {name}:{port} lead to this node?"
-                );
+                let (error, authority) = (format!("{error:#}"), &self.directory);
+                tracing::warn!(error, authority, ?retry, "no certificate for {name}");
                 (*due, *retry) = (now() + *retry, MAX_SLEEP.min(4 * *retry));
                 *by_http = self.has_http && !*by_http;
             }
@@ -152,7 +148,8 @@ impl Acme {
             if let Some(Ok(mut authorization)) = order.authorizations().next().await {
                 let challenges = &authorization.refresh().await?.challenges;
                 if let Some(problem) = challenges.iter().find_map(|it| it.error.as_ref()) {
-                    bail!("{problem}");
+                    let port = if by_http { 80 } else { 443 };
+                    bail!("does {domain}:{port} lead to this node? {problem}");
                 }
             }
             bail!("the order is {:?}", status?);
