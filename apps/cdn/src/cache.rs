@@ -25,6 +25,8 @@ use http::{HeaderMap, Request, Response, StatusCode};
 
 pub use self::explain::{Explanation, Uncached, Variant};
 pub(crate) use self::response::{CACHE_STATUS, text_response};
+#[cfg(feature = "mesh")]
+pub(crate) use self::slices::SLICE_SIZE;
 use self::{explain::Reasons, request::KeyedRequest, response::with_cache_status};
 use crate::{
     body::Body,

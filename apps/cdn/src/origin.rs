@@ -34,6 +34,10 @@ pub(crate) struct Upgrade(pub(crate) HeaderValue);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnContent;
 
+/// A response extension for a body that is left out, as another edge gives it slice by slice.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeadOnly;
+
 /// A backend that serves the requests a cache can't. Cloning is cheap.
 pub trait Origin: Clone + Send + Sync + 'static {
     /// Serves a request. Its hop-by-hop headers have already been removed.

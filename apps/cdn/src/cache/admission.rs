@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     body::{Body, SharedBody},
-    origin::OwnContent,
+    origin::{HeadOnly, OwnContent},
     purge,
     rules::{
         conditions,
@@ -163,6 +163,9 @@ impl EdgeCache {
         let content = SharedBody::from_bytes(bytes::Bytes::new());
         let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
         let is_stored = flight.store(head.clone());
+        if parts.extensions.get::<HeadOnly>().is_some() {
+            return (respond(&head, req, None).expect("no body is read yet"), is_stored);
+        }
         let body = if is_stored { self.tee((head, slices), req, body) } else { body.0 };
         let response = Response::from_parts(parts, body);
         (if flight.is_solo() { response } else { apply_conditions(response, req) }, is_stored)

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
-    origin::{Origin, OwnContent, TimedOut},
+    origin::{HeadOnly, Origin, OwnContent, TimedOut},
     purge::{Purge, Scope},
     rules::{
         addresses::normal,
@@ -235,6 +235,9 @@ impl EdgeCache {
                 // A reload that finds the page gone must not leave it for the next visitor.
                 if let Some(old) = found.filter(|_| !matches!(code.as_u16(), 416 | 429 | 500..)) {
                     self.store.finalize(flight.key(), &old.content, (false, None));
+                }
+                if admitted.0.extensions().get::<HeadOnly>().is_some() {
+                    return self.pass(req, Body::empty(), origin, (why, None)).await;
                 }
                 admitted
             }

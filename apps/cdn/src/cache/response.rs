@@ -117,7 +117,9 @@ pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 pub(super) fn gateway_error(error: &Failure) -> Response<Body> {
-    tracing::warn!(%error, "the origin failed");
+    // The HTTP client's own text says no more than that it couldn't connect.
+    let cause = std::iter::successors(error.source(), |it| it.source()).last();
+    tracing::warn!(%error, cause = cause.map(tracing::field::display), "the origin failed");
     let text = "the origin can't be asked";
     if let Some(Unavailable { after }) = error.downcast_ref() {
         let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, text);

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The size of a slice, unless the cache is too small for it.
-pub(super) const SLICE_SIZE: u64 = 1 << 20;
+pub(crate) const SLICE_SIZE: u64 = 1 << 20;
 /// The number of slices of a response that are fetched at a time.
 const PIPELINE: usize = 2;
 

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::{Edge, PEER_TIMEOUT, SiteOrigin, edge_row, state::State};
 use crate::{
     body::{Body, Failure},
-    cache::CACHE_STATUS,
+    cache::{CACHE_STATUS, SLICE_SIZE},
     files,
     forwarding::{Visitor, sanitize},
-    origin::{Origin, OwnContent, Storable},
+    origin::{HeadOnly, Origin, OwnContent, Storable},
     rules::control::Control,
     wire::{decode_fields, encode_fields},
 };
@@ -57,7 +57,7 @@ enum PeerBody {
     Whole(Value),
     /// The id of a blob, and its size.
     Blob(String, u64),
-    /// No body: the response is large and unshareable, or the edges' digests differ.
+    /// No body: the response is too large, or the edges' digests differ.
     Nothing,
 }
 
@@ -150,7 +150,10 @@ impl Edge {
             return Ok(reply);
         }
         let bytes = Limited::new(body, most as usize).collect().await.map_err(failed)?.to_bytes();
-        reply.body = if bytes.len() <= MAX_INLINE {
+        // As a blob, each slice would wait for the disks of both edges.
+        let is_slice =
+            parts.status == StatusCode::PARTIAL_CONTENT && bytes.len() as u64 <= SLICE_SIZE;
+        reply.body = if bytes.len() <= MAX_INLINE || is_slice {
             PeerBody::Whole(Value::Bytes(bytes.into()))
         } else {
             let added = self.inner.node.blobs().add_bytes(bytes).await;
@@ -237,9 +240,19 @@ impl Edge {
                 blobs.get(id).from(*owner).await?;
                 files::body(blobs, id, 0..size)
             }
-            PeerBody::Whole(_) | PeerBody::Nothing => return Ok(None),
+            PeerBody::Nothing => return Ok(self.without_body(response)),
+            PeerBody::Whole(_) => return Ok(None),
         };
         Ok(Some(response))
+    }
+
+    /// Returns the head of a response that the owner stores, if this edge would store it in slices.
+    fn without_body(&self, mut response: Response<Body>) -> Option<Response<Body>> {
+        let len: u64 =
+            response.headers().get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+        *response.body_mut() = Body::sized(stream::iter([Err("the body is left out".into())]), len);
+        response.extensions_mut().insert(HeadOnly);
+        (is_stored(response.headers()) && len > self.inner.cache.largest()).then_some(response)
     }
 }
 

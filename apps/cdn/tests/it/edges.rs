@@ -62,7 +62,7 @@ impl TestEdge {
 }
 
 /// Starts three edges that know each other and the site's source.
-async fn three(mesh: &str, source: Source) -> Vec<TestEdge> {
+pub(crate) async fn three(mesh: &str, source: Source) -> Vec<TestEdge> {
     let (first, ticket) = TestEdge::new(mesh, None).await;
     first.edge.set_source(source.clone()).await.unwrap();
     let mut all = vec![first];

@@ -140,3 +140,33 @@ async fn a_crowd_that_wants_parts_of_a_small_file_is_two_to_the_origin() {
     tokio::join!(all, origin.resume_after(1));
     assert_eq!(origin.asked(), 2);
 }
+
+#[cfg(feature = "mesh")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edges_take_a_large_file_from_each_other() {
+    const LARGE: u64 = (32 << 20) + 7;
+    let film = bytes::Bytes::from_iter((0..LARGE).map(|at| b'a' + (at % 23) as u8));
+    let (served, asked) = (film.clone(), Arc::new(std::sync::Mutex::new(Vec::new())));
+    let log = asked.clone();
+    let web = crate::web::Web::new(move |request| {
+        let said = "accept-ranges: bytes\ncache-control: max-age=600\netag: \"1\"";
+        let (status, said, part) = match wanted(request.headers(), &Default::default(), LARGE) {
+            RequestedRange::Part(part) => {
+                let range = format!("{}-{}/{LARGE}", part.start, part.end - 1);
+                (206, format!("content-range: bytes {range}\n{said}"), part)
+            }
+            _ => (200, said.to_owned(), 0..LARGE),
+        };
+        log.lock().unwrap().push(part.clone());
+        let body = served.slice(part.start as usize..part.end as usize);
+        response(status, &said, "").map(|_| body.into())
+    })
+    .await;
+    let source = aether_cdn::Source::Servers { urls: vec![web.address()], health: None };
+    for one in &crate::edges::three("a film", source).await {
+        assert!(one.get("/film").await.1 == film);
+    }
+    let asked = asked.lock().unwrap();
+    assert_eq!(asked.iter().filter(|part| **part == (0..LARGE)).count(), 1, "{asked:?}");
+    assert!(asked.len() as u64 <= 1 + LARGE.div_ceil(1 << 20), "{asked:?}");
+}

@@ -82,9 +82,9 @@ async fn a_cookie_goes_to_whom_it_was_made_for() {
     }
     assert_eq!(origin.asked(), 4, "each got cookies of its own");
 
-    // The rest of a response can be shared if only its cookies are marked private.
+    // The rest of a response can be shared if only its cookies are excluded.
     let origin = MockOrigin::of(
-        "cache-control: max-age=600, private=\"set-cookie\"\nset-cookie: a=1\nset-cookie: b=2",
+        "cache-control: max-age=600, no-cache=\"Set-Cookie\"\nset-cookie: a=1\nset-cookie: b=2",
         "hello",
     );
     let of = async |cache: &EdgeCache| {

@@ -11,7 +11,7 @@ use std::{
 use axum::{Router, http::Uri};
 use tokio::{net::TcpListener, task::JoinSet};
 
-use crate::support::{Node, data, failure, http, output, stdout};
+use crate::support::{Node, data, failure, http, output, stdout, until};
 
 /// The number of times that the node is killed, unless `AETHER_KILLS` overrides it.
 const KILLS: usize = 4;
@@ -199,6 +199,37 @@ async fn a_site_is_served_by_tls() {
     assert!(metrics.contains("aether_cdn_misses_total 1"), "{metrics}");
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_origin_with_a_trusted_certificate_is_asked_by_http_2() {
+    let mut tasks = JoinSet::new();
+    let (url, _) = origin(&mut tasks).await;
+    let (home, flags) = (tempfile::tempdir().unwrap(), ["--config", "site.toml"]);
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    fs::write(home.path().join("cert.pem"), made.cert.pem()).unwrap();
+    fs::write(home.path().join("key.pem"), made.key_pair.serialize_pem()).unwrap();
+    let settings = |url: &str| format!("[cdn]\nlisten = \"127.0.0.1:0\"\norigin = \"{url}\"\n");
+    let more = "certificate = \"cert.pem\"\nkey = \"key.pem\"\n\
+                access_log = \"access\"\naccess_log_format = \"json\"\n";
+    fs::write(home.path().join("site.toml"), settings(&url) + more).unwrap();
+    let inner = Node::start_in(home, "an origin by tls", &flags).await;
+    let url = inner.client.site(None).await.unwrap().url.replace("127.0.0.1", "localhost");
+
+    for (is_trusted, status) in [(false, 502), (true, 200)] {
+        let home = tempfile::tempdir().unwrap();
+        fs::write(home.path().join("site.toml"), settings(&url)).unwrap();
+        let mut command = crate::support::aether(home.path());
+        command.envs(is_trusted.then(|| ("SSL_CERT_FILE", inner.home.path().join("cert.pem"))));
+        let outer = Node::start_by(command, home, "before an origin by tls", &flags).await;
+        let get = http().get(format!("{}/a", outer.client.site(None).await.unwrap().url));
+        assert_eq!(get.header("user-agent", "\"}").send().await.unwrap().status(), status);
+    }
+    let read = || fs::read_to_string(inner.home.path().join("access")).unwrap();
+    until("the line", || async { read().ends_with('\n') }).await;
+    let line: serde_json::Value = serde_json::from_str(read().lines().next().unwrap()).unwrap();
+    assert!(line["protocol"] == "HTTP/2.0" && line["user_agent"] == "\"}", "{line}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_sees_what_is_asked_and_stored_and_can_close_a_site() {
     let mut tasks = JoinSet::new();
@@ -233,9 +264,7 @@ async fn an_operator_sees_what_is_asked_and_stored_and_can_close_a_site() {
     assert_eq!(get("/a?b").await, 200);
 
     let read = || fs::read_to_string(node.home.path().join("access")).unwrap();
-    while read().lines().count() < 4 {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    until("four lines", || async { read().lines().count() >= 4 }).await;
     let line = r#" +0000] "GET /a?b HTTP/1.1" 200 30 "-" "a \"b\"" "aether; fwd=uri-miss; "#;
     assert!(read().starts_with("127.0.0.1 - - [") && read().contains(line), "{}", read());
 }

@@ -155,7 +155,16 @@ impl Node {
     }
 
     pub(crate) async fn start_in(home: TempDir, mesh: &str, flags: &[&str]) -> Self {
-        let mut command = aether(home.path());
+        Self::start_by(aether(home.path()), home, mesh, flags).await
+    }
+
+    /// The same by a command that has an environment of its own.
+    pub(crate) async fn start_by(
+        mut command: Command,
+        home: TempDir,
+        mesh: &str,
+        flags: &[&str],
+    ) -> Self {
         command.args(["run", "--preset", "local", "--mesh", mesh, "--api", "127.0.0.1:0"]);
         command.args(flags).stderr(Stdio::piped());
         let mut program = Running::start(&mut command);
