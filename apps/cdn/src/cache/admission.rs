@@ -77,7 +77,7 @@ impl EdgeCache {
             if is_sliceable(parts.status, &parts.headers) && !is_own && each > 0 {
                 let body = (body, part.map_or(0, |(range, _)| range.start));
                 let slices = Slices { total, each };
-                return self.admit_sliced(flight, req, (verdict.stored, slices), parts, body);
+                return self.admit_sliced(flight, req, (verdict, slices), parts, body);
             }
             verdict.refusal = Some(Uncached::TooLarge);
         }
@@ -156,7 +156,7 @@ impl EdgeCache {
         &self,
         flight: &Flight,
         req: &KeyedRequest,
-        (stored, slices): (Stored, Slices),
+        (Verdict { stored, own, .. }, slices): (Verdict, Slices),
         parts: Parts,
         body: (Body, u64),
     ) -> (Response<Body>, bool) {
@@ -164,7 +164,9 @@ impl EdgeCache {
         let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
         let is_stored = flight.store(head.clone());
         if parts.extensions.get::<HeadOnly>().is_some() {
-            return (respond(&head, req, None).expect("no body is read yet"), is_stored);
+            let mut response = respond(&head, req, None).expect("no body is read yet");
+            response.headers_mut().extend(own);
+            return (response, is_stored);
         }
         let body = if is_stored { self.tee((head, slices), req, body) } else { body.0 };
         let response = Response::from_parts(parts, body);

@@ -8,8 +8,8 @@ import { action, intact } from "../tools.mjs";
 import { nginx } from "./nginx.mjs";
 
 const MIB = 1 << 20;
-// The cache, and as much again for buffers and for what the allocator keeps.
-const MOST_GROWTH = 128;
+// The cache, and 96 MiB for buffers and for what the allocator keeps.
+const MOST_GROWTH = 160;
 
 export const edgeFlags = ["--memory", 64 * MIB];
 

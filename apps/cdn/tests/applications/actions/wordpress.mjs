@@ -8,6 +8,8 @@ import { php } from "./dokuwiki.mjs";
 export async function start(site) {
   const socket = site.path("database.sock");
   const data = ["--no-defaults", `--datadir=${site.path("data")}`, "--innodb-log-file-size=4M"];
+  // A server that starts deletes the temporary tables that it finds, even another's.
+  data.push(`--tmpdir=${site.folder}`);
   const local = [`--user=${userInfo().username}`, `--socket=${socket}`, "--skip-networking"];
   await site.run(["mariadb-install-db", ...data]);
   const database = site.launch("database", ["mariadbd", ...data, ...local, "--skip-grant-tables"]);
