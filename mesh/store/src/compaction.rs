@@ -39,11 +39,14 @@ const MAX_BASE_LEVEL: u64 = 256 << 20;
 /// Maximum number of polls for a flush to finish, 10 ms apart: 10 s in total.
 const MAX_FLUSH_POLLS: u32 = 1000;
 
-/// Interval at which an idle store checks that the engine hasn't failed.
+/// Interval at which an idle store checks that the engine hasn't failed, and deletes unused tables.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The engine's bottom level, which has no older rows below it.
 const LAST_LEVEL: u8 = 6;
+
+/// The keyspaces by name, with the versions that were last found to be in use.
+type Held = BTreeMap<String, (Keyspace, Versions)>;
 
 /// A handle to the compaction thread.
 pub(crate) struct Compactor {
@@ -64,11 +67,15 @@ impl Compactor {
         // The previous run may have left these with tables to compact.
         let recovered = shared.all_keyspaces();
         let merge = move || {
-            let (strategy, mut held) = (Arc::new(strategy), BTreeMap::new());
+            let (strategy, mut held) = (Arc::new(strategy), Held::new());
             let notified = iter::from_fn(|| next_due(&shared, &waiting));
-            for keyspace in recovered.into_iter().chain(notified) {
-                let versions = held.entry(keyspace.name().to_string()).or_default();
-                compact_due(&shared, (&keyspace, versions), &strategy, &ends);
+            for due in recovered.into_iter().map(Some).chain(notified) {
+                if let Some(keyspace) = due {
+                    compact_due(&shared, (&keyspace, &mut held), &strategy, &ends);
+                }
+                for (keyspace, versions) in held.values_mut() {
+                    *versions = shared.views.prune_versions(keyspace);
+                }
             }
         };
         let thread = thread::Builder::new().name("aether-merges".to_owned()).spawn(merge)?;
@@ -91,31 +98,31 @@ impl Compactor {
     }
 }
 
-/// Waits for the next keyspace to compact. Meanwhile poisons the store if a flush has failed, which
-/// the engine reports only to the next call that writes.
-fn next_due(shared: &Shared, queue: &Receiver<Keyspace>) -> Option<Keyspace> {
-    loop {
-        match queue.recv_timeout(PROBE_INTERVAL) {
-            Err(RecvTimeoutError::Timeout) => {}
-            received => return received.ok(),
-        }
-        if shared.check_poison().is_ok()
-            && let Err(error) = shared.db.persist(PersistMode::Buffer)
-        {
-            shared.fail(WriteError::Engine(error));
-        }
+/// Waits for the next keyspace to compact, or for an interval. Then poisons the store if a flush
+/// has failed, which the engine reports only to the next call that writes.
+fn next_due(shared: &Shared, queue: &Receiver<Keyspace>) -> Option<Option<Keyspace>> {
+    match queue.recv_timeout(PROBE_INTERVAL) {
+        Err(RecvTimeoutError::Timeout) => {}
+        received => return received.ok().map(Some),
     }
+    if shared.check_poison().is_ok()
+        && let Err(error) = shared.db.persist(PersistMode::Buffer)
+    {
+        shared.fail(WriteError::Engine(error));
+    }
+    Some(None)
 }
 
 /// Compacts a keyspace until the strategy finds nothing more to do.
 fn compact_due(
     shared: &Shared,
-    (keyspace, versions): (&Keyspace, &mut Option<Versions>),
+    (keyspace, held): (&Keyspace, &mut Held),
     strategy: &Arc<Leveled>,
     is_stopping: &AtomicBool,
 ) {
     while !is_stopping.load(Relaxed) {
-        *versions = Some(shared.views.prune_versions(keyspace));
+        let versions = shared.views.prune_versions(keyspace);
+        held.insert(keyspace.name().to_string(), (keyspace.clone(), versions));
         let before = keyspace.tree.current_version().id();
         let merged = shared.can_compact(keyspace).then(|| {
             let _guard = shared.lock_compaction();
@@ -206,6 +213,26 @@ mod tests {
         assert_eq!(max_output([].into_iter()), 0);
         assert_eq!(max_output([7, 0, 0, 5, GIB].into_iter()), 12);
         assert_eq!(max_output([7, 0, 0, 0, 100 * GIB].into_iter()), 7 + MAX_BASE_LEVEL);
+    }
+
+    #[test]
+    fn a_quiet_keyspace_gives_up_the_files_that_a_merge_has_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Store::open(folder.path(), Options::default()).unwrap();
+        let put = |store: &Store| {
+            let (mut batch, keyspace) = (Batch::new(), store.keyspace("k").unwrap());
+            batch.put(&keyspace, [1], &[1]);
+            store.commit(batch, Durability::Buffered).wait().unwrap();
+            keyspace
+        };
+        (0..3).for_each(|_| put(&open()).engine.rotate_memtable_and_wait().unwrap());
+        let store = open();
+        put(&store).merge().unwrap();
+        let tables = put(&store).engine.path().join("tables");
+        assert!((0..6_000).any(|_| {
+            thread::sleep(Duration::from_millis(10));
+            std::fs::read_dir(&tables).unwrap().count() == 1
+        }));
     }
 
     #[test]
