@@ -36,8 +36,10 @@ const CHAIN: Domain = Domain::new("aether 2026-12 raft snapshot chunk v1");
 const FULL_CHUNK: usize = 1 << 20;
 /// The maximum frame length: a full chunk that ends with the longest row.
 const MAX_FRAME: usize = MAX_VALUE + 2 * FULL_CHUNK;
-/// The time limit for one frame.
+/// The time limit for receiving one frame.
 const STALL: Duration = Duration::from_secs(30);
+/// The time limit for sending one. The fetcher stores rows only as its other writes leave room.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The hash of the frames so far.
 #[derive(Debug)]
@@ -81,10 +83,10 @@ pub(super) async fn serve(mut stream: Stream, host: mpsc::Sender<Request>) -> Op
     drop(spawn_blocking(move || produce(&snapshot, &sender)));
     let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
     while let Some(frame) = frames.recv().await {
-        timeout(STALL, writer.send(frame)).await.ok()?.ok()?;
+        timeout(PATIENCE, writer.send(frame)).await.ok()?.ok()?;
     }
     // Dropping the stream could discard what is still on its way.
-    timeout(STALL, reader.next()).await.ok().map(drop)
+    timeout(PATIENCE, reader.next()).await.ok().map(drop)
 }
 
 /// Turns a snapshot into frames. After a read error it stops without the last. Blocks.
@@ -128,29 +130,30 @@ pub(super) async fn fetch(
     let term = first.u64().map_err(io::Error::other)?;
     let head = Head { table, ..Head::read(&mut first).map_err(io::Error::other)? };
     loop {
-        let (chunk, storage) = (chain.next(&mut reader).await?, storage.clone());
+        let mut chunk = chain.next(&mut reader).await?;
         if chunk.is_empty() {
             return Ok((term, head));
         }
-        spawn_blocking(move || store_chunk(&storage, table, &chunk)).await??;
+        while !chunk.is_empty() {
+            let storage = storage.clone();
+            chunk = spawn_blocking(move || store_rows(&storage, table, &chunk)).await??;
+        }
     }
 }
 
-/// Writes a chunk's rows. The table counts as garbage until it is installed. Blocks.
-fn store_chunk(storage: &Storage, table: Table, chunk: &[u8]) -> io::Result<()> {
-    let mut reader = Reader::new(chunk);
-    while reader.clone().end().is_err() {
-        let mut batch = Batch::new();
-        storage.set_garbage(&mut batch, table, true);
-        for _ in 0..BULK_ROWS {
-            let Ok(space) = reader.u8() else { break };
-            let key = read_bytes(&mut reader).map_err(io::Error::other)?;
-            let value = read_bytes(&mut reader).map_err(io::Error::other)?;
-            batch.put(&storage.rows, row_key(table, space, key), value);
-        }
-        storage.store.commit_low_priority(batch).map_err(io::Error::other)?;
+/// Writes a chunk's first rows, and returns the rest. The table counts as garbage until it is
+/// installed. Blocks.
+fn store_rows(storage: &Storage, table: Table, chunk: &Bytes) -> io::Result<Bytes> {
+    let (mut reader, mut batch) = (Reader::new(chunk), Batch::new());
+    storage.set_garbage(&mut batch, table, true);
+    for _ in 0..BULK_ROWS {
+        let Ok(space) = reader.u8() else { break };
+        let key = read_bytes(&mut reader).map_err(io::Error::other)?;
+        let value = read_bytes(&mut reader).map_err(io::Error::other)?;
+        batch.put(&storage.rows, row_key(table, space, key), value);
     }
-    Ok(())
+    storage.store.commit_low_priority(batch).map_err(io::Error::other)?;
+    Ok(chunk.slice_ref(reader.rest()))
 }
 
 #[cfg(test)]

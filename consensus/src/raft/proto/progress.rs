@@ -4,9 +4,20 @@ use std::{collections::VecDeque, ops::Range};
 
 use aether_core::Time;
 
-/// The maximum unacknowledged entries per follower. One that catches up applies them at one go,
-/// and its node's other groups wait meanwhile.
-const MAX_ENTRIES: u64 = 256;
+/// The maximum unacknowledged appends per follower.
+const MAX_APPENDS: usize = 256;
+/// The entries by which a follower catches up per round trip. It applies them at one go, and its
+/// node's other groups wait meanwhile.
+const CATCH_UP: u64 = 256;
+
+/// An unacknowledged append.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Inflight {
+    last: u64,
+    bytes: u64,
+    /// The last index of the leader's log when it was sent.
+    log_last: u64,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Progress {
@@ -18,8 +29,7 @@ pub(super) struct Progress {
     pub(super) next: u64,
     /// Whether the point at which the logs agree is still unknown. No entries are sent meanwhile.
     pub(super) is_probing: bool,
-    /// The last index and the weight of each unacknowledged append.
-    inflight: VecDeque<(u64, u64)>,
+    inflight: VecDeque<Inflight>,
     /// The highest commit index sent.
     pub(super) commit_sent: u64,
     /// The latest heartbeat round acknowledged.
@@ -45,21 +55,23 @@ impl Progress {
         }
     }
 
-    /// Returns the indexes of the entries that may be sent now.
-    pub(super) fn window(&self, max_bytes: u64) -> Range<u64> {
-        let bytes: u64 = self.inflight.iter().map(|(_, bytes)| bytes).sum();
-        let is_open = !self.is_probing && bytes < max_bytes;
-        self.next..if is_open { self.matched + 1 + MAX_ENTRIES } else { self.next }
+    /// Returns the indexes of the entries that may be sent now. The log's growth during a round
+    /// trip comes on top of `CATCH_UP`, so that a distant follower keeps up too.
+    pub(super) fn window(&self, log_last: u64, max_bytes: u64) -> Range<u64> {
+        let bytes: u64 = self.inflight.iter().map(|append| append.bytes).sum();
+        let is_open = !self.is_probing && self.inflight.len() < MAX_APPENDS && bytes < max_bytes;
+        let growth = self.inflight.front().map_or(0, |oldest| log_last - oldest.log_last);
+        self.next..if is_open { self.matched + 1 + CATCH_UP + growth } else { self.next }
     }
 
-    pub(super) fn on_sent(&mut self, last: u64, bytes: u64) {
-        self.inflight.push_back((last, bytes));
+    pub(super) fn on_sent(&mut self, last: u64, bytes: u64, log_last: u64) {
+        self.inflight.push_back(Inflight { last, bytes, log_last });
         self.next = last + 1;
     }
 
     pub(super) fn on_appended(&mut self, index: u64) {
         self.matched = self.matched.max(index);
-        self.inflight.retain(|(last, _)| *last > index);
+        self.inflight.retain(|append| append.last > index);
         if self.is_probing {
             (self.is_probing, self.next) = (false, self.matched + 1);
         }

@@ -23,7 +23,8 @@ pub(super) fn probe(log: &Log, progress: &Progress, commit: u64) -> Body {
 fn next_append(log: &Log, progress: &mut Progress, commit: u64, config: &Config) -> Option<Body> {
     let prev = log.id(progress.next - 1)?;
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    for entry in progress.window(config.max_inflight).map_while(|index| log.entry(index)) {
+    let window = progress.window(log.last().index, config.max_inflight);
+    for entry in window.map_while(|index| log.entry(index)) {
         entries.push(entry.clone());
         bytes += entry.weight();
         if bytes >= config.max_append {
@@ -34,7 +35,7 @@ fn next_append(log: &Log, progress: &mut Progress, commit: u64, config: &Config)
         return None;
     }
     let last = prev.index + entries.len() as u64;
-    progress.on_sent(last, bytes);
+    progress.on_sent(last, bytes, log.last().index);
     progress.commit_sent = commit.min(last);
     Some(Body::Append { prev, entries, commit })
 }

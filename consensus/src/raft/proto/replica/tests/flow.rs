@@ -31,11 +31,20 @@ fn a_full_window_moves_with_each_new_acknowledgement() {
 }
 
 #[test]
-fn the_number_of_entries_in_flight_is_bounded() {
+fn the_number_of_appends_in_flight_is_bounded() {
     let mut net = Net::led(2);
-    (0..6).for_each(|_| net.inputs(0, vec![proposal(); 100]));
-    assert_eq!(sizes(&net.take(1)), [100, 100, 56]);
-    assert_eq!(sizes(&net.tell(1, 0, 1, Body::Appended { index: 201 })), [200]);
+    (0..300).for_each(|_| net.input(0, proposal()));
+    assert_eq!(net.take(1).len(), 256);
+}
+
+#[test]
+fn a_backlog_is_sent_in_steps_on_top_of_what_is_new() {
+    let mut net = Net::led(2);
+    net.inputs(0, vec![proposal(); 600]);
+    assert_eq!(sizes(&net.take(1)), [256]);
+    net.inputs(0, vec![proposal(); 10]);
+    assert_eq!(sizes(&net.take(1)), [10]);
+    assert_eq!(sizes(&net.tell(1, 0, 1, Body::Appended { index: 267 })), [256]);
 }
 
 #[test]
