@@ -198,6 +198,9 @@ pub(crate) struct Run {
     /// Serve etcd's API for a store: 127.0.0.1:2379, or STORE=ADDR; may be repeated (kv.etcd)
     #[arg(long, value_name = "ADDR")]
     etcd: Vec<String>,
+    /// Serve clients of NATS: 127.0.0.1:4222 (nats.listen)
+    #[arg(long, value_name = "ADDR")]
+    nats: Option<String>,
     #[command(flatten)]
     interface: Interface,
     /// Log filter, such as info,aether_mesh=debug (log.filter)
@@ -215,6 +218,7 @@ impl Run {
             ("--mesh", "mesh", &self.mesh),
             ("--invite", "access.invite", &self.invite),
             ("--admin", "access.admin", &self.admin),
+            ("--nats", "nats.listen", &self.nats),
             ("--api", "api.listen", &self.interface.api),
             ("--api-auth", "api.auth", &self.interface.api_auth),
             ("--api-certificate", "api.certificate", &self.interface.api_certificate),

@@ -8,6 +8,7 @@ mod api;
 mod keys;
 mod kv;
 mod layers;
+mod nats;
 mod values;
 
 use std::{
@@ -28,6 +29,7 @@ pub use self::{
     keys::{KEYS, Key, default_file},
     kv::Kv,
     layers::{Override, SettingsError},
+    nats::Nats,
 };
 
 /// All settings of a node.
@@ -51,6 +53,8 @@ pub struct Settings {
     pub groups: Groups,
     /// The doors of key-value stores.
     pub kv: Kv,
+    /// The door for clients of NATS.
+    pub nats: Nats,
     /// The site that the node serves.
     pub cdn: Cdn,
     /// Credentials for a closed mesh.
@@ -72,6 +76,7 @@ impl Default for Settings {
             blobs: Blobs::default(),
             groups: Groups::default(),
             kv: Kv::default(),
+            nats: Nats::default(),
             cdn: Cdn::default(),
             access: Access::default(),
             api: Api::default(),
@@ -360,6 +365,7 @@ impl Loaded {
     fn check(&self) -> Result<(), SettingsError> {
         self.check_api()?;
         self.check_kv()?;
+        self.check_nats()?;
         self.settings.config().check().map_err(|error| {
             // The error starts with a field name, which is a key of this section.
             let (field, message) = error.split_once(": ").unwrap_or(("", error.as_str()));

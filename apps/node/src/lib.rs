@@ -36,6 +36,7 @@ pub mod config;
 mod doctor;
 mod exact_json;
 mod groups;
+mod nats;
 mod output;
 mod registry;
 mod site;

@@ -29,6 +29,7 @@ use crate::{
     commands::{ledger::dev::Chain, repair},
     config::{Auth, Loaded, Log, LogFormat, Settings, default_data},
     groups::Groups,
+    nats::NatsDoor,
     output, site,
     stores::{Doors, Stores},
     system::Signals,
@@ -80,6 +81,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let node = spawn(settings, |_| ()).await.map_err(hint)?;
     let ending = node.store().ending();
     let (shared, doors) = open_components(&node, settings).await?;
+    let doors = (doors, NatsDoor::open(&node, &settings.nats).await?);
     let (groups, served) = (shared.groups.clone(), shared.site.as_ref().map(|it| it.url.clone()));
     let key = identity::load(&settings.data.join(KEY))?;
     let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
@@ -245,16 +247,17 @@ async fn print_banner(
     settings: &Settings,
     file: &ApiFile,
     site: Option<&str>,
-    doors: &Doors,
+    (doors, nats): &(Doors, Option<NatsDoor>),
 ) -> anyhow::Result<()> {
     let addresses = node.addresses().await?;
     let mesh = match node.access() {
         Some(own) => format!("{}, closed, as {}", node.config().genesis.name(), own.role),
         None => node.config().genesis.name().to_owned(),
     };
+    let nats = nats.as_ref().map(|door| &door.url);
     if settings.log.format == LogFormat::Json {
         tracing::info!(
-            peer = %node.id(), mesh, ?addresses, api = file.api, site, etcd = ?doors.urls,
+            peer = %node.id(), mesh, ?addresses, api = file.api, site, etcd = ?doors.urls, nats,
             "node is up"
         );
         return Ok(());
@@ -280,7 +283,8 @@ async fn print_banner(
         ),
     };
     let door = |(store, url): &(String, String)| format!("etcd       {url}, store {store}\n");
-    let doors: String = doors.urls.iter().map(door).collect();
+    let nats = nats.map(|url| format!("nats       {url}\n"));
+    let doors: String = doors.urls.iter().map(door).chain(nats).collect();
     output::note(&format!(
         "\n\
          {site}{doors}\

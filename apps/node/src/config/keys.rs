@@ -137,6 +137,27 @@ pub const KEYS: &[Key] = &[
         "false",
     ),
     key(
+        "nats.listen",
+        "Address on which to serve clients of NATS. Default: none.",
+        "\"127.0.0.1:4222\"",
+    ),
+    key(
+        "nats.credentials",
+        "What those clients must present: TOKEN, or USER:PASSWORD. Default: nothing.",
+        "\"shop:long-and-random\"",
+    ),
+    key(
+        "nats.certificate",
+        "PEM file with the certificate chain for serving them over TLS.",
+        "\"/etc/aether/nats.pem\"",
+    ),
+    key("nats.key", "PEM file with that certificate's key.", "\"/etc/aether/nats.key\""),
+    key(
+        "nats.trust_network",
+        "Let other machines connect without credentials. They can then read all messages.",
+        "false",
+    ),
+    key(
         "cdn.listen",
         "Address on which to serve a cached site publicly, by HTTP/1.1 and HTTP/2. Default: none.",
         "\"0.0.0.0:8080\"",

@@ -1,0 +1,66 @@
+//! Section `nats`: the door for clients of NATS.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use aether_queue::nats::Credentials;
+use serde::{Deserialize, Serialize};
+
+use super::{Loaded, SettingsError, values};
+
+/// Section `nats`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Nats {
+    /// The address on which clients of NATS are served.
+    #[serde(deserialize_with = "values::some_word")]
+    pub listen: Option<SocketAddr>,
+    /// `TOKEN` or `USER:PASSWORD`, as in a client's URL. It is redacted when displayed.
+    #[serde(serialize_with = "values::hidden")]
+    pub credentials: Option<String>,
+    /// PEM file with the door's certificate. Without one, it speaks no TLS.
+    pub certificate: Option<PathBuf>,
+    /// PEM file with the certificate's key.
+    pub key: Option<PathBuf>,
+    /// Whether other machines may use the door without credentials.
+    #[serde(deserialize_with = "values::word")]
+    pub trust_network: bool,
+}
+
+impl Nats {
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        let text = self.credentials.as_ref()?;
+        Some(match text.split_once(':') {
+            Some((name, secret)) => {
+                Credentials::User { name: name.into(), password: secret.into() }
+            }
+            None => Credentials::Token(text.clone()),
+        })
+    }
+}
+
+impl Loaded {
+    pub(super) fn check_nats(&self) -> Result<(), SettingsError> {
+        let nats = &self.settings.nats;
+        let together = "nats.certificate and nats.key go together";
+        match (&nats.certificate, &nats.key) {
+            (Some(_), None) => return Err(self.invalid("nats.certificate", together)),
+            (None, Some(_)) => return Err(self.invalid("nats.key", together)),
+            _ => {}
+        }
+        if nats.credentials.as_ref().is_some_and(|it| it.is_empty() || it.ends_with(':')) {
+            return Err(self.invalid("nats.credentials", "give a TOKEN, or USER:PASSWORD"));
+        }
+        let is_guarded = nats.credentials.is_some() || nats.trust_network;
+        match nats.listen.filter(|address| !is_guarded && !address.ip().is_loopback()) {
+            None => Ok(()),
+            Some(address) => Err(self.invalid(
+                "nats.listen",
+                format!(
+                    "other machines reach {address}, and whoever reaches the door can read all \
+                     messages: listen on 127.0.0.1, or set nats.credentials, or \
+                     nats.trust_network = true"
+                ),
+            )),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The driver of one connection, to a client or to another door.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use bytes::{Buf as _, BytesMut};
+use tokio::{
+    io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+
+use super::{
+    outbox::{Outbox, State},
+    protocol::Refusal,
+    session::Session,
+};
+
+/// The room for one read: for a quiet connection, and for one whose last read filled that.
+const READ: (usize, usize) = (1 << 10, 64 << 10);
+/// The capacity beyond which an emptied buffer is freed.
+const KEPT: usize = 256 << 10;
+/// The longest wait of a publisher for a congested receiver, for each read. Brief bursts are thus
+/// smoothed, and a receiver that has stopped holds nobody up for long.
+const STALL: Duration = Duration::from_millis(10);
+/// The time after which a connection that hasn't taken `KEPT` bytes is cut off.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which the rest of the input is discarded. Closing before would reset the
+/// connection, and the client could miss the reason.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Serves a connection until it ends.
+pub(super) async fn serve(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
+    let (mut reader, writer) = io::split(stream);
+    let (outbox, is_route) = (Arc::clone(&session.connection.outbox), session.connection.is_route);
+    let mut writing = pin!(write(writer, &outbox));
+    let ended = tokio::select! {
+        ended = read(&mut reader, &mut session) => ended,
+        written = &mut writing => {
+            if written.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+                tracing::warn!(is_route, "a slow consumer of NATS messages is cut off");
+                session.router.metrics.slow_consumers.inc();
+            }
+            return;
+        }
+    };
+    ended.unwrap_or_else(|refusal| session.refuse(refusal));
+    drop(session);
+    if is_route {
+        return;
+    }
+    outbox.close();
+    let _ = writing.await;
+    let _ = timeout(LINGER, io::copy(&mut reader, &mut io::sink())).await;
+}
+
+/// Hands the input to the session, until it ends or is refused.
+async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Result<(), Refusal> {
+    let (mut buffer, mut room) = (BytesMut::new(), READ.0);
+    let mut login = pin!(sleep(session.login_limit().unwrap_or_default()));
+    let mut pings = interval(session.ping_interval());
+    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    pings.reset();
+    loop {
+        buffer.reserve(room);
+        let read = tokio::select! {
+            biased;
+            () = &mut login, if session.login_limit().is_some() => {
+                return Err(Refusal::LateCredentials);
+            }
+            _ = pings.tick() => None,
+            read = reader.read_buf(&mut buffer) => Some(read),
+        };
+        match read {
+            None => session.ping()?,
+            Some(Err(_) | Ok(0)) => return Ok(()),
+            Some(Ok(len)) => {
+                room = if len < READ.0 { READ.0 } else { READ.1 };
+                buffer.advance(session.on_bytes(&buffer)?);
+            }
+        }
+        if buffer.is_empty() && buffer.try_reclaim(KEPT) {
+            buffer = BytesMut::new();
+        }
+        // A route carries the messages of all clients, so it waits for none.
+        if let Some(receiver) = session.congested.take().filter(|_| !session.connection.is_route) {
+            let _ = timeout(STALL, receiver.relieved()).await;
+        }
+    }
+}
+
+/// Writes an outbox until it is closed. Fails with `TimedOut` if the other side doesn't keep up.
+async fn write(mut writer: impl AsyncWrite + Unpin, outbox: &Outbox) -> io::Result<()> {
+    let mut buffer = Vec::new();
+    loop {
+        let state = outbox.take(&mut buffer).await;
+        for piece in buffer.chunks(KEPT).take_while(|_| !outbox.has_overflowed()) {
+            timeout(WRITE_TIMEOUT, writer.write_all(piece)).await??;
+        }
+        match state {
+            State::Open => timeout(WRITE_TIMEOUT, writer.flush()).await??,
+            State::Closed => return timeout(WRITE_TIMEOUT, writer.shutdown()).await?,
+            State::Overflowed => return Err(io::ErrorKind::TimedOut.into()),
+        }
+        buffer.clear();
+        buffer.shrink_to(KEPT);
+    }
+}

@@ -1,0 +1,97 @@
+//! The bytes that wait to be written to one connection.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+/// The bytes at which a connection is cut off, as in nats-server.
+const MAX_PENDING: usize = 64 << 20;
+/// The bytes at which publishers are slowed down.
+const CONGESTED: usize = 4 << 20;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum State {
+    #[default]
+    Open,
+    /// It takes nothing more, and what it has is still to be written.
+    Closed,
+    /// It was full, and has dropped what it had.
+    Overflowed,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    pending: Mutex<(Vec<u8>, State)>,
+    filled: Notify,
+    emptied: Notify,
+}
+
+impl Outbox {
+    fn lock(&self) -> MutexGuard<'_, (Vec<u8>, State)> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Appends whole operations. Returns whether the connection is congested, unless it is lost.
+    pub(super) fn push(&self, write: impl FnOnce(&mut Vec<u8>)) -> Option<bool> {
+        let (bytes, state @ State::Open) = &mut *self.lock() else { return None };
+        if bytes.is_empty() {
+            self.filled.notify_one();
+        }
+        write(bytes);
+        if bytes.len() > MAX_PENDING {
+            (*bytes, *state) = (Vec::new(), State::Overflowed);
+        }
+        (*state == State::Open).then_some(bytes.len() > CONGESTED)
+    }
+
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.lock().1 == State::Overflowed
+    }
+
+    pub(super) fn close(&self) {
+        if let (_, state @ State::Open) = &mut *self.lock() {
+            *state = State::Closed;
+        }
+        self.filled.notify_one();
+    }
+
+    /// Waits until there are bytes or no more will come, and swaps them with an empty buffer.
+    pub(super) async fn take(&self, buffer: &mut Vec<u8>) -> State {
+        loop {
+            {
+                let (bytes, state) = &mut *self.lock();
+                if !bytes.is_empty() || *state != State::Open {
+                    std::mem::swap(bytes, buffer);
+                    self.emptied.notify_waiters();
+                    return *state;
+                }
+            }
+            self.filled.notified().await;
+        }
+    }
+
+    /// Waits until the connection is not congested.
+    pub(super) async fn relieved(&self) {
+        let emptied = self.emptied.notified();
+        if self.lock().0.len() > CONGESTED {
+            emptied.await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_outbox_slows_publishers_and_then_gives_up() {
+        let (outbox, mut taken) = (Outbox::default(), Vec::new());
+        let push = |len: usize| outbox.push(|out| out.resize(out.len() + len, 0));
+        assert_eq!([CONGESTED, 1].map(push), [Some(false), Some(true)]);
+        assert_eq!((outbox.take(&mut taken).await, taken.len()), (State::Open, CONGESTED + 1));
+        taken.clear();
+        assert_eq!([MAX_PENDING, 1, 1].map(push), [Some(true), None, None]);
+        outbox.close();
+        assert_eq!((outbox.take(&mut taken).await, taken.len()), (State::Overflowed, 0));
+    }
+}

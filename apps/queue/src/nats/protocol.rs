@@ -1,0 +1,246 @@
+//! The text protocol of NATS: what a door reads, and what it writes.
+//!
+//! Routes speak it too, in both directions: `SUB` and `UNSUB` for what a door's clients want,
+//! `PING` and `PONG`. Messages have a verb of their own: `RPUB subject [reply] groups headers
+//! total`. It is `HPUB` with `groups` more bytes before the headers: the queue groups that are to
+//! get the message, in ascending order, each followed by a space. The empty name stands for plain
+//! subscribers.
+
+use std::io::Write as _;
+
+/// The maximum size of a message, with its headers.
+pub const MAX_PAYLOAD: usize = 1 << 20;
+/// The maximum length of a client's control line.
+const MAX_LINE: usize = 4096;
+/// The maximum size of a list of queue groups.
+const MAX_GROUPS: u64 = 32 << 20;
+
+/// A reason to refuse. Clients compare the texts, and some give up for good on one that is new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("Unknown Protocol Operation")]
+    Unknown,
+    #[error("Maximum Payload Violation")]
+    LargePayload,
+    #[error("maximum control line exceeded")]
+    LongLine,
+    #[error("Authorization Violation")]
+    Unauthorized,
+    #[error("Authentication Timeout")]
+    LateCredentials,
+    #[error("Stale Connection")]
+    Stale,
+    #[error("Invalid Subject")]
+    InvalidSubject,
+    #[error("Invalid Publish Subject")]
+    InvalidPublish,
+    #[error("maximum subscriptions exceeded")]
+    ManySubscriptions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Message<'a> {
+    pub(super) subject: &'a [u8],
+    pub(super) reply: Option<&'a [u8]>,
+    pub(super) headers: &'a [u8],
+    pub(super) payload: &'a [u8],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Op<'a> {
+    Connect { json: &'a [u8] },
+    Ping,
+    Pong,
+    Subscribe { pattern: &'a [u8], queue: Option<&'a [u8]>, sid: &'a [u8] },
+    Unsubscribe { sid: &'a [u8], after: u64 },
+    Publish { message: Message<'a>, groups: &'a [u8] },
+}
+
+/// An operation and the number of bytes that it takes, or `None` if it is incomplete.
+type Parsed<'a> = Result<Option<(Op<'a>, usize)>, Refusal>;
+
+fn number(digits: &[u8]) -> Result<u64, Refusal> {
+    let add = |sum: u64, digit: &u8| {
+        let digit = char::from(*digit).to_digit(10)?;
+        Some(sum.saturating_mul(10).saturating_add(digit.into()))
+    };
+    digits.iter().try_fold(0, add).ok_or(Refusal::Unknown)
+}
+
+/// Parses the first operation.
+pub(super) fn parse(bytes: &[u8], is_route: bool) -> Parsed<'_> {
+    // A route's line may have longer numbers than the client's had.
+    let max_line = if is_route { 2 * MAX_LINE } else { MAX_LINE };
+    let Some(end) = bytes.iter().take(max_line + 2).position(|byte| *byte == b'\n') else {
+        return if bytes.len() < max_line + 2 { Ok(None) } else { Err(Refusal::LongLine) };
+    };
+    let (line, rest) = (bytes[..end].trim_ascii(), &bytes[end + 1..]);
+    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    let verb = words.next().unwrap_or_default();
+    let is = |name: &str| verb.eq_ignore_ascii_case(name.as_bytes());
+    let rest = (rest, end + 1);
+    let op = match [(); 6].map(|()| words.next()) {
+        [Some(subject), Some(a), b, None, ..] if is("PUB") => {
+            let (reply, total) = b.map_or((None, a), |total| (Some(a), total));
+            return publication((subject, reply), [b"0", b"0", total], rest);
+        }
+        [Some(subject), Some(a), Some(b), c, None, _] if is("HPUB") => {
+            let (reply, headers, total) = c.map_or((None, a, b), |total| (Some(a), b, total));
+            return publication((subject, reply), [b"0", headers, total], rest);
+        }
+        [Some(subject), Some(a), Some(b), Some(c), d, None] if is("RPUB") && is_route => {
+            let (reply, sizes) = d.map_or((None, [a, b, c]), |total| (Some(a), [b, c, total]));
+            return publication((subject, reply), sizes, rest);
+        }
+        [Some(pattern), Some(a), b, None, ..] if is("SUB") => {
+            let (queue, sid) = b.map_or((None, a), |sid| (Some(a), sid));
+            Op::Subscribe { pattern, queue, sid }
+        }
+        [Some(sid), after, None, ..] if is("UNSUB") => {
+            Op::Unsubscribe { sid, after: after.map_or(Ok(0), number)? }
+        }
+        _ if is("PING") => Op::Ping,
+        _ if is("PONG") => Op::Pong,
+        _ => match line.split_at_checked("CONNECT".len()) {
+            Some((verb, json)) if verb.eq_ignore_ascii_case(b"CONNECT") => Op::Connect { json },
+            _ => return Err(Refusal::Unknown),
+        },
+    };
+    Ok(Some((op, end + 1)))
+}
+
+/// Parses what follows the control line of a message.
+fn publication<'a>(
+    (subject, reply): (&'a [u8], Option<&'a [u8]>),
+    [groups, headers, total]: [&[u8]; 3],
+    (rest, line_len): (&'a [u8], usize),
+) -> Parsed<'a> {
+    let (groups, headers, total) = (number(groups)?, number(headers)?, number(total)?);
+    if total > MAX_PAYLOAD as u64 || groups > MAX_GROUPS {
+        return Err(Refusal::LargePayload);
+    } else if headers > total {
+        return Err(Refusal::Unknown);
+    }
+    let Some((content, after)) = rest.split_at_checked((groups + total) as usize) else {
+        return Ok(None);
+    };
+    let ending = match after {
+        [] | [b'\r'] => return Ok(None),
+        [b'\r', b'\n', ..] => 2,
+        [b'\n', ..] => 1,
+        _ => return Err(Refusal::Unknown),
+    };
+    let (groups, message) = content.split_at(groups as usize);
+    let (headers, payload) = message.split_at(headers as usize);
+    let message = Message { subject, reply, headers, payload };
+    Ok(Some((Op::Publish { message, groups }, line_len + content.len() + ending)))
+}
+
+/// Appends a control line: the words that aren't empty, then the numbers.
+pub(super) fn write_line(out: &mut Vec<u8>, words: &[&[u8]], numbers: &[usize]) {
+    for word in words.iter().filter(|word| !word.is_empty()) {
+        out.extend_from_slice(word);
+        out.push(b' ');
+    }
+    for number in numbers {
+        // Writing to memory can't fail.
+        let _ = write!(out, "{number} ");
+    }
+    out.pop();
+    out.extend_from_slice(b"\r\n");
+}
+
+impl Message<'_> {
+    /// Appends the message for a client's subscription.
+    pub(super) fn write_to_client(&self, out: &mut Vec<u8>, sid: &[u8], takes_headers: bool) {
+        let (reply, len) = (self.reply.unwrap_or_default(), self.payload.len());
+        if takes_headers && !self.headers.is_empty() {
+            let sizes = [self.headers.len(), self.headers.len() + len];
+            write_line(out, &[b"HMSG", self.subject, sid, reply], &sizes);
+            out.extend_from_slice(self.headers);
+        } else {
+            write_line(out, &[b"MSG", self.subject, sid, reply], &[len]);
+        }
+        out.extend_from_slice(self.payload);
+        out.extend_from_slice(b"\r\n");
+    }
+
+    /// Appends the message for some groups of another door.
+    pub(super) fn write_to_route(&self, out: &mut Vec<u8>, groups: &[u8]) {
+        let Self { subject, reply, headers, payload } = *self;
+        let sizes = [groups.len(), headers.len(), headers.len() + payload.len()];
+        write_line(out, &[b"RPUB", subject, reply.unwrap_or_default()], &sizes);
+        [groups, headers, payload, b"\r\n"].iter().for_each(|part| out.extend_from_slice(part));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn whole(text: &str) -> Result<Op<'_>, Refusal> {
+        let (op, len) = parse(text.as_bytes(), false)?.expect("it is complete");
+        assert_eq!(len, text.len(), "{text}");
+        assert!((0..len).all(|cut| parse(&text.as_bytes()[..cut], false) == Ok(None)), "{text}");
+        Ok(op)
+    }
+
+    #[test]
+    fn lines_are_read_as_clients_write_them() {
+        let empty = Message { subject: b"a", reply: None, headers: b"", payload: b"" };
+        let publish = |message| Op::Publish { message, groups: b"" };
+        let request = Message { reply: Some(b"r"), payload: b"\r\n", ..empty };
+        for (text, op) in [
+            ("PUB a  0\r\n\r\n", publish(empty)),
+            ("pub\ta r 2\n\r\n\n", publish(request)),
+            ("HPUB a r 0 2\r\n\r\n\r\n", publish(request)),
+            ("HPUB a 1 1\r\nh\r\n", publish(Message { headers: b"h", ..empty })),
+            ("SUB x  2\r\n", Op::Subscribe { pattern: b"x", queue: None, sid: b"2" }),
+            ("SUB x q 2\r\n", Op::Subscribe { pattern: b"x", queue: Some(b"q"), sid: b"2" }),
+            ("UNSUB 1 \r\n", Op::Unsubscribe { sid: b"1", after: 0 }),
+            ("UNSUB 1 5\r\n", Op::Unsubscribe { sid: b"1", after: 5 }),
+            ("connect{}\r\n", Op::Connect { json: b"{}" }),
+            ("Ping\n", Op::Ping),
+        ] {
+            assert_eq!(whole(text), Ok(op));
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_refused_before_more_is_read() {
+        for (text, refusal) in [
+            ("GET / HTTP/1.1\r\n", Refusal::Unknown),
+            ("PUB a -1\r\n", Refusal::Unknown),
+            ("PUB a b c 1\r\n", Refusal::Unknown),
+            ("PUB a 1\r\nab", Refusal::Unknown),
+            ("HPUB a 2 1\r\n", Refusal::Unknown),
+            ("PUB a 1048577\r\n", Refusal::LargePayload),
+            ("PUB a 99999999999999999999999\r\n", Refusal::LargePayload),
+            (&"x".repeat(MAX_LINE + 2), Refusal::LongLine),
+        ] {
+            assert_eq!(whole(text), Err(refusal), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn whatever_is_published_crosses_a_route_unchanged(
+            text in "([HR]?PUB|SUB|UNSUB)([ \t\r]{1,2}[0-3a\u{b}\u{e9}]){0,6}\r?\n[a\r\n]{0,8}",
+        ) {
+            let parsed = parse(text.as_bytes(), true);
+            if let Ok(Some((op @ Op::Publish { message, groups }, _))) = parsed {
+                let mut routed = Vec::new();
+                message.write_to_route(&mut routed, groups);
+                prop_assert_eq!(parse(&routed, true), Ok(Some((op, routed.len()))));
+            }
+        }
+
+        #[test]
+        fn no_input_panics(bytes: Vec<u8>) {
+            let parsed = parse(&bytes, true).ok().flatten();
+            prop_assert!(parsed.is_none_or(|(_, len)| len <= bytes.len()));
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! One connection's state, and what its operations do.
+
+use std::{fmt, io::Write as _, sync::Arc, time::Duration};
+
+use aether_core::Domain;
+use serde::Deserialize;
+
+use super::{
+    outbox::Outbox,
+    protocol::{Message, Op, Refusal, parse},
+    router::{Audience, Connection, Router},
+    subjects::is_literal,
+};
+
+const SECRET: Domain = Domain::new("aether 2026-12 nats secret v1");
+/// The interval at which a client is pinged, and a route. Any input counts as an answer, and the
+/// other's pings are input even while one's own wait behind a backlog.
+const PING: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(2));
+/// The pings that may go unanswered.
+const MAX_PINGS: u8 = 2;
+/// The time within which a client must present its credentials.
+const LOGIN: Duration = Duration::from_secs(2);
+
+/// What a client must present.
+#[derive(Clone)]
+#[non_exhaustive]
+pub enum Credentials {
+    /// A token, as in `nats://TOKEN@host`.
+    Token(String),
+    /// A name and a password, as in `nats://USER:PASSWORD@host`.
+    User {
+        /// The name.
+        name: String,
+        /// The password.
+        password: String,
+    },
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credentials")
+    }
+}
+
+/// The fields of `CONNECT` that matter here. Some clients send `null` for what they leave open.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Connect {
+    verbose: Option<bool>,
+    pedantic: Option<bool>,
+    echo: Option<bool>,
+    headers: Option<bool>,
+    no_responders: Option<bool>,
+    auth_token: Option<String>,
+    user: Option<String>,
+    pass: Option<String>,
+}
+
+impl Credentials {
+    fn admit(&self, connect: &Connect) -> bool {
+        // Hashes are compared, so that the time taken tells nothing of a secret.
+        let is = |secret: &str, given: &Option<String>| {
+            given.as_ref().map(|it| SECRET.hash(it.as_bytes()))
+                == Some(SECRET.hash(secret.as_bytes()))
+        };
+        match self {
+            Self::Token(token) => is(token, &connect.auth_token),
+            Self::User { name, password } => is(name, &connect.user) & is(password, &connect.pass),
+        }
+    }
+}
+
+/// A client or a route. Dropping it ends its subscriptions.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) router: Arc<Router>,
+    pub(super) connection: Connection,
+    /// The credentials that it has yet to present.
+    awaited: Option<Credentials>,
+    is_verbose: bool,
+    is_pedantic: bool,
+    /// Whether it is told of a request that nobody wants.
+    wants_503: bool,
+    unanswered_pings: u8,
+    /// A receiver of its messages that it should wait for.
+    pub(super) congested: Option<Arc<Outbox>>,
+}
+
+impl Session {
+    pub(super) fn client(router: Arc<Router>, credentials: Option<Credentials>) -> Self {
+        Self::new(router, false, credentials)
+    }
+
+    pub(super) fn route(router: Arc<Router>) -> Self {
+        Self::new(router, true, None)
+    }
+
+    fn new(router: Arc<Router>, is_route: bool, awaited: Option<Credentials>) -> Self {
+        Self {
+            connection: router.connect(is_route),
+            router,
+            awaited,
+            is_verbose: !is_route,
+            is_pedantic: !is_route,
+            wants_503: false,
+            unanswered_pings: 0,
+            congested: None,
+        }
+    }
+
+    pub(super) const fn id(&self) -> u64 {
+        self.connection.id
+    }
+
+    fn send(&self, line: &[u8]) {
+        self.connection.outbox.push(|out| out.extend_from_slice(line));
+    }
+
+    /// Tells a client why something is refused.
+    pub(super) fn refuse(&self, refusal: Refusal) {
+        match self.connection.is_route {
+            true => tracing::warn!(%refusal, "a route between NATS doors has failed"),
+            false => _ = self.connection.outbox.push(|out| _ = write!(out, "-ERR '{refusal}'\r\n")),
+        }
+    }
+
+    /// Returns the time limit for logging in, unless that is done.
+    pub(super) fn login_limit(&self) -> Option<Duration> {
+        self.awaited.as_ref().map(|_| LOGIN)
+    }
+
+    pub(super) const fn ping_interval(&self) -> Duration {
+        if self.connection.is_route { PING.1 } else { PING.0 }
+    }
+
+    pub(super) fn ping(&mut self) -> Result<(), Refusal> {
+        if self.unanswered_pings == MAX_PINGS {
+            return Err(Refusal::Stale);
+        }
+        self.unanswered_pings += 1;
+        self.send(b"PING\r\n");
+        Ok(())
+    }
+
+    /// Does the complete operations in some bytes, and returns how many bytes they took. After an
+    /// error the connection must end.
+    pub(super) fn on_bytes(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
+        let mut done = 0;
+        self.unanswered_pings = 0;
+        while let Some((op, len)) = parse(&bytes[done..], self.connection.is_route)? {
+            self.on_op(op)?;
+            done += len;
+        }
+        Ok(done)
+    }
+
+    fn on_op(&mut self, op: Op<'_>) -> Result<(), Refusal> {
+        match op {
+            Op::Connect { json } if !self.connection.is_route => self.on_connect(json)?,
+            Op::Connect { .. } => return Err(Refusal::Unknown),
+            _ if self.awaited.is_some() => return Err(Refusal::Unauthorized),
+            Op::Ping => self.send(b"PONG\r\n"),
+            Op::Pong => {}
+            Op::Subscribe { pattern, queue, sid } => {
+                match self.router.subscribe(&self.connection, sid, (pattern, queue)) {
+                    Ok(()) => self.acknowledge(),
+                    Err(refusal) => self.refuse(refusal),
+                }
+            }
+            Op::Unsubscribe { sid, after } => {
+                self.router.unsubscribe(&self.connection, sid, after);
+                self.acknowledge();
+            }
+            Op::Publish { message, groups } if self.connection.is_route => {
+                let names = groups.split_inclusive(|byte| *byte == b' ');
+                let names: Vec<&[u8]> = names.map(<[u8]>::trim_ascii_end).collect();
+                self.deliver(&message, Audience::Groups(&names));
+            }
+            Op::Publish { message, .. } => self.publish(&message),
+        }
+        Ok(())
+    }
+
+    fn acknowledge(&self) {
+        if self.is_verbose {
+            self.send(b"+OK\r\n");
+        }
+    }
+
+    fn on_connect(&mut self, json: &[u8]) -> Result<(), Refusal> {
+        let connect: Connect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
+        if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
+            return Err(Refusal::Unauthorized);
+        }
+        self.is_verbose = connect.verbose.unwrap_or(true);
+        self.is_pedantic = connect.pedantic.unwrap_or(true);
+        self.connection.has_echo = connect.echo.unwrap_or(true);
+        self.connection.takes_headers = connect.headers.unwrap_or(false);
+        self.wants_503 = self.connection.takes_headers && connect.no_responders.unwrap_or(false);
+        self.acknowledge();
+        Ok(())
+    }
+
+    fn publish(&mut self, message: &Message<'_>) {
+        if self.is_pedantic && !is_literal(message.subject) {
+            return self.refuse(Refusal::InvalidPublish);
+        }
+        self.acknowledge();
+        self.router.metrics.published.inc();
+        let has_receiver = self.deliver(message, Audience::All);
+        if let Some(subject) = message.reply.filter(|_| self.wants_503 && !has_receiver) {
+            let headers =
+                &[b"NATS/1.0 503\r\nNats-Subject: ", message.subject, b"\r\n\r\n"].concat();
+            self.deliver(
+                &Message { subject, reply: None, headers, payload: b"" },
+                Audience::Sender,
+            );
+        }
+    }
+
+    /// Returns whether anybody wanted the message.
+    fn deliver(&mut self, message: &Message<'_>, audience: Audience<'_>) -> bool {
+        let delivery = self.router.publish(&self.connection, message, audience);
+        self.congested = delivery.congested.or(self.congested.take());
+        delivery.has_receiver
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.router.disconnect(&self.connection);
+    }
+}

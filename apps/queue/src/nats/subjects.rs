@@ -1,0 +1,131 @@
+//! Subjects, and the tree that finds the patterns that match one.
+//!
+//! A subject is tokens between dots. In a pattern, the token `*` stands for any one, and a last
+//! token `>` for one or more.
+
+use std::collections::BTreeMap;
+
+/// The maximum tokens of a pattern, which bounds the tree's depth.
+const MAX_TOKENS: usize = 255;
+
+/// Splits off the first token.
+fn split(subject: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let dot = subject.iter().position(|byte| *byte == b'.');
+    dot.map_or((subject, None), |dot| (&subject[..dot], Some(&subject[dot + 1..])))
+}
+
+pub(super) fn tokens(subject: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    subject.split(|byte| *byte == b'.')
+}
+
+pub(super) fn is_pattern(pattern: &[u8]) -> bool {
+    tokens(pattern).count() <= MAX_TOKENS
+        && tokens(pattern).all(|token| !token.is_empty())
+        && tokens(pattern).rev().skip(1).all(|token| token != b">")
+}
+
+/// Whether a subject has no empty token and no wildcard.
+pub(super) fn is_literal(subject: &[u8]) -> bool {
+    tokens(subject).all(|token| !matches!(token, b"" | b"*" | b">"))
+}
+
+/// Values under patterns, each with a number of its own.
+#[derive(Debug)]
+pub(super) struct Tree<T> {
+    /// The values whose pattern ends here.
+    values: BTreeMap<u64, T>,
+    children: BTreeMap<Box<[u8]>, Self>,
+}
+
+impl<T> Default for Tree<T> {
+    fn default() -> Self {
+        Self { values: BTreeMap::new(), children: BTreeMap::new() }
+    }
+}
+
+impl<T> Tree<T> {
+    pub(super) fn insert(&mut self, pattern: &[u8], number: u64, value: T) {
+        let node = tokens(pattern)
+            .fold(self, |node, token| node.children.entry(token.into()).or_default());
+        node.values.insert(number, value);
+    }
+
+    pub(super) fn remove(&mut self, pattern: &[u8], number: u64) {
+        let (token, rest) = split(pattern);
+        let Some(child) = self.children.get_mut(token) else { return };
+        match rest {
+            Some(rest) => child.remove(rest, number),
+            None => drop(child.values.remove(&number)),
+        }
+        if child.values.is_empty() && child.children.is_empty() {
+            self.children.remove(token);
+        }
+    }
+
+    /// Visits each value whose pattern matches a subject. One with an empty token matches none.
+    pub(super) fn visit<'a>(&'a self, subject: &[u8], mut visit: impl FnMut(&'a T)) {
+        if tokens(subject).all(|token| !token.is_empty()) {
+            self.descend(subject, &mut visit);
+        }
+    }
+
+    fn descend<'a>(&'a self, subject: &[u8], visit: &mut impl FnMut(&'a T)) {
+        let (token, rest) = split(subject);
+        let child = |token: &[u8]| self.children.get(token);
+        child(b">").into_iter().flat_map(|it| it.values.values()).for_each(&mut *visit);
+        let exact = child(token).filter(|_| !matches!(token, b"*" | b">"));
+        for child in exact.into_iter().chain(child(b"*")) {
+            match rest {
+                Some(rest) => child.descend(rest, visit),
+                None => child.values.values().for_each(&mut *visit),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    fn matches(pattern: &[&str], subject: &[&str]) -> bool {
+        match (pattern, subject) {
+            ([], []) | ([">"], [_, ..]) => true,
+            ([one, pattern @ ..], [other, subject @ ..]) => {
+                (*one == "*" || one == other) && matches(pattern, subject)
+            }
+            _ => false,
+        }
+    }
+
+    #[test]
+    fn wildcards_count_only_as_whole_tokens() {
+        assert!(["a", "a.*.>", ">", "a>.b"].iter().all(|it| is_pattern(it.as_bytes())));
+        assert!(
+            !["a..b", "a.", ">.a", &["a"; 256].join(".")]
+                .iter()
+                .any(|it| is_pattern(it.as_bytes()))
+        );
+        assert!(is_literal(b"a*b.>c") && !is_literal(b"a.*"));
+    }
+
+    proptest! {
+        #[test]
+        fn the_tree_finds_each_match_once_and_leaves_nothing_behind(
+            patterns in vec("([ab*]\\.){0,3}[ab*>]", 0..30),
+            subject in "([ab*>]\\.){0,3}[ab*>]",
+        ) {
+            let (mut tree, mut found) = (Tree::default(), Vec::new());
+            (0..).zip(&patterns).for_each(|(n, it)| tree.insert(it.as_bytes(), n, n));
+            tree.visit(subject.as_bytes(), |n| found.push(*n));
+            found.sort_unstable();
+            let subject: Vec<_> = subject.split('.').collect();
+            let is_match = |it: &String| matches(&it.split('.').collect::<Vec<_>>(), &subject);
+            let expected = (0..).zip(&patterns).filter(|(_, it)| is_match(it)).map(|(n, _)| n);
+            prop_assert_eq!(found, expected.collect::<Vec<u64>>());
+            (0..).zip(&patterns).for_each(|(n, it)| tree.remove(it.as_bytes(), n));
+            prop_assert!(tree.children.is_empty());
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The doors of a mesh.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use aether_mesh::{Node, Preset};
+use aether_queue::nats::{MAX_PAYLOAD, Options};
+
+use crate::{Client, Server, soon};
+
+async fn three() -> Vec<Server> {
+    let mut servers = vec![Server::start(Options::default()).await];
+    for _ in 0..2 {
+        let node = Node::builder(Preset::Local).seeds(servers[0].node.addresses().await.unwrap());
+        servers.push(Server::on(node.spawn().await.unwrap(), Options::default()).await);
+    }
+    for server in &servers {
+        soon(server.until_metric("routes 2")).await;
+    }
+    servers
+}
+
+/// Waits until another door knows all that a client has done so far.
+async fn sync(from: &mut Client, to: &Server) {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let subject = format!("sync.{}", CALLS.fetch_add(1, Relaxed));
+    let mut receiver = to.client(&format!("SUB {subject} 1\n")).await;
+    let repeat = async {
+        loop {
+            from.send(&format!("PUB {subject} 0\n\n")).await;
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        line = receiver.line() => assert_eq!(line, format!("MSG {subject} 1 0\n")),
+        () = repeat => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_cross_the_mesh_once_and_in_order() {
+    let servers = three().await;
+    let (mut publisher, mut subscribers) = (servers[0].client("").await, Vec::new());
+    for server in &servers[1..] {
+        let mut client = server.client("SUB n.* 1\nSUB n.> 2\nSUB n.* q 3\nSUB end 4\n").await;
+        sync(&mut client, &servers[0]).await;
+        subscribers.push(client);
+    }
+    let all: String = (0..500).map(|n| format!("PUB n.{n} 0\n\n")).collect();
+    publisher.flush(&(all + "PUB end 0\n\n")).await;
+    let mut shared = Vec::new();
+    for subscriber in &mut subscribers {
+        let heard = subscriber.until("MSG end 4 0\n").await;
+        let of = |sid: u8| -> Vec<u32> {
+            let end = format!(" {sid} 0");
+            let number = |it: &str| it.strip_prefix("MSG n.")?.strip_suffix(&end)?.parse().ok();
+            heard.lines().filter_map(number).collect()
+        };
+        assert!(of(1).into_iter().eq(0..500) && of(2) == of(1) && !of(3).is_empty());
+        shared.extend(of(3));
+    }
+    shared.sort_unstable();
+    assert!(shared.into_iter().eq(0..500));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_goes_to_the_nearest_member_and_its_reply_to_a_new_inbox() {
+    let servers = three().await;
+    let (mut asker, mut far) =
+        (servers[0].client("").await, servers[1].client("SUB w q 1\n").await);
+    sync(&mut far, &servers[0]).await;
+    for n in 0..50 {
+        asker.send(&format!("SUB in.{n} {n}\nUNSUB {n} 1\nPUB w in.{n} 0\n\n")).await;
+        assert_eq!(far.until("\n").await, format!("MSG w 1 in.{n} 0\n"));
+        far.send(&format!("PUB in.{n} 0\n\n")).await;
+        assert_eq!(asker.until("\n").await, format!("MSG in.{n} {n} 0\n"));
+    }
+    let heard = asker.flush(&format!("SUB w q x\n{}UNSUB x\n", "PUB w 0\n\n".repeat(50))).await;
+    assert_eq!(heard, "MSG w x 0\n\n".repeat(50));
+
+    far.send("UNSUB 1\n").await;
+    sync(&mut far, &servers[0]).await;
+    assert!(asker.flush("SUB r r\nPUB w r 0\n\n").await.contains("NATS/1.0 503"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_door_that_ends_is_forgotten_and_learns_all_when_it_returns() {
+    let mut servers = three().await;
+    let mut stayer = servers[0].client("SUB kept 1\nSUB r 2\n").await;
+    for index in [1, 2] {
+        let mut leaver = servers[index].client("SUB gone 1\n").await;
+        sync(&mut leaver, &servers[0]).await;
+        servers[index].door.shutdown().await;
+        soon(servers[0].until_metric("routes 1")).await;
+        assert!(stayer.flush("PUB gone r 0\n\n").await.contains("NATS/1.0 503"));
+
+        servers[index] = Server::on(servers[index].node.clone(), Options::default()).await;
+        sync(&mut stayer, &servers[index]).await;
+        servers[index].client("PUB kept 0\n\n").await;
+        assert_eq!(stayer.until("\n").await, "MSG kept 1 0\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_message_for_many_groups_crosses_a_route_once() {
+    let servers = three().await;
+    let mut workers = Vec::new();
+    for n in 0..70 {
+        workers.push(servers[1].client(&format!("SUB a group{n} 1\n")).await);
+    }
+    sync(&mut workers[0], &servers[0]).await;
+    let payload = "x".repeat(MAX_PAYLOAD) + "\n";
+    servers[0].client(&format!("PUB a {MAX_PAYLOAD}\n{payload}")).await;
+    for worker in &mut workers {
+        assert_eq!(worker.until(&payload).await, format!("MSG a 1 {MAX_PAYLOAD}\n"));
+    }
+}

@@ -1,0 +1,94 @@
+//! Doors on real nodes, with clients that write the protocol by hand.
+
+#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+
+mod cluster;
+mod door;
+
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
+
+use aether_mesh::{Node, Preset};
+use aether_queue::nats::{Door, Options};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
+
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("it took a minute")
+}
+
+/// A node with a door, which runs until dropped.
+struct Server {
+    node: Node,
+    address: SocketAddr,
+    door: JoinSet<Infallible>,
+}
+
+impl Server {
+    async fn start(options: Options) -> Self {
+        Self::on(Node::spawn(Preset::Local).await.unwrap(), options).await
+    }
+
+    async fn on(node: Node, options: Options) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, mut door) = (listener.local_addr().unwrap(), JoinSet::new());
+        door.spawn(Door::open(&node, options).await.unwrap().run(listener));
+        Self { node, address, door }
+    }
+
+    async fn until_metric(&self, line: &str) {
+        while !self.node.metrics().encode().contains(&format!("aether_nats_{line}\n")) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Returns a client that has said nothing yet.
+    async fn raw(&self) -> Client {
+        let mut client = Client(BufReader::new(TcpStream::connect(self.address).await.unwrap()));
+        assert!(client.line().await.starts_with("INFO {"));
+        client
+    }
+
+    /// Returns a client with the usual settings, which has done some operations.
+    async fn client(&self, operations: &str) -> Client {
+        let mut client = self.raw().await;
+        let connect = r#"{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}"#;
+        assert_eq!(client.flush(&format!("CONNECT {connect}\n{operations}")).await, "");
+        client
+    }
+}
+
+/// A client whose lines end with `\n` here, and with `\r\n` on the wire.
+struct Client(BufReader<TcpStream>);
+
+impl Client {
+    async fn send(&mut self, text: &str) {
+        self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
+    }
+
+    /// Returns the next line, or nothing at the end.
+    async fn line(&mut self) -> String {
+        let mut line = String::new();
+        soon(self.0.read_line(&mut line)).await.unwrap();
+        line.replace("\r\n", "\n")
+    }
+
+    /// Returns the lines before one, or before the end.
+    async fn until(&mut self, last: &str) -> String {
+        let mut heard = String::new();
+        loop {
+            match self.line().await {
+                line if line == last || line.is_empty() => return heard,
+                line => heard += &line,
+            }
+        }
+    }
+
+    /// Sends some operations and a ping, and returns what comes before its answer.
+    async fn flush(&mut self, operations: &str) -> String {
+        self.send(&format!("{operations}PING\n")).await;
+        self.until("PONG\n").await
+    }
+}
