@@ -121,6 +121,7 @@ async fn greet(
     let info = json!({
         "server_id": name, "server_name": name, "version": VERSION, "proto": 1, "go": "",
         "host": local.ip(), "port": local.port(), "client_id": session.id(),
+        "client_ip": stream.peer_addr().ok()?.ip(),
         "headers": true, "max_payload": MAX_PAYLOAD,
         "auth_required": credentials.is_some(), "tls_required": tls.is_some(),
     });
