@@ -18,10 +18,10 @@ use super::{
     subjects::{Tree, is_pattern, tokens},
 };
 
-/// The maximum [weight] of the subscriptions of one client, of all clients, and of a route.
+/// The maximum [weight] of the subscriptions of one client, of all clients, and of all routes.
 const CLIENT_BUDGET: usize = 128 << 20;
 const DOOR_BUDGET: usize = 4 * CLIENT_BUDGET;
-const ROUTE_BUDGET: usize = 2 * DOOR_BUDGET;
+const ROUTES_BUDGET: usize = 2 * DOOR_BUDGET;
 
 /// A client or a route, as the router sees it.
 #[derive(Clone, Debug)]
@@ -59,8 +59,8 @@ struct Subscriber {
 struct Table {
     tree: Tree<Arc<Subscription>>,
     subscribers: BTreeMap<u64, Subscriber>,
-    /// The weight of all clients' subscriptions.
-    weight: usize,
+    /// The weight of all clients' subscriptions, and of all routes'.
+    weights: [usize; 2],
     /// What this door's clients want: its sid on the routes, and how many want it.
     interests: BTreeMap<Interest, (u64, usize)>,
     routes: BTreeMap<u64, Arc<Outbox>>,
@@ -120,10 +120,10 @@ impl Table {
         }
         own.by_sid.remove(sid);
         own.weight -= weight(sid, interest);
+        self.weights[usize::from(connection.is_route)] -= weight(sid, interest);
         self.tree.remove(&interest.0, *number);
         let wanted = self.interests.get_mut(interest).filter(|_| !connection.is_route);
         let Some((announced, count)) = wanted else { return };
-        self.weight -= weight(sid, interest);
         *count -= 1;
         if *count == 0 {
             let sid = announced.to_string();
@@ -208,14 +208,16 @@ impl Router {
         let (own, weight) =
             (table.subscribers.entry(connection.id).or_default(), weight(sid, &interest));
         let Entry::Vacant(vacant) = own.by_sid.entry(sid.into()) else { return Ok(()) };
+        let total = &mut table.weights[usize::from(connection.is_route)];
         let room = match connection.is_route {
-            true => ROUTE_BUDGET - own.weight,
-            false => (CLIENT_BUDGET - own.weight).min(DOOR_BUDGET - table.weight),
+            true => ROUTES_BUDGET - *total,
+            false => (CLIENT_BUDGET - own.weight).min(DOOR_BUDGET - *total),
         };
         if weight > room {
             return Err(Refusal::ManySubscriptions);
         }
         own.weight += weight;
+        *total += weight;
         let subscription = vacant.insert(Arc::new(Subscription {
             number,
             connection: connection.clone(),
@@ -226,7 +228,6 @@ impl Router {
         }));
         table.tree.insert(pattern, number, Arc::clone(subscription));
         if !connection.is_route {
-            table.weight += weight;
             let (_, count) = table.interests.entry(interest.clone()).or_insert((number, 0));
             *count += 1;
             if *count == 1 {

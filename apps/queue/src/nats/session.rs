@@ -18,6 +18,8 @@ const SECRET: Domain = Domain::new("aether 2026-12 nats secret v1");
 const PING: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(2));
 /// The pings that may go unanswered.
 const MAX_PINGS: u8 = 2;
+/// The maximum groups that one message is read for: more than a door's clients can be in.
+const MAX_GROUPS: usize = 1 << 20;
 /// The time within which a client must present its credentials.
 const LOGIN: Duration = Duration::from_secs(2);
 
@@ -82,6 +84,7 @@ pub(super) struct Session {
     /// Whether it is told of a request that nobody wants.
     wants_503: bool,
     unanswered_pings: u8,
+    has_warned: bool,
     /// A receiver of its messages that it should wait for.
     pub(super) congested: Option<Arc<Outbox>>,
 }
@@ -104,6 +107,7 @@ impl Session {
             is_pedantic: !is_route,
             wants_503: false,
             unanswered_pings: 0,
+            has_warned: false,
             congested: None,
         }
     }
@@ -116,10 +120,11 @@ impl Session {
         self.connection.outbox.push(|out| out.extend_from_slice(line));
     }
 
-    /// Tells a client why something is refused.
-    pub(super) fn refuse(&self, refusal: Refusal) {
+    /// Tells a client why something is refused. For a route, the first reason is logged.
+    pub(super) fn refuse(&mut self, refusal: Refusal) {
         match self.connection.is_route {
-            true => tracing::warn!(%refusal, "a route between NATS doors has failed"),
+            true if std::mem::replace(&mut self.has_warned, true) => {}
+            true => tracing::warn!(%refusal, "another NATS door misses messages"),
             false => _ = self.connection.outbox.push(|out| _ = write!(out, "-ERR '{refusal}'\r\n")),
         }
     }
@@ -173,7 +178,8 @@ impl Session {
             }
             Op::Publish { message, groups } if self.connection.is_route => {
                 let names = groups.split_inclusive(|byte| *byte == b' ');
-                let names: Vec<&[u8]> = names.map(<[u8]>::trim_ascii_end).collect();
+                let names: Vec<&[u8]> =
+                    names.take(MAX_GROUPS).map(<[u8]>::trim_ascii_end).collect();
                 self.deliver(&message, Audience::Groups(&names));
             }
             Op::Publish { message, .. } => self.publish(&message),

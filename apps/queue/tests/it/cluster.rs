@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use aether_mesh::{Node, Preset};
 use aether_queue::nats::{MAX_PAYLOAD, Options};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::{Client, Server, soon};
 
@@ -112,5 +113,42 @@ async fn a_large_message_for_many_groups_crosses_a_route_once() {
     servers[0].client(&format!("PUB a {MAX_PAYLOAD}\n{payload}")).await;
     for worker in &mut workers {
         assert_eq!(worker.until(&payload).await, format!("MSG a 1 {MAX_PAYLOAD}\n"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_routes_together_have_a_budget_for_subscriptions() {
+    let server = Server::start(Options::default()).await;
+    let (deep, mut peers) = (["a"; 255].join("."), Vec::new());
+    for name in ["first", "second"] {
+        let peer = Node::builder(Preset::Local).seeds(server.node.addresses().await.unwrap());
+        let peer = peer.spawn().await.unwrap();
+        let mut route = soon(async {
+            loop {
+                if let Ok(stream) = peer.open_stream(server.node.id(), "nats/1").await {
+                    return stream;
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        })
+        .await;
+        // More than half of the budget, and then one with a name to look for.
+        let all: String = (0..4000).map(|sid| format!("SUB {deep} {sid}\r\n")).collect();
+        let last = format!("SUB {name}{} x\r\nPING\r\n", &deep[1..]);
+        route.write_all((all + &last).as_bytes()).await.unwrap();
+        route.flush().await.unwrap();
+        let mut lines = BufReader::new(route).lines();
+        while soon(lines.next_line()).await.unwrap().unwrap() != "PONG" {}
+        let mut client = server.client("SUB r 1\n").await;
+        let heard = client.flush(&format!("PUB {name}{} r 0\n\n", &deep[1..])).await;
+        assert_eq!(heard.contains("NATS/1.0 503"), name == "second");
+        // Its pings keep the route open.
+        let (mut route, mut pings) = (lines.into_inner(), tokio::task::JoinSet::new());
+        pings.spawn(async move {
+            while route.write_all(b"PING\r\n").await.is_ok() && route.flush().await.is_ok() {
+                tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            }
+        });
+        peers.push((peer, pings));
     }
 }
