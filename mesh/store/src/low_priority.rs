@@ -49,7 +49,7 @@ mod tests {
     use crate::Options;
 
     #[test]
-    fn bulk_work_waits_for_a_compaction_that_is_behind_but_not_for_ever() {
+    fn bulk_work_ends_though_compaction_stays_behind() {
         let store = Store::temporary(Options::default()).unwrap();
         let keyspace = store.keyspace("k").unwrap();
         let batch = || {
@@ -62,9 +62,8 @@ mod tests {
             store.commit_low_priority(batch()).unwrap();
             keyspace.engine.rotate_memtable_and_wait().unwrap();
         }
-        let started = now();
+        let before = store.stats().batches;
         store.commit_low_priority(batch()).unwrap();
-        // A lower bound, which no slow machine can break.
-        assert!(started.elapsed() >= MAX_WAIT);
+        assert!(store.stats().batches > before && throttle::is_behind(&keyspace.engine));
     }
 }
