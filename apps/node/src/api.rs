@@ -17,9 +17,9 @@
 //! | role | may |
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
-//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, metrics |
-//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores and sharded maps |
-//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain and split sharded maps; remove blobs; read and write files on the node's machine |
+//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, metrics |
+//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues and schedules, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
+//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain and split sharded maps; create, join and leave the broker, and set its members and quota; remove blobs; read and write files on the node's machine |
 //!
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
 //! is revoked before it expires; expiry alone doesn't end it.
@@ -38,6 +38,7 @@
 mod access;
 mod auth;
 mod blobs;
+mod broker;
 mod cdn;
 mod conditions;
 mod documents;
@@ -56,6 +57,7 @@ mod openapi;
 mod pmaps;
 mod presence;
 mod problem;
+mod queues;
 mod routes;
 mod serve;
 mod services;
@@ -95,7 +97,7 @@ pub(crate) use self::{auth::Auth, serve::serve};
 pub use self::{
     problem::Problem,
     types::{
-        Access, Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld,
+        Access, Blob, BlobAdded, BlobEvent, BlobFile, BlobPin, BlobUploaded, BlobsHeld, Broker,
         ClosedSpace, Diagnosis, Dial, Document, DocumentAction, DocumentChange, DocumentCopy,
         DocumentEvent, DocumentOrigin, DocumentPatch, DocumentSplice, DocumentTurn,
         DocumentVersion, Finding, Group, GroupAgreed, GroupChange, GroupEntry, GroupEvent,
@@ -105,14 +107,17 @@ pub use self::{
         LedgerBlock, LedgerBlocks, LedgerCall, LedgerChange, LedgerContent, LedgerHolder,
         LedgerKind, LedgerPayment, LedgerPayments, LedgerStanding, LedgerStatement,
         LedgerTransaction, Ledgers, Level, MapBatch, MapEntry, MapEvent, MapPage, MemberChange,
-        Mesh, NewGroup, NewKvStore, NewLedger, NewPmap, NewShardmap, NewSpace, NewStaking,
-        NodeReply, Peer, PeerAccess, PeerPath, PeerState, Pmap, PmapMember, PmapMembers, PmapPage,
-        PmapStatus, Pmaps, PresenceEvent, Present, Published, Revoked, Roll, RollMember, Services,
-        Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps, Site, SiteEdge,
+        Mesh, MessageStream, NewBroker, NewGroup, NewKvStore, NewLedger, NewPmap, NewSchedule,
+        NewShardmap, NewSpace, NewStaking, NewTask, NodeReply, Peer, PeerAccess, PeerPath,
+        PeerState, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps, PresenceEvent,
+        Present, Published, Queue, QueuePause, QueueSettings, Revoked, Roll, RollMember, Schedule,
+        Services, Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps, Site, SiteEdge,
         SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
         SiteUncached, SiteVariant, SiteWarmed, Space, SpaceAccess, SpaceCompacted, SpaceImported,
-        SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status, Token,
-        TopicEvent, Topics,
+        SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status,
+        StreamConsumer, Task, TaskContent, TaskCount, TaskDemand, TaskOutcome, TaskPushed,
+        TaskReport, TaskState, Token, TopicEvent, Topics, Worker, WorkerBeat, WorkerOrder,
+        WorkerSignal,
     },
 };
 
@@ -167,6 +172,7 @@ pub(crate) struct Components {
     pub(crate) stores: crate::stores::Stores,
     /// The store and the URL of each door.
     pub(crate) doors: Vec<(String, String)>,
+    pub(crate) queue: crate::queue::Member,
     pub(crate) site: Option<crate::site::SiteHost>,
 }
 
@@ -176,6 +182,7 @@ struct Inner {
     groups: crate::groups::Groups,
     stores: crate::stores::Stores,
     doors: Vec<(String, String)>,
+    queue: crate::queue::Member,
     site: Option<crate::site::SiteHost>,
     tokens: Arc<ApiTokens>,
     hosts: Vec<String>,
@@ -319,7 +326,7 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 
 /// Builds the router with all routes and middleware.
 pub(crate) fn router(
-    Components { node, spaces, groups, stores, doors, site }: Components,
+    Components { node, spaces, groups, stores, doors, queue, site }: Components,
     tokens: Arc<ApiTokens>,
     settings: &Settings,
     shutdown: Shutdown,
@@ -335,6 +342,7 @@ pub(crate) fn router(
         groups,
         stores,
         doors,
+        queue,
         site,
         tokens,
         hosts: settings.hosts.clone(),

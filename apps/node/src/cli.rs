@@ -18,6 +18,7 @@ mod interface;
 mod ledgers;
 mod meshes;
 mod pmaps;
+mod queues;
 mod shardmaps;
 mod spaces;
 mod stores;
@@ -38,6 +39,7 @@ pub(crate) use self::{
     },
     meshes::{AdminFolder, GrantArgs, Mesh},
     pmaps::{Pmap, PmapArgs, PmapCallArgs},
+    queues::{BrokerCommand, Queue, QueueArgs, QueueCommand, TaskArgs, WorkArgs},
     shardmaps::{KvMap, KvMapArgs},
     spaces::{
         Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
@@ -132,6 +134,8 @@ enum Command {
     /// Create and use key-value stores with one current truth, which etcd's clients can use too
     #[command(subcommand)]
     Kv(Box<Kv>),
+    /// Create and use task queues and streams, which clients of NATS, Faktory and beanstalkd can too
+    Queue(Box<Queue>),
     /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]
     Ledger(Box<Ledger>),
@@ -201,6 +205,12 @@ pub(crate) struct Run {
     /// Serve clients of NATS: 127.0.0.1:4222 (nats.listen)
     #[arg(long, value_name = "ADDR")]
     nats: Option<String>,
+    /// Serve clients of Faktory: 127.0.0.1:7419 (queue.faktory)
+    #[arg(long, value_name = "ADDR")]
+    faktory: Option<String>,
+    /// Serve clients of beanstalkd: 127.0.0.1:11300 (queue.beanstalkd)
+    #[arg(long, value_name = "ADDR")]
+    beanstalkd: Option<String>,
     #[command(flatten)]
     interface: Interface,
     /// Log filter, such as info,aether_mesh=debug (log.filter)
@@ -219,6 +229,8 @@ impl Run {
             ("--invite", "access.invite", &self.invite),
             ("--admin", "access.admin", &self.admin),
             ("--nats", "nats.listen", &self.nats),
+            ("--faktory", "queue.faktory", &self.faktory),
+            ("--beanstalkd", "queue.beanstalkd", &self.beanstalkd),
             ("--api", "api.listen", &self.interface.api),
             ("--api-auth", "api.auth", &self.interface.api_auth),
             ("--api-certificate", "api.certificate", &self.interface.api_certificate),
@@ -492,6 +504,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Pmap(pmap) => runtime()?.block_on(commands::pmap::pmap(&common, *pmap)),
         Command::Group(group) => runtime()?.block_on(commands::group::group(&common, *group)),
         Command::Kv(kv) => runtime()?.block_on(commands::kv::kv(&common, *kv)),
+        Command::Queue(queue) => runtime()?.block_on(commands::queue::queue(&common, *queue)),
         Command::Ledger(ledger) => match *ledger {
             Ledger::Dev(dev) => {
                 let api = dev.api.clone().map(|api| Override::flag("--api", "api.listen", api));

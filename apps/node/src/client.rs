@@ -9,6 +9,7 @@ mod ledgers;
 mod options;
 mod pmaps;
 mod presence;
+mod queues;
 mod services;
 mod shardmaps;
 mod spaces;

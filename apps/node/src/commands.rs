@@ -14,12 +14,14 @@ pub(crate) mod ledger;
 pub(crate) mod map;
 pub(crate) mod mesh;
 pub(crate) mod pmap;
+pub(crate) mod queue;
 pub(crate) mod repair;
 pub(crate) mod run;
 pub(crate) mod service;
 pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod topic;
+mod voters;
 
 use std::time::Duration;
 

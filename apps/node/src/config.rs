@@ -9,6 +9,7 @@ mod keys;
 mod kv;
 mod layers;
 mod nats;
+mod queue;
 mod values;
 
 use std::{
@@ -30,6 +31,7 @@ pub use self::{
     kv::Kv,
     layers::{Override, SettingsError},
     nats::Nats,
+    queue::Queue,
 };
 
 /// All settings of a node.
@@ -55,6 +57,8 @@ pub struct Settings {
     pub kv: Kv,
     /// The door for clients of NATS.
     pub nats: Nats,
+    /// The ways to the broker's tasks.
+    pub queue: Queue,
     /// The site that the node serves.
     pub cdn: Cdn,
     /// Credentials for a closed mesh.
@@ -77,6 +81,7 @@ impl Default for Settings {
             groups: Groups::default(),
             kv: Kv::default(),
             nats: Nats::default(),
+            queue: Queue::default(),
             cdn: Cdn::default(),
             access: Access::default(),
             api: Api::default(),
@@ -366,6 +371,7 @@ impl Loaded {
         self.check_api()?;
         self.check_kv()?;
         self.check_nats()?;
+        self.check_queue()?;
         self.settings.config().check().map_err(|error| {
             // The error starts with a field name, which is a key of this section.
             let (field, message) = error.split_once(": ").unwrap_or(("", error.as_str()));

@@ -44,6 +44,11 @@ pub(crate) fn line(text: &str) -> io::Result<()> {
     out.flush()
 }
 
+/// Prints lines that each begin with a name.
+pub(crate) fn fields<'a>(lines: impl IntoIterator<Item = (&'a str, String)>) -> io::Result<()> {
+    lines.into_iter().try_for_each(|(name, text)| line(&format!("{name:<10} {text}")))
+}
+
 /// Prints a value as JSON: pretty-printed on a terminal, otherwise on one line.
 pub(crate) fn json<T: Serialize>(value: &T) -> io::Result<()> {
     let text = match io::stdout().is_terminal() {

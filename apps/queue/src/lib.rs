@@ -1,16 +1,56 @@
-//! Messaging without a broker: every node of a mesh serves the clients of core NATS.
+//! Messages, streams and task queues without a server to host.
 //!
-//! ```no_run
+//! A [`Broker`] is one Raft group. Every node that has joined it holds all of it, and takes every
+//! call.
+//!
+//! ```
+//! use std::time::Duration;
+//!
 //! use aether_mesh::{Node, Preset};
-//! use aether_queue::nats::{Door, Options};
-//! use tokio::net::TcpListener;
+//! use aether_queue::{Broker, Options, tasks::TaskSpec};
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::spawn(Preset::Lan).await?;
-//! let door = Door::open(&node, Options::default()).await?;
-//! match door.run(TcpListener::bind("127.0.0.1:4222").await?).await {}
+//! let node = Node::spawn(Preset::Local).await?;
+//! let broker = Broker::create(&node, "shop", 3, Options::default()).await?;
+//! let pushed = broker.tasks().push(TaskSpec::new("mail", "welcome, Ada")).await?;
+//!
+//! // Another node needs only the ticket.
+//! let other = Node::spawn(Preset::Local).await?;
+//! let tasks = Broker::join(&other, &broker.ticket(&node).await?, Options::default()).await?.tasks();
+//! let leased = tasks.lease("postman", &["mail".into()], 1, Duration::from_secs(30)).await?;
+//! tasks.complete(leased[0].lease(), "sent").await?;
+//!
+//! assert_eq!(broker.tasks().finished(pushed.id).await?.result.unwrap(), b"sent");
+//! # Ok(())
 //! # }
 //! ```
+//!
+//! In reading order:
+//!
+//! - [`tasks`]: queues, workers and schedules.
+//! - [`streams`]: messages that are kept, and their consumers.
+//! - [`nats`], [`faktory`] and [`beanstalkd`]: the servers for the clients of those.
+//!
+//! The state machine and its row layout are in `machine`.
 
+pub mod beanstalkd;
+mod broker;
+mod door;
+mod error;
+pub mod faktory;
+mod machine;
 pub mod nats;
+pub mod streams;
+mod subjects;
+pub mod tasks;
+
+pub use aether_consensus::raft::{OpenError, Ticket};
+
+pub use self::{
+    broker::{Broker, BrokerSlot, Options, Status},
+    error::{Error, Kind, Rule},
+};
+
+/// The maximum size of a message with its headers, of a task's payload, and of its result.
+pub const MAX_PAYLOAD: usize = 1 << 20;

@@ -1,20 +1,39 @@
-//! The door for clients of core NATS: subjects with wildcards, queue groups, requests and headers.
+//! The door for clients of NATS: subjects with wildcards, queue groups, requests and headers; and
+//! with a broker, JetStream and its key-value and object stores.
+//!
+//! ```no_run
+//! use aether_mesh::{Node, Preset};
+//! use aether_queue::{Broker, nats};
+//! use tokio::net::TcpListener;
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::spawn(Preset::Lan).await?;
+//! let mut options = nats::Options::default();
+//! options.broker = Broker::create(&node, "shop", 3, Default::default()).await?.into();
+//! let door = nats::Door::open(&node, options).await?;
+//! match door.run(TcpListener::bind("127.0.0.1:4222").await?).await {}
+//! # }
+//! ```
 //!
 //! The doors of a mesh form one cluster. Each pair has a *route*, on which both say what their
 //! clients subscribe to, and send the messages that match.
 //!
 //! In reading order: `protocol` parses and encodes; a `session` decides what one connection's
-//! operations do; the `router` finds their receivers in the tree of `subjects`, and fills each
-//! one's `outbox`; `connection` drives a socket or a route; `routes` keeps those open.
+//! operations do; the `router` finds their receivers, and fills each one's `outbox`; `connection`
+//! drives a socket or a route; `routes` keeps those open. `jetstream` and `services` are `internal`
+//! clients of the router.
 
 mod connection;
+mod internal;
+mod jetstream;
 mod metrics;
 mod outbox;
 mod protocol;
 mod router;
 mod routes;
+mod services;
 mod session;
-mod subjects;
 
 use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
 
@@ -28,17 +47,17 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
-pub use self::{protocol::MAX_PAYLOAD, session::Credentials};
+pub use self::session::{Credentials, is_address};
 use self::{router::Router, routes::Routes, session::Session};
+pub use crate::MAX_PAYLOAD;
+use crate::{BrokerSlot, door::accept};
 
 /// The release of nats-server that the door claims to be. Clients use newer features by it.
 const VERSION: &str = "2.10.9";
-/// The maximum number of clients. Further ones wait to be accepted.
-const MAX_CLIENTS: usize = 16_384;
 /// The time limit for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// What a door asks of its own clients. The other doors of the mesh are trusted.
+/// A door's options. What it asks of its own clients isn't asked of other doors, which are trusted.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -46,6 +65,13 @@ pub struct Options {
     pub credentials: Option<Credentials>,
     /// Makes clients switch to TLS after the door's greeting. Default: none.
     pub tls: Option<Arc<ServerConfig>>,
+    /// The broker that holds the streams. Without one, the door passes JetStream's calls on to a
+    /// door that has one. All doors of a mesh that have a broker must have the same.
+    pub broker: BrokerSlot,
+    /// The `host:port` under which the clients of all doors are told of this one, to reconnect to.
+    /// Default: none; then its clients, which would present their credentials there, aren't told of
+    /// other doors either.
+    pub advertise: Option<String>,
 }
 
 /// A door that can't be opened: the node has one already, or has stopped.
@@ -62,13 +88,14 @@ pub enum OpenError {
 
 /// A server through which programs that were written for NATS exchange messages over the mesh.
 ///
-/// **Consistency.** At most once, in the order of each publisher. Nothing is stored. A subscription
+/// **Consistency.** Outside streams: at most once, in the order of each publisher. A subscription
 /// holds at its own door once a later `PING` is answered, and at the others a message delay later.
+/// JetStream's calls are those of the [`Broker`](crate::Broker).
 pub struct Door {
     router: Arc<Router>,
     routes: Routes,
     options: Options,
-    name: String,
+    node: Node,
 }
 
 impl fmt::Debug for Door {
@@ -83,29 +110,19 @@ impl Door {
     /// # Errors
     /// The node has a door already, or has stopped.
     pub async fn open(node: &Node, options: Options) -> Result<Self, OpenError> {
-        let (router, routes) = (Arc::new(Router::new(node)), Routes::open(node).await?);
-        Ok(Self { router, routes, options, name: node.id().to_string() })
+        let (router, routes) =
+            (Arc::new(Router::new(node, options.advertise.clone())), Routes::open(node).await?);
+        Ok(Self { router, routes, options, node: node.clone() })
     }
 
     /// Serves until the future is dropped, which closes all connections.
     pub async fn run(self, listener: TcpListener) -> Infallible {
-        let mut routes = Box::pin(self.routes.run(Arc::clone(&self.router)));
-        let (mut clients, door) = (JoinSet::new(), Arc::new((self.name, self.options)));
-        loop {
-            tokio::select! {
-                never = &mut routes => return never,
-                Some(_) = clients.join_next() => {}
-                accepted = listener.accept(), if clients.len() < MAX_CLIENTS => match accepted {
-                    Ok((stream, _)) => {
-                        clients.spawn(greet(stream, Arc::clone(&self.router), Arc::clone(&door)));
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "the NATS door can't accept a connection");
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
-                }
-            }
-        }
+        let (Self { router, routes, options, node }, mut parts) = (self, JoinSet::new());
+        parts.spawn(routes.run(Arc::clone(&router)));
+        parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone()));
+        let door = Arc::new((node.id().to_string(), options));
+        parts.spawn(services::run(Arc::clone(&router), node));
+        accept(listener, |stream| greet(stream, Arc::clone(&router), Arc::clone(&door))).await
     }
 }
 
@@ -115,18 +132,16 @@ async fn greet(
     router: Arc<Router>,
     door: Arc<(String, Options)>,
 ) -> Option<()> {
-    let (name, Options { credentials, tls }) = &*door;
-    let (local, session) =
-        (stream.local_addr().ok()?, Session::client(router, credentials.clone()));
+    let (name, Options { credentials, tls, .. }) = &*door;
+    let local = stream.local_addr().ok()?;
     let info = json!({
         "server_id": name, "server_name": name, "version": VERSION, "proto": 1, "go": "",
-        "host": local.ip(), "port": local.port(), "client_id": session.id(),
-        "client_ip": stream.peer_addr().ok()?.ip(),
-        "headers": true, "max_payload": MAX_PAYLOAD,
+        "host": local.ip(), "port": local.port(), "client_ip": stream.peer_addr().ok()?.ip(),
+        "headers": true, "jetstream": true, "max_payload": MAX_PAYLOAD,
         "auth_required": credentials.is_some(), "tls_required": tls.is_some(),
     });
-    stream.set_nodelay(true).ok()?;
-    stream.write_all(format!("INFO {info}\r\n").as_bytes()).await.ok()?;
+    let mut session = Session::client(router, credentials.clone(), info);
+    stream.write_all(session.info().as_bytes()).await.ok()?;
     match tls.clone().map(TlsAcceptor::from) {
         None => connection::serve(stream, session).await,
         Some(tls) => {

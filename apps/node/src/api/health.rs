@@ -70,6 +70,9 @@ pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
     if api.0.stores.has_stopped() {
         reasons.push("a store or sharded map has stopped on this node".to_owned());
     }
+    if api.0.queue.has_stopped() {
+        reasons.push("the broker has stopped on this node".to_owned());
+    }
     // This route is unauthenticated, so the remedy is left to `aether status` and the log.
     if api.node().access().is_some_and(|access| !access.is_in) {
         reasons.push("members of the mesh refuse this node".to_owned());

@@ -14,7 +14,7 @@ use super::{Api, Level};
 type Object = Map<String, Value>;
 
 /// The operation tags and their descriptions.
-const TAGS: [(&str, &str); 15] = [
+const TAGS: [(&str, &str); 16] = [
     ("access", "Membership of a closed mesh."),
     ("blobs", "Content-addressed storage."),
     ("cdn", "The sites that the node serves."),
@@ -25,6 +25,7 @@ const TAGS: [(&str, &str); 15] = [
     ("node", "The node itself, and its peers."),
     ("pmaps", "Maps partitioned among their members."),
     ("presence", "Ephemeral state that nodes share while they are online."),
+    ("queues", "The broker: task queues, their workers and schedules, and streams."),
     ("services", "Calls to other nodes."),
     ("shardmaps", "Linearizable maps whose keys are spread over shards."),
     ("spaces", "Spaces, and the maps in them."),
@@ -140,18 +141,22 @@ fn failures(
     has_parameters: bool,
 ) -> impl Iterator<Item = (&'static str, &'static str)> {
     let names = |what: &[&str]| what.iter().any(|name| path.contains(name));
-    let is_named = names(&["{space}", "{map}", "{group}", "{ledger}", "{store}"]);
+    let is_broker = tag_for(path) == "queues";
+    let is_named = is_broker || names(&["{space}", "{map}", "{group}", "{ledger}", "{store}"]);
     let is_api = path.starts_with("/v1/");
     [
         (has_body || has_parameters, "400", "The path, query or body is malformed."),
         (is_named, "404", "Not found."),
+        (is_broker, "409", "It exists already, is in another state, or the lease has ended."),
         (is_named, "409", "The name is ambiguous, or the resource is closed."),
         (is_conditional(path, method), "412", "`If-Match` or `If-None-Match` failed."),
         (has_body, "408", "The body arrived too slowly."),
         (has_body, "413", "The body is too large."),
         (has_body, "415", "Unsupported content type, or an encoding other than gzip."),
-        (has_body, "422", "The body is invalid for this operation."),
+        (has_body || is_broker, "422", "The request is invalid for this operation."),
         (is_api, "503", "Overloaded or shutting down."),
+        (is_broker, "504", "Too few of the broker's voters are up. A write's outcome is unknown."),
+        (is_broker && has_body, "507", "The broker is full."),
     ]
     .into_iter()
     .filter_map(|(may_be, status, what)| may_be.then_some((status, what)))
@@ -179,8 +184,10 @@ fn fix_content(of: &mut Value) {
 
 fn tag_for(path: &str) -> &str {
     let mut parts = path.split('/').filter(|part| !part.is_empty());
+    let is_of_broker = |it| matches!(it, "broker" | "tasks" | "workers" | "schedules" | "streams");
     let inner = parts.clone().find(|part| matches!(*part, "documents" | "presence"));
     match parts.next() {
+        Some("v1") if parts.clone().next().is_some_and(is_of_broker) => Some("queues"),
         Some("v1") => inner.or(parts.next()).filter(|part| TAGS.iter().any(|it| it.0 == *part)),
         _ => Some("health"),
     }

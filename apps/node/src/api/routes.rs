@@ -5,18 +5,18 @@ use axum::{extract::DefaultBodyLimit, middleware};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, cdn, documents,
+    Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, broker, cdn, documents,
     explorer, form, groups, health, ledgers, limiter, media, node, openapi, pmaps, presence,
-    services, shardmaps, spaces, stores, topics,
+    queues, services, shardmaps, spaces, stores, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
 /// Returns all routes. Each belongs to one of these groups.
 pub(super) fn routes(auth: &Auth) -> Routes {
     Routes::open(for_everybody())
-        .and(Routes::with_role(Role::Reader, auth, for_readers()))
-        .and(Routes::with_role(Role::Writer, auth, for_writers()))
-        .and(Routes::with_role(Role::Admin, auth, for_admins()))
+        .and(Routes::with_role(Role::Reader, auth, for_readers().merge(broker_reads())))
+        .and(Routes::with_role(Role::Writer, auth, for_writers().merge(broker_writes())))
+        .and(Routes::with_role(Role::Admin, auth, for_admins().merge(broker_members())))
 }
 
 fn for_everybody() -> OpenApiRouter<Api> {
@@ -159,6 +159,46 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(blobs::remove))
         .routes(routes!(blobs::add_path))
         .routes(routes!(blobs::export))
+}
+
+fn broker_reads() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(broker::show))
+        .routes(routes!(broker::streams))
+        .routes(routes!(queues::list))
+        .routes(routes!(queues::show))
+        .routes(routes!(queues::tasks))
+        .routes(routes!(queues::task))
+        .routes(routes!(queues::workers))
+        .routes(routes!(queues::schedules))
+}
+
+fn broker_writes() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(queues::push))
+        .routes(routes!(queues::lease))
+        .routes(routes!(queues::report))
+        .routes(routes!(queues::cancel))
+        .routes(routes!(queues::redrive))
+        .routes(routes!(queues::discard))
+        .routes(routes!(queues::configure))
+        .routes(routes!(queues::pause))
+        .routes(routes!(queues::purge))
+        .routes(routes!(queues::redrive_all))
+        .routes(routes!(queues::beat))
+        .routes(routes!(queues::signal))
+        .routes(routes!(queues::set_schedule, queues::delete_schedule))
+        .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
+}
+
+fn broker_members() -> OpenApiRouter<Api> {
+    OpenApiRouter::default()
+        .routes(routes!(broker::create, broker::leave))
+        .routes(routes!(broker::join))
+        .routes(routes!(broker::ticket))
+        .routes(routes!(broker::remove_member))
+        .routes(routes!(broker::recover))
+        .routes(routes!(broker::set_quota))
 }
 
 /// Routes whose bodies are call arguments.

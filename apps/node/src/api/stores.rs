@@ -4,7 +4,7 @@ mod keys;
 
 use std::collections::BTreeSet;
 
-use aether_consensus::SubmitError;
+use aether_consensus::{SubmitError, raft};
 use aether_kv::{Error, OpenError, Options, RestoreError, ShardedMap, Store, Ticket};
 use aether_mesh::{
     Closed,
@@ -72,6 +72,20 @@ impl From<OpenError> for Problem {
     }
 }
 
+/// Describes the members of a Raft group.
+pub(super) async fn members(api: &Api, group: &raft::Status) -> Result<Vec<KvMember>, Problem> {
+    let alive = api.node().members().await?.into_iter().filter(|member| !member.suspect);
+    let alive: BTreeSet<_> = alive.map(|member| member.peer).chain([api.node().id()]).collect();
+    let members = group.membership.members().map(|id| KvMember {
+        peer: peer_id(&id.node),
+        is_voter: group.membership.voters.contains(id),
+        is_leader: group.leader == Some(*id),
+        is_self: group.me == *id,
+        is_up: alive.contains(&peer_id(&id.node)) && (id.node != group.me.node || *id == group.me),
+    });
+    Ok(members.collect())
+}
+
 async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Problem> {
     let doors = api.0.doors.iter().filter(|(store, _)| *store == name);
     let doors = doors.map(|(_, url)| url.clone()).collect();
@@ -79,22 +93,13 @@ async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Prob
         Ok(status) => status,
         Err(error) => return Ok(KvStore { name, doors, error: Some(error), ..KvStore::default() }),
     };
-    let alive = api.node().members().await?.into_iter().filter(|member| !member.suspect);
-    let alive: BTreeSet<_> = alive.map(|member| member.peer).chain([api.node().id()]).collect();
     let (group, membership) = (&status.group, &status.group.membership);
-    let members = membership.members().map(|id| KvMember {
-        peer: peer_id(&id.node),
-        is_voter: membership.voters.contains(id),
-        is_leader: group.leader == Some(*id),
-        is_self: group.me == *id,
-        is_up: alive.contains(&peer_id(&id.node)) && (id.node != group.me.node || *id == group.me),
-    });
     Ok(KvStore {
         name,
         error: None,
         doors,
         wanted_voters: membership.target,
-        members: members.collect(),
+        members: members(api, group).await?,
         term: group.term,
         revision: status.revision,
         compacted: status.compacted,
@@ -248,7 +253,7 @@ pub(super) async fn remove_member(
 pub(super) struct Leaving {
     /// Delete the copy without telling the others, even if it is the last.
     #[serde(default)]
-    force: bool,
+    pub(super) force: bool,
 }
 
 /// Leaves a store, and deletes this node's copy of it.

@@ -9,6 +9,7 @@ mod groups;
 mod ledgers;
 mod pmaps;
 mod presence;
+mod queues;
 mod shardmaps;
 mod spaces;
 mod stores;
@@ -43,6 +44,11 @@ pub use self::{
     },
     pmaps::{Level, NewPmap, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps},
     presence::{PresenceEvent, Present},
+    queues::{
+        Broker, MessageStream, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings,
+        Schedule, StreamConsumer, Task, TaskContent, TaskCount, TaskDemand, TaskOutcome,
+        TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder, WorkerSignal,
+    },
     shardmaps::{NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps},
     spaces::{
         ClosedSpace, MapBatch, MapEntry, MapEvent, MapPage, NewSpace, Space, SpaceAccess,

@@ -14,10 +14,13 @@ use aether_store::files;
 use anyhow::Context as _;
 use indicatif::HumanBytes;
 
-use super::Connected;
+use super::{
+    Connected,
+    voters::{self, Voters},
+};
 use crate::{
-    api::{KvMember, KvRestore, KvStore, KvTicket, NewKvStore},
-    cli::{Common, Kv, NewStoreArgs, Output, Remote, StoreArgs, TimedOut},
+    api::{KvRestore, KvStore, KvTicket, NewKvStore},
+    cli::{Common, Kv, NewStoreArgs, Output, Remote, StoreArgs},
     output,
 };
 
@@ -87,7 +90,7 @@ impl Kv {
     }
 }
 
-fn print_value(value: &[u8]) -> anyhow::Result<()> {
+pub(super) fn print_value(value: &[u8]) -> anyhow::Result<()> {
     let mut out = io::stdout();
     match out.is_terminal() {
         true => String::from_utf8_lossy(value)
@@ -98,7 +101,7 @@ fn print_value(value: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn print_ticket(common: &Common, ticket: &KvTicket) -> anyhow::Result<()> {
+pub(super) fn print_ticket(common: &Common, ticket: &KvTicket) -> anyhow::Result<()> {
     match common.output {
         Output::Json => Ok(output::json(ticket)?),
         Output::Table => Ok(output::line(&ticket.ticket)?),
@@ -106,12 +109,12 @@ fn print_ticket(common: &Common, ticket: &KvTicket) -> anyhow::Result<()> {
 }
 
 /// Returns a ticket from the command line, or from stdin for `-`.
-fn read_ticket(argument: String) -> anyhow::Result<String> {
+pub(super) fn read_ticket(argument: String) -> anyhow::Result<String> {
     Ok(if argument == "-" { String::from_utf8(read_stdin()?)? } else { argument })
 }
 
 /// Reads stdin, but no more than it takes for the node to refuse it.
-fn read_stdin() -> anyhow::Result<Vec<u8>> {
+pub(super) fn read_stdin() -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::stdin().take(MAX_REQUEST as u64 + 1).read_to_end(&mut bytes).context("can't read stdin")?;
     Ok(bytes)
@@ -142,28 +145,9 @@ async fn join(
     timeout: Duration,
 ) -> anyhow::Result<KvStore> {
     let name = node.explain(node.client.join_store(&read_ticket(ticket)?).await)?.name;
-    let settled = async || loop {
-        let store = node.explain(node.client.store(&name).await)?;
-        let voters = store.members.iter().filter(|member| member.is_voter).count();
-        let is_in =
-            |it: &KvMember| it.is_self && (it.is_voter || voters >= store.wanted_voters.into());
-        if store.error.is_some() || store.members.iter().any(is_in) {
-            return anyhow::Ok(store);
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
-    let join = async {
-        let store = settled().await?;
-        // The leader replaces this node's former self without being asked.
-        let is_other =
-            |peer: &PeerId| !store.members.iter().any(|it| it.is_self && it.peer == *peer);
-        let Some(peer) = replace.filter(is_other) else { return Ok(store) };
-        node.explain(node.client.remove_store_member(&name, peer).await)?;
-        settled().await
-    };
-    let late = "the node has not caught up yet, and keeps trying; joining needs a majority of the \
-                voters, and one of the members that the ticket names";
-    tokio::time::timeout(timeout, join).await.map_err(|_| TimedOut(late.to_owned()))?
+    let status = async || node.explain(node.client.store(&name).await);
+    let remove = async |peer| node.explain(node.client.remove_store_member(&name, peer).await);
+    voters::settle((status, of), (replace, remove), timeout).await
 }
 
 async fn back_up(node: &Connected, store: &str, path: &Path) -> anyhow::Result<()> {
@@ -176,24 +160,13 @@ async fn back_up(node: &Connected, store: &str, path: &Path) -> anyhow::Result<(
     files::sync_dir(files::parent(path)).with_context(failed)
 }
 
-/// Returns a line on how a store is doing.
-fn condition(store: &KvStore) -> String {
-    let voters = || store.members.iter().filter(|member| member.is_voter);
-    let (all, up) = (voters().count(), voters().filter(|member| member.is_up).count());
-    match &store.error {
-        Some(error) => format!("stopped on this node: {}", output::sanitize(error)),
-        None if all == 0 => "joining".to_owned(),
-        None if !voters().any(|it| it.is_leader) => {
-            let (needed, hint) = (all / 2 + 1, "if their data is gone, see `aether kv recover`");
-            format!("no leader: {up} of {all} voters are up, and it takes {needed}; {hint}")
-        }
-        None if store.size > store.quota / 16 * 15 => {
-            "nearly full: delete keys, or see `aether kv quota`".to_owned()
-        }
-        None if all < store.wanted_voters.into() => {
-            format!("works, with {all} of {} voters: more nodes should join", store.wanted_voters)
-        }
-        None => format!("works, {up} of {all} voters up"),
+fn of(store: &KvStore) -> Voters<'_> {
+    Voters {
+        command: "kv",
+        members: &store.members,
+        wanted: store.wanted_voters,
+        error: store.error.as_deref(),
+        fill: (store.size, store.quota),
     }
 }
 
@@ -205,7 +178,7 @@ async fn list(common: &Common, node: &Connected) -> anyhow::Result<()> {
     let mut table = output::table(&["NAME", "REVISION", "SIZE", "STATE"]);
     for store in &stores.stores {
         let (name, size) = (output::sanitize(&store.name), HumanBytes(store.size).to_string());
-        table.add_row([name, store.revision.to_string(), size, condition(store)]);
+        table.add_row([name, store.revision.to_string(), size, of(store).condition()]);
     }
     Ok(output::line(&table.to_string())?)
 }
@@ -214,7 +187,8 @@ fn show(common: &Common, store: &KvStore) -> anyhow::Result<()> {
     if common.output == Output::Json {
         return Ok(output::json(store)?);
     }
-    let mut lines = vec![("store", output::sanitize(&store.name)), ("state", condition(store))];
+    let mut lines =
+        vec![("store", output::sanitize(&store.name)), ("state", of(store).condition())];
     if store.error.is_none() {
         lines.push((
             "revision",
@@ -223,14 +197,5 @@ fn show(common: &Common, store: &KvStore) -> anyhow::Result<()> {
         lines.push(("size", format!("{} of {}", HumanBytes(store.size), HumanBytes(store.quota))));
     }
     lines.extend(store.doors.iter().map(|url| ("etcd", url.clone())));
-    lines.extend(store.members.iter().map(|member| {
-        let notes = [
-            (member.is_leader, ", leader"),
-            (member.is_self, ", this node"),
-            (!member.is_up, ", down"),
-        ];
-        let notes: String = notes.iter().filter(|(holds, _)| *holds).map(|(_, it)| *it).collect();
-        (if member.is_voter { "voter" } else { "learner" }, format!("{}{notes}", member.peer))
-    }));
-    Ok(lines.iter().try_for_each(|(name, text)| output::line(&format!("{name:<10} {text}")))?)
+    Ok(output::fields(lines.into_iter().chain(of(store).lines()))?)
 }

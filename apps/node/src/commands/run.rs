@@ -29,8 +29,7 @@ use crate::{
     commands::{ledger::dev::Chain, repair},
     config::{Auth, Loaded, Log, LogFormat, Settings, default_data},
     groups::Groups,
-    nats::NatsDoor,
-    output, site,
+    output, queue, site,
     stores::{Doors, Stores},
     system::Signals,
 };
@@ -81,7 +80,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let node = spawn(settings, |_| ()).await.map_err(hint)?;
     let ending = node.store().ending();
     let (shared, doors) = open_components(&node, settings).await?;
-    let doors = (doors, NatsDoor::open(&node, &settings.nats).await?);
+    let urls = (shared.doors.clone(), shared.queue.doors.clone());
     let (groups, served) = (shared.groups.clone(), shared.site.as_ref().map(|it| it.url.clone()));
     let key = identity::load(&settings.data.join(KEY))?;
     let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
@@ -100,7 +99,10 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let mut api_file = ApiFileWriter::write(file, settings.data.clone(), key, certificate)?;
     match dev {
         Some(dev) => dev.start(&node, &groups, api_file.file()).await?,
-        None => print_banner(&node, settings, api_file.file(), served.as_deref(), &doors).await?,
+        None => {
+            print_banner(&node, settings, api_file.file(), served.as_deref(), &urls.0, &urls.1)
+                .await?
+        }
     }
 
     tokio::select! {
@@ -132,16 +134,20 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
 }
 
 /// Opens what runs on the node besides the mesh.
-async fn open_components(node: &Node, settings: &Settings) -> anyhow::Result<(Components, Doors)> {
+async fn open_components(
+    node: &Node,
+    settings: &Settings,
+) -> anyhow::Result<(Components, (Doors, queue::Doors))> {
     let spaces = Spaces::open(node).await.context("can't open the spaces").map_err(hint)?;
     let options = Options { archives: settings.groups.archive, ..Options::default() };
     let groups =
         Groups::open(node, options).await.context("can't open the groups").map_err(hint)?;
     let stores = Stores::open(node).await.context("can't open the stores").map_err(hint)?;
     let doors = Doors::open(&stores, &settings.kv).await?;
+    let (queue, more_doors) = queue::Member::open(node, settings).await?;
     let site = site::start(node, &spaces, settings).await?;
     let (node, urls) = (node.clone(), doors.urls.clone());
-    Ok((Components { node, spaces, groups, stores, doors: urls, site }, doors))
+    Ok((Components { node, spaces, groups, stores, doors: urls, queue, site }, (doors, more_doors)))
 }
 
 /// Adds a hint to an error that a repair might fix.
@@ -247,18 +253,20 @@ async fn print_banner(
     settings: &Settings,
     file: &ApiFile,
     site: Option<&str>,
-    (doors, nats): &(Doors, Option<NatsDoor>),
+    etcd: &[(String, String)],
+    others: &[(&str, String)],
 ) -> anyhow::Result<()> {
     let addresses = node.addresses().await?;
     let mesh = match node.access() {
         Some(own) => format!("{}, closed, as {}", node.config().genesis.name(), own.role),
         None => node.config().genesis.name().to_owned(),
     };
-    let nats = nats.as_ref().map(|door| &door.url);
     if settings.log.format == LogFormat::Json {
+        let url = |door| others.iter().find(|it| it.0 == door).map(|it| &it.1);
+        let [nats, faktory, beanstalkd] = ["nats", "faktory", "beanstalkd"].map(url);
         tracing::info!(
-            peer = %node.id(), mesh, ?addresses, api = file.api, site, etcd = ?doors.urls, nats,
-            "node is up"
+            peer = %node.id(), mesh, ?addresses, api = file.api, site, ?etcd, nats, faktory,
+            beanstalkd, "node is up"
         );
         return Ok(());
     }
@@ -283,8 +291,8 @@ async fn print_banner(
         ),
     };
     let door = |(store, url): &(String, String)| format!("etcd       {url}, store {store}\n");
-    let nats = nats.map(|url| format!("nats       {url}\n"));
-    let doors: String = doors.urls.iter().map(door).chain(nats).collect();
+    let others = others.iter().map(|(door, url)| format!("{door:<10} {url}\n"));
+    let doors: String = etcd.iter().map(door).chain(others).collect();
     output::note(&format!(
         "\n\
          {site}{doors}\

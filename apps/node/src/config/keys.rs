@@ -142,6 +142,11 @@ pub const KEYS: &[Key] = &[
         "\"127.0.0.1:4222\"",
     ),
     key(
+        "nats.advertise",
+        "HOST:PORT of this door. Clients are told of all doors that have one. Default: none.",
+        "\"10.0.0.5:4222\"",
+    ),
+    key(
         "nats.credentials",
         "What those clients must present: TOKEN, or USER:PASSWORD. Default: nothing.",
         "\"shop:long-and-random\"",
@@ -155,6 +160,31 @@ pub const KEYS: &[Key] = &[
     key(
         "nats.trust_network",
         "Let other machines connect without credentials. They can then read all messages.",
+        "false",
+    ),
+    key(
+        "queue.faktory",
+        "Address on which to serve clients of Faktory. Default: none.",
+        "\"127.0.0.1:7419\"",
+    ),
+    key(
+        "queue.faktory_password",
+        "What those clients must know. Default: nothing.",
+        "\"long-and-random\"",
+    ),
+    key(
+        "queue.beanstalkd",
+        "Address on which to serve clients of beanstalkd. Default: none.",
+        "\"127.0.0.1:11300\"",
+    ),
+    key(
+        "queue.trust_network",
+        "Let other machines use these doors without a password. They can then delete all tasks.",
+        "false",
+    ),
+    key(
+        "queue.gateway",
+        "Let every node of the mesh push tasks and work on them, without joining the broker.",
         "false",
     ),
     key(

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use aether_queue::nats::Credentials;
+use aether_queue::nats::{Credentials, is_address};
 use serde::{Deserialize, Serialize};
 
 use super::{Loaded, SettingsError, values};
@@ -14,6 +14,8 @@ pub struct Nats {
     /// The address on which clients of NATS are served.
     #[serde(deserialize_with = "values::some_word")]
     pub listen: Option<SocketAddr>,
+    /// The `host:port` under which clients are told of this door, to reconnect to.
+    pub advertise: Option<String>,
     /// `TOKEN` or `USER:PASSWORD`, as in a client's URL. It is redacted when displayed.
     #[serde(serialize_with = "values::hidden")]
     pub credentials: Option<String>,
@@ -49,6 +51,11 @@ impl Loaded {
         }
         if nats.credentials.as_ref().is_some_and(|it| it.is_empty() || it.ends_with(':')) {
             return Err(self.invalid("nats.credentials", "give a TOKEN, or USER:PASSWORD"));
+        }
+        if nats.advertise.as_deref().is_some_and(|it| !is_address(it)) {
+            return Err(
+                self.invalid("nats.advertise", "give HOST:PORT, as clients reach this door")
+            );
         }
         let is_guarded = nats.credentials.is_some() || nats.trust_network;
         match nats.listen.filter(|address| !is_guarded && !address.ip().is_loopback()) {

@@ -8,6 +8,7 @@ from typing import Any
 # Each of these reaches out to another host that its arguments name, or to files beside the node's.
 LEFT_OUT = {
     "dialPeer": "connects to any address",
+    "joinBroker": "dials the addresses in a ticket",
     "joinGroup": "dials the addresses in a ticket",
     "joinPmap": "dials the addresses in a ticket",
     "joinShardmap": "dials the addresses in a ticket",

@@ -11,6 +11,7 @@ use tokio::{
 use super::{
     outbox::{Outbox, State},
     protocol::Refusal,
+    router::Kind,
     session::Session,
 };
 
@@ -19,8 +20,9 @@ const READ: (usize, usize) = (1 << 10, 64 << 10);
 /// The capacity beyond which an emptied buffer is freed.
 const KEPT: usize = 256 << 10;
 /// The longest wait of a publisher for a congested receiver, for each read. Brief bursts are thus
-/// smoothed, and a receiver that has stopped holds nobody up for long.
-const STALL: Duration = Duration::from_millis(10);
+/// smoothed, and a receiver that has stopped holds nobody up for long. The second value is for the
+/// broker, which takes all in the end.
+const STALL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time after which a connection that hasn't taken `KEPT` bytes is cut off.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which the rest of the input is discarded. Closing before would reset the
@@ -30,7 +32,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Serves a connection until it ends.
 pub(super) async fn serve(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
     let (mut reader, writer) = io::split(stream);
-    let (outbox, is_route) = (Arc::clone(&session.connection.outbox), session.connection.is_route);
+    let (outbox, is_route) = (Arc::clone(&session.connection.outbox), session.is_route());
     let mut writing = pin!(write(writer, &outbox));
     let ended = tokio::select! {
         ended = read(&mut reader, &mut session) => ended,
@@ -54,17 +56,22 @@ pub(super) async fn serve(stream: impl AsyncRead + AsyncWrite, mut session: Sess
 
 /// Hands the input to the session, until it ends or is refused.
 async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Result<(), Refusal> {
-    let (mut buffer, mut room) = (BytesMut::new(), READ.0);
+    let (mut buffer, mut room, is_route) = (BytesMut::new(), READ.0, session.is_route());
     let mut login = pin!(sleep(session.login_limit().unwrap_or_default()));
     let mut pings = interval(session.ping_interval());
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     pings.reset();
     loop {
         buffer.reserve(room);
+        let takes_info = session.takes_info();
         let read = tokio::select! {
             biased;
             () = &mut login, if session.login_limit().is_some() => {
                 return Err(Refusal::LateCredentials);
+            }
+            _ = session.urls.changed(), if takes_info => {
+                session.send_info();
+                continue;
             }
             _ = pings.tick() => None,
             read = reader.read_buf(&mut buffer) => Some(read),
@@ -81,8 +88,9 @@ async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Resu
             buffer = BytesMut::new();
         }
         // A route carries the messages of all clients, so it waits for none.
-        if let Some(receiver) = session.congested.take().filter(|_| !session.connection.is_route) {
-            let _ = timeout(STALL, receiver.relieved()).await;
+        if let Some(receiver) = session.congested.take().filter(|_| !is_route) {
+            let patience = if receiver.kind == Kind::Internal { STALL.1 } else { STALL.0 };
+            let _ = timeout(patience, receiver.outbox.relieved()).await;
         }
     }
 }

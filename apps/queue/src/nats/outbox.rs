@@ -44,6 +44,15 @@ impl Outbox {
         (*state == State::Open).then_some(bytes.len() > CONGESTED)
     }
 
+    pub(super) fn is_congested(&self) -> bool {
+        self.lock().0.len() > CONGESTED
+    }
+
+    /// Whether another message could make it overflow.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.lock().0.len() > MAX_PENDING / 4 * 3
+    }
+
     pub(super) fn has_overflowed(&self) -> bool {
         self.lock().1 == State::Overflowed
     }
@@ -73,7 +82,7 @@ impl Outbox {
     /// Waits until the connection is not congested.
     pub(super) async fn relieved(&self) {
         let emptied = self.emptied.notified();
-        if self.lock().0.len() > CONGESTED {
+        if self.is_congested() {
             emptied.await;
         }
     }

@@ -4,12 +4,14 @@
 //! `PING` and `PONG`. Messages have a verb of their own: `RPUB subject [reply] groups headers
 //! total`. It is `HPUB` with `groups` more bytes before the headers: the queue groups that are to
 //! get the message, in ascending order, each followed by a space. The empty name stands for plain
-//! subscribers.
+//! subscribers. `APUB subject alias reply groups headers total` is a delivery from a stream.
 
 use std::io::Write as _;
 
-/// The maximum size of a message, with its headers.
-pub const MAX_PAYLOAD: usize = 1 << 20;
+use crate::MAX_PAYLOAD;
+
+/// The maximum size of a message on a route. A door's own replies may exceed a client's limit.
+const MAX_ROUTED: usize = 8 << 20;
 /// The maximum length of a client's control line.
 const MAX_LINE: usize = 4096;
 /// The maximum size of a list of queue groups.
@@ -38,9 +40,11 @@ pub(super) enum Refusal {
     ManySubscriptions,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Message<'a> {
     pub(super) subject: &'a [u8],
+    /// The subject that clients are shown, if it is another. Such a message has a reply subject.
+    pub(super) alias: Option<&'a [u8]>,
     pub(super) reply: Option<&'a [u8]>,
     pub(super) headers: &'a [u8],
     pub(super) payload: &'a [u8],
@@ -78,19 +82,23 @@ pub(super) fn parse(bytes: &[u8], is_route: bool) -> Parsed<'_> {
     let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
     let verb = words.next().unwrap_or_default();
     let is = |name: &str| verb.eq_ignore_ascii_case(name.as_bytes());
-    let rest = (rest, end + 1);
-    let op = match [(); 6].map(|()| words.next()) {
+    let rest = (rest, end + 1, if is_route { MAX_ROUTED } else { MAX_PAYLOAD });
+    let head = |subject, reply| Message { subject, reply, ..Message::default() };
+    let op = match [(); 7].map(|()| words.next()) {
         [Some(subject), Some(a), b, None, ..] if is("PUB") => {
             let (reply, total) = b.map_or((None, a), |total| (Some(a), total));
-            return publication((subject, reply), [b"0", b"0", total], rest);
+            return publication(head(subject, reply), [b"0", b"0", total], rest);
         }
-        [Some(subject), Some(a), Some(b), c, None, _] if is("HPUB") => {
+        [Some(subject), Some(a), Some(b), c, None, ..] if is("HPUB") => {
             let (reply, headers, total) = c.map_or((None, a, b), |total| (Some(a), b, total));
-            return publication((subject, reply), [b"0", headers, total], rest);
+            return publication(head(subject, reply), [b"0", headers, total], rest);
         }
-        [Some(subject), Some(a), Some(b), Some(c), d, None] if is("RPUB") && is_route => {
+        [Some(subject), Some(a), Some(b), Some(c), d, None, _] if is("RPUB") && is_route => {
             let (reply, sizes) = d.map_or((None, [a, b, c]), |total| (Some(a), [b, c, total]));
-            return publication((subject, reply), sizes, rest);
+            return publication(head(subject, reply), sizes, rest);
+        }
+        [Some(to), alias, reply, Some(a), Some(b), Some(c), None] if is("APUB") && is_route => {
+            return publication(Message { alias, ..head(to, reply) }, [a, b, c], rest);
         }
         [Some(pattern), Some(a), b, None, ..] if is("SUB") => {
             let (queue, sid) = b.map_or((None, a), |sid| (Some(a), sid));
@@ -111,12 +119,12 @@ pub(super) fn parse(bytes: &[u8], is_route: bool) -> Parsed<'_> {
 
 /// Parses what follows the control line of a message.
 fn publication<'a>(
-    (subject, reply): (&'a [u8], Option<&'a [u8]>),
+    head: Message<'a>,
     [groups, headers, total]: [&[u8]; 3],
-    (rest, line_len): (&'a [u8], usize),
+    (rest, line_len, max_total): (&'a [u8], usize, usize),
 ) -> Parsed<'a> {
     let (groups, headers, total) = (number(groups)?, number(headers)?, number(total)?);
-    if total > MAX_PAYLOAD as u64 || groups > MAX_GROUPS {
+    if total > max_total as u64 || groups > MAX_GROUPS {
         return Err(Refusal::LargePayload);
     } else if headers > total {
         return Err(Refusal::Unknown);
@@ -132,7 +140,7 @@ fn publication<'a>(
     };
     let (groups, message) = content.split_at(groups as usize);
     let (headers, payload) = message.split_at(headers as usize);
-    let message = Message { subject, reply, headers, payload };
+    let message = Message { headers, payload, ..head };
     Ok(Some((Op::Publish { message, groups }, line_len + content.len() + ending)))
 }
 
@@ -154,12 +162,13 @@ impl Message<'_> {
     /// Appends the message for a client's subscription.
     pub(super) fn write_to_client(&self, out: &mut Vec<u8>, sid: &[u8], takes_headers: bool) {
         let (reply, len) = (self.reply.unwrap_or_default(), self.payload.len());
+        let subject = self.alias.unwrap_or(self.subject);
         if takes_headers && !self.headers.is_empty() {
             let sizes = [self.headers.len(), self.headers.len() + len];
-            write_line(out, &[b"HMSG", self.subject, sid, reply], &sizes);
+            write_line(out, &[b"HMSG", subject, sid, reply], &sizes);
             out.extend_from_slice(self.headers);
         } else {
-            write_line(out, &[b"MSG", self.subject, sid, reply], &[len]);
+            write_line(out, &[b"MSG", subject, sid, reply], &[len]);
         }
         out.extend_from_slice(self.payload);
         out.extend_from_slice(b"\r\n");
@@ -167,9 +176,10 @@ impl Message<'_> {
 
     /// Appends the message for some groups of another door.
     pub(super) fn write_to_route(&self, out: &mut Vec<u8>, groups: &[u8]) {
-        let Self { subject, reply, headers, payload } = *self;
+        let Self { subject, alias, reply, headers, payload } = *self;
         let sizes = [groups.len(), headers.len(), headers.len() + payload.len()];
-        write_line(out, &[b"RPUB", subject, reply.unwrap_or_default()], &sizes);
+        let (verb, alias) = alias.map_or((b"RPUB", &[][..]), |alias| (b"APUB", alias));
+        write_line(out, &[verb, subject, alias, reply.unwrap_or_default()], &sizes);
         [groups, headers, payload, b"\r\n"].iter().for_each(|part| out.extend_from_slice(part));
     }
 }
@@ -189,7 +199,7 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_clients_write_them() {
-        let empty = Message { subject: b"a", reply: None, headers: b"", payload: b"" };
+        let empty = Message { subject: b"a", ..Message::default() };
         let publish = |message| Op::Publish { message, groups: b"" };
         let request = Message { reply: Some(b"r"), payload: b"\r\n", ..empty };
         for (text, op) in [
@@ -227,7 +237,7 @@ mod tests {
     proptest! {
         #[test]
         fn whatever_is_published_crosses_a_route_unchanged(
-            text in "([HR]?PUB|SUB|UNSUB)([ \t\r]{1,2}[0-3a\u{b}\u{e9}]){0,6}\r?\n[a\r\n]{0,8}",
+            text in "([AHR]?PUB|SUB|UNSUB)([ \t\r]{1,2}[0-3a\u{b}\u{e9}]){0,6}\r?\n[a\r\n]{0,8}",
         ) {
             let parsed = parse(text.as_bytes(), true);
             if let Ok(Some((op @ Op::Publish { message, groups }, _))) = parsed {

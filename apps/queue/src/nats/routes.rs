@@ -46,7 +46,7 @@ impl Routes {
                     // The peer has given up on its earlier route, though this end may not know.
                     open.remove(&peer).inspect(AbortHandle::abort);
                     if open.len() < MAX_ROUTES {
-                        let session = Session::route(Arc::clone(&router));
+                        let session = Session::route(Arc::clone(&router), peer);
                         open.insert(peer, tasks.spawn(connection::serve(stream, session)));
                     }
                 }
@@ -65,7 +65,7 @@ impl Routes {
 
 async fn dial(node: Node, peer: PeerId, router: Arc<Router>) {
     match Box::pin(node.open_stream(peer, STREAM)).await {
-        Ok(stream) => connection::serve(stream, Session::route(router)).await,
+        Ok(stream) => connection::serve(stream, Session::route(router, peer)).await,
         Err(error) => {
             tracing::debug!(%peer, %error, "another NATS door can't be reached");
             sleep(RETRY).await;

@@ -1,16 +1,24 @@
 //! One connection's state, and what its operations do.
 
-use std::{fmt, io::Write as _, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    io::Write as _,
+    sync::Arc,
+    time::Duration,
+};
 
 use aether_core::Domain;
+use aether_mesh::PeerId;
 use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::{
-    outbox::Outbox,
     protocol::{Message, Op, Refusal, parse},
-    router::{Audience, Connection, Router},
-    subjects::is_literal,
+    router::{Audience, Connection, Kind, Router, rank},
 };
+use crate::subjects::is_literal;
 
 const SECRET: Domain = Domain::new("aether 2026-12 nats secret v1");
 /// The interval at which a client is pinged, and a route. Any input counts as an answer, and the
@@ -56,6 +64,16 @@ struct Connect {
     auth_token: Option<String>,
     user: Option<String>,
     pass: Option<String>,
+    protocol: Option<u64>,
+    /// The address that another door has for clients.
+    advertise: Option<String>,
+}
+
+/// Whether a text has the form `host:port`.
+pub fn is_address(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+    let (host, port) = text.rsplit_once(':').unwrap_or_default();
+    (1..=253).contains(&host.len()) && host.bytes().all(is_plain) && port.parse::<u16>().is_ok()
 }
 
 impl Credentials {
@@ -85,26 +103,43 @@ pub(super) struct Session {
     wants_503: bool,
     unanswered_pings: u8,
     has_warned: bool,
+    /// What a client is told of the door; and whether it takes that again, and has had a `PONG`.
+    info: Value,
+    takes_info: (bool, bool),
+    pub(super) urls: watch::Receiver<BTreeMap<u64, String>>,
     /// A receiver of its messages that it should wait for.
-    pub(super) congested: Option<Arc<Outbox>>,
+    pub(super) congested: Option<Connection>,
 }
 
 impl Session {
-    pub(super) fn client(router: Arc<Router>, credentials: Option<Credentials>) -> Self {
-        Self::new(router, false, credentials)
+    pub(super) fn client(
+        router: Arc<Router>,
+        credentials: Option<Credentials>,
+        info: Value,
+    ) -> Self {
+        let mut session = Self::new(router, Kind::Client, credentials);
+        session.info = info;
+        session.info["client_id"] = session.connection.id.into();
+        session
     }
 
-    pub(super) fn route(router: Arc<Router>) -> Self {
-        Self::new(router, true, None)
+    pub(super) fn route(router: Arc<Router>, peer: PeerId) -> Self {
+        let session = Self::new(router, Kind::Route(rank(peer)), None);
+        let own = session.urls.borrow().get(&0).map(|url| json!({ "advertise": url }));
+        own.iter().for_each(|own| session.send(format!("CONNECT {own}\r\n").as_bytes()));
+        session
     }
 
-    fn new(router: Arc<Router>, is_route: bool, awaited: Option<Credentials>) -> Self {
+    fn new(router: Arc<Router>, kind: Kind, awaited: Option<Credentials>) -> Self {
         Self {
-            connection: router.connect(is_route),
+            connection: router.connect(kind),
+            urls: router.urls.subscribe(),
+            info: Value::Null,
+            takes_info: (false, false),
             router,
             awaited,
-            is_verbose: !is_route,
-            is_pedantic: !is_route,
+            is_verbose: kind == Kind::Client,
+            is_pedantic: kind == Kind::Client,
             wants_503: false,
             unanswered_pings: 0,
             has_warned: false,
@@ -112,8 +147,27 @@ impl Session {
         }
     }
 
-    pub(super) const fn id(&self) -> u64 {
-        self.connection.id
+    /// Returns the line that describes the door, and names those that a client may reconnect to.
+    pub(super) fn info(&mut self) -> String {
+        let (mut info, urls) = (self.info.clone(), self.urls.borrow_and_update());
+        if urls.contains_key(&0) {
+            info["connect_urls"] = json!(urls.values().collect::<BTreeSet<_>>());
+        }
+        format!("INFO {info}\r\n")
+    }
+
+    /// Whether it is told when the doors change. Before its first `PONG`, that would confuse it.
+    pub(super) fn takes_info(&self) -> bool {
+        self.takes_info == (true, true) && self.urls.borrow().contains_key(&0)
+    }
+
+    pub(super) fn send_info(&mut self) {
+        let info = self.info();
+        self.send(info.as_bytes());
+    }
+
+    pub(super) const fn is_route(&self) -> bool {
+        self.connection.is_route()
     }
 
     fn send(&self, line: &[u8]) {
@@ -122,7 +176,7 @@ impl Session {
 
     /// Tells a client why something is refused. For a route, the first reason is logged.
     pub(super) fn refuse(&mut self, refusal: Refusal) {
-        match self.connection.is_route {
+        match self.is_route() {
             true if std::mem::replace(&mut self.has_warned, true) => {}
             true => tracing::warn!(%refusal, "another NATS door misses messages"),
             false => _ = self.connection.outbox.push(|out| _ = write!(out, "-ERR '{refusal}'\r\n")),
@@ -135,7 +189,7 @@ impl Session {
     }
 
     pub(super) const fn ping_interval(&self) -> Duration {
-        if self.connection.is_route { PING.1 } else { PING.0 }
+        if self.is_route() { PING.1 } else { PING.0 }
     }
 
     pub(super) fn ping(&mut self) -> Result<(), Refusal> {
@@ -152,7 +206,7 @@ impl Session {
     pub(super) fn on_bytes(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
         let mut done = 0;
         self.unanswered_pings = 0;
-        while let Some((op, len)) = parse(&bytes[done..], self.connection.is_route)? {
+        while let Some((op, len)) = parse(&bytes[done..], self.is_route())? {
             self.on_op(op)?;
             done += len;
         }
@@ -161,10 +215,12 @@ impl Session {
 
     fn on_op(&mut self, op: Op<'_>) -> Result<(), Refusal> {
         match op {
-            Op::Connect { json } if !self.connection.is_route => self.on_connect(json)?,
-            Op::Connect { .. } => return Err(Refusal::Unknown),
+            Op::Connect { json } => self.on_connect(json)?,
             _ if self.awaited.is_some() => return Err(Refusal::Unauthorized),
-            Op::Ping => self.send(b"PONG\r\n"),
+            Op::Ping => {
+                self.takes_info.1 = true;
+                self.send(b"PONG\r\n");
+            }
             Op::Pong => {}
             Op::Subscribe { pattern, queue, sid } => {
                 match self.router.subscribe(&self.connection, sid, (pattern, queue)) {
@@ -176,7 +232,7 @@ impl Session {
                 self.router.unsubscribe(&self.connection, sid, after);
                 self.acknowledge();
             }
-            Op::Publish { message, groups } if self.connection.is_route => {
+            Op::Publish { message, groups } if self.is_route() => {
                 let names = groups.split_inclusive(|byte| *byte == b' ');
                 let names: Vec<&[u8]> =
                     names.take(MAX_GROUPS).map(<[u8]>::trim_ascii_end).collect();
@@ -195,9 +251,18 @@ impl Session {
 
     fn on_connect(&mut self, json: &[u8]) -> Result<(), Refusal> {
         let connect: Connect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
-        if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
+        if self.is_route() {
+            let url = connect.advertise.filter(|it| is_address(it));
+            let add = |urls: &mut BTreeMap<_, _>| {
+                !urls.contains_key(&self.connection.id)
+                    && url.is_some_and(|url| urls.insert(self.connection.id, url).is_none())
+            };
+            self.router.urls.send_if_modified(add);
+            return Ok(());
+        } else if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
             return Err(Refusal::Unauthorized);
         }
+        self.takes_info.0 = connect.protocol >= Some(1);
         self.is_verbose = connect.verbose.unwrap_or(true);
         self.is_pedantic = connect.pedantic.unwrap_or(true);
         self.connection.has_echo = connect.echo.unwrap_or(true);
@@ -217,10 +282,7 @@ impl Session {
         if let Some(subject) = message.reply.filter(|_| self.wants_503 && !has_receiver) {
             let headers =
                 &[b"NATS/1.0 503\r\nNats-Subject: ", message.subject, b"\r\n\r\n"].concat();
-            self.deliver(
-                &Message { subject, reply: None, headers, payload: b"" },
-                Audience::Sender,
-            );
+            self.deliver(&Message { subject, headers, ..Message::default() }, Audience::Sender);
         }
     }
 
@@ -234,6 +296,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.router.urls.send_if_modified(|urls| urls.remove(&self.connection.id).is_some());
         self.router.disconnect(&self.connection);
     }
 }

@@ -38,7 +38,7 @@ pub struct KvStore {
     pub quota: u64,
 }
 
-/// A member of a store.
+/// A member of a store or a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KvMember {
     /// The node's peer id.
@@ -73,14 +73,14 @@ pub struct KvRestore {
     pub path: PathBuf,
 }
 
-/// The right to join a store, and to read and change everything in it.
+/// The right to join a store or a broker, and to read and change everything in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KvTicket {
     /// The ticket, which begins with `raft-`.
     pub ticket: String,
 }
 
-/// A store's quota.
+/// The quota of a store or a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KvQuota {
     /// The size at which puts are refused.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// The maximum tokens of a pattern, which bounds the tree's depth.
 const MAX_TOKENS: usize = 255;
+/// The maximum length of a subject or pattern in a stream.
+const MAX_STORED: usize = 2048;
 
 /// Splits off the first token.
 fn split(subject: &[u8]) -> (&[u8], Option<&[u8]>) {
@@ -14,24 +16,53 @@ fn split(subject: &[u8]) -> (&[u8], Option<&[u8]>) {
     dot.map_or((subject, None), |dot| (&subject[..dot], Some(&subject[dot + 1..])))
 }
 
-pub(super) fn tokens(subject: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+pub(crate) fn tokens(subject: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     subject.split(|byte| *byte == b'.')
 }
 
-pub(super) fn is_pattern(pattern: &[u8]) -> bool {
+pub(crate) fn is_pattern(pattern: &[u8]) -> bool {
     tokens(pattern).count() <= MAX_TOKENS
         && tokens(pattern).all(|token| !token.is_empty())
         && tokens(pattern).rev().skip(1).all(|token| token != b">")
 }
 
 /// Whether a subject has no empty token and no wildcard.
-pub(super) fn is_literal(subject: &[u8]) -> bool {
+pub(crate) fn is_literal(subject: &[u8]) -> bool {
     tokens(subject).all(|token| !matches!(token, b"" | b"*" | b">"))
+}
+
+/// Whether a pattern can be stored, and written in a control line.
+pub(crate) fn is_storable(pattern: &str) -> bool {
+    let is_plain = pattern.bytes().all(|byte| byte > b' ' && byte != 0x7f);
+    is_plain && pattern.len() <= MAX_STORED && is_pattern(pattern.as_bytes())
+}
+
+/// Whether some subject matches both patterns. If one is literal: whether it matches the other.
+pub(crate) fn overlaps(one: &str, other: &str) -> bool {
+    let (mut one, mut other) = (tokens(one.as_bytes()), tokens(other.as_bytes()));
+    loop {
+        match (one.next(), other.next()) {
+            (None, None) | (Some(b">"), Some(_)) | (Some(_), Some(b">")) => return true,
+            (Some(a), Some(b)) if a == b || a == b"*" || b == b"*" => {}
+            _ => return false,
+        }
+    }
+}
+
+/// Whether any two of some patterns overlap.
+pub(crate) fn any_overlap(patterns: &[String]) -> bool {
+    (1..patterns.len()).any(|at| patterns[..at].iter().any(|it| overlaps(it, &patterns[at])))
+}
+
+/// Returns what precedes a pattern's first wildcard, and so begins each subject that matches.
+pub(crate) fn stem(pattern: &str) -> &str {
+    let literal = pattern.split('.').take_while(|token| !matches!(*token, "*" | ">"));
+    &pattern[..literal.map(|token| token.len() + 1).sum::<usize>().min(pattern.len())]
 }
 
 /// Values under patterns, each with a number of its own.
 #[derive(Debug)]
-pub(super) struct Tree<T> {
+pub(crate) struct Tree<T> {
     /// The values whose pattern ends here.
     values: BTreeMap<u64, T>,
     children: BTreeMap<Box<[u8]>, Self>,
@@ -44,13 +75,13 @@ impl<T> Default for Tree<T> {
 }
 
 impl<T> Tree<T> {
-    pub(super) fn insert(&mut self, pattern: &[u8], number: u64, value: T) {
+    pub(crate) fn insert(&mut self, pattern: &[u8], number: u64, value: T) {
         let node = tokens(pattern)
             .fold(self, |node, token| node.children.entry(token.into()).or_default());
         node.values.insert(number, value);
     }
 
-    pub(super) fn remove(&mut self, pattern: &[u8], number: u64) {
+    pub(crate) fn remove(&mut self, pattern: &[u8], number: u64) {
         let (token, rest) = split(pattern);
         let Some(child) = self.children.get_mut(token) else { return };
         match rest {
@@ -63,7 +94,7 @@ impl<T> Tree<T> {
     }
 
     /// Visits each value whose pattern matches a subject. One with an empty token matches none.
-    pub(super) fn visit<'a>(&'a self, subject: &[u8], mut visit: impl FnMut(&'a T)) {
+    pub(crate) fn visit<'a>(&'a self, subject: &[u8], mut visit: impl FnMut(&'a T)) {
         if tokens(subject).all(|token| !token.is_empty()) {
             self.descend(subject, &mut visit);
         }
@@ -124,6 +155,11 @@ mod tests {
             let is_match = |it: &String| matches(&it.split('.').collect::<Vec<_>>(), &subject);
             let expected = (0..).zip(&patterns).filter(|(_, it)| is_match(it)).map(|(n, _)| n);
             prop_assert_eq!(found, expected.collect::<Vec<u64>>());
+            let literal = subject.join(".").replace(['*', '>'], "c");
+            for pattern in &patterns {
+                prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
+                prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
+            }
             (0..).zip(&patterns).for_each(|(n, it)| tree.remove(it.as_bytes(), n));
             prop_assert!(tree.children.is_empty());
         }

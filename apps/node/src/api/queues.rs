@@ -1,0 +1,174 @@
+//! Routes for task queues, their workers and schedules. All are linearizable, and a write is synced
+//! on a majority of the broker's voters when it is answered.
+
+mod convert;
+mod tasks;
+
+use std::time::Duration;
+
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+    http::StatusCode,
+};
+use serde::Deserialize;
+
+use self::convert::seconds;
+pub(super) use self::tasks::*;
+use super::{
+    Api, NewSchedule, Problem, Queue, QueuePause, QueueSettings, Schedule, Task, TaskCount,
+    TaskState, Worker, WorkerBeat, WorkerOrder, broker::open,
+};
+
+/// Converts each of a list.
+fn all<T: Into<U>, U>(list: Vec<T>) -> Json<Vec<U>> {
+    Json(list.into_iter().map(Into::into).collect())
+}
+
+/// Lists the queues.
+#[utoipa::path(get, path = "/v1/queues", responses((status = 200, body = Vec<Queue>)))]
+pub(super) async fn list(State(api): State<Api>) -> Result<Json<Vec<Queue>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(all(open(&api)?.queues().await?))
+}
+
+/// Returns a queue.
+#[utoipa::path(get, path = "/v1/queues/{queue}", params(("queue" = String, Path)),
+    responses((status = 200, body = Queue)))]
+pub(super) async fn show(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+) -> Result<Json<Queue>, Problem> {
+    Ok(Json(open(&api)?.queue(&queue).await?.into()))
+}
+
+/// Replaces a queue's settings, and creates it if it is missing.
+#[utoipa::path(put, path = "/v1/queues/{queue}", params(("queue" = String, Path)),
+    request_body = QueueSettings, responses((status = 204)))]
+pub(super) async fn configure(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+    Json(settings): Json<QueueSettings>,
+) -> Result<StatusCode, Problem> {
+    open(&api)?.configure(&queue, settings.try_into()?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Starts none of a queue's tasks for some time, or resumes it.
+#[utoipa::path(post, path = "/v1/queues/{queue}/pause", params(("queue" = String, Path)),
+    request_body = QueuePause, responses((status = 204)))]
+pub(super) async fn pause(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+    Json(pause): Json<QueuePause>,
+) -> Result<StatusCode, Problem> {
+    open(&api)?.pause(&queue, seconds(pause.seconds)?.unwrap_or(Duration::MAX)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Selection {
+    /// Their state. Completed and cancelled tasks are in no list.
+    state: TaskState,
+    /// The maximum number that is listed. Default: 100.
+    limit: Option<u32>,
+}
+
+/// Lists the first of a queue's tasks in a state, up to 16 MiB of them.
+#[utoipa::path(get, path = "/v1/queues/{queue}/tasks", params(("queue" = String, Path), Selection),
+    responses((status = 200, body = Vec<Task>)))]
+pub(super) async fn tasks(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+    Query(Selection { state, limit }): Query<Selection>,
+) -> Result<Json<Vec<Task>>, Problem> {
+    let (_permit, limit) = (api.work_permit().await?, limit.unwrap_or(100) as usize);
+    Ok(all(open(&api)?.tasks_in(&queue, state.into(), limit).await?))
+}
+
+/// Deletes all of a queue's tasks in a state, in steps.
+#[utoipa::path(delete, path = "/v1/queues/{queue}/tasks", operation_id = "purgeQueue",
+    params(("queue" = String, Path), ("state" = TaskState, Query)),
+    responses((status = 200, body = TaskCount)))]
+pub(super) async fn purge(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+    Query(Selection { state, .. }): Query<Selection>,
+) -> Result<Json<TaskCount>, Problem> {
+    Ok(Json(TaskCount { tasks: open(&api)?.discard_all(&queue, state.into()).await? }))
+}
+
+/// Makes all dead tasks of a queue ready again, with all their attempts.
+#[utoipa::path(post, path = "/v1/queues/{queue}/redrive", params(("queue" = String, Path)),
+    responses((status = 200, body = TaskCount)))]
+pub(super) async fn redrive_all(
+    State(api): State<Api>,
+    Path(queue): Path<String>,
+) -> Result<Json<TaskCount>, Problem> {
+    Ok(Json(TaskCount { tasks: open(&api)?.redrive_all(&queue).await? }))
+}
+
+/// Lists the workers that were heard of within a minute.
+#[utoipa::path(get, path = "/v1/workers", responses((status = 200, body = Vec<Worker>)))]
+pub(super) async fn workers(State(api): State<Api>) -> Result<Json<Vec<Worker>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(all(open(&api)?.workers().await?))
+}
+
+/// Keeps a worker in the registry for another minute, and returns what it is told.
+#[utoipa::path(post, path = "/v1/workers/{worker}/beat", params(("worker" = String, Path)),
+    request_body = WorkerBeat, responses((status = 200, body = WorkerOrder)))]
+pub(super) async fn beat(
+    State(api): State<Api>,
+    Path(worker): Path<String>,
+    Json(WorkerBeat { queues, about }): Json<WorkerBeat>,
+) -> Result<Json<WorkerOrder>, Problem> {
+    let signal = open(&api)?.tasks().beat(&worker, &queues, &about.unwrap_or_default()).await?;
+    Ok(Json(WorkerOrder { signal: signal.into() }))
+}
+
+/// Sets what a worker is told at its next heartbeat.
+#[utoipa::path(put, path = "/v1/workers/{worker}/signal", params(("worker" = String, Path)),
+    request_body = WorkerOrder, responses((status = 204)))]
+pub(super) async fn signal(
+    State(api): State<Api>,
+    Path(worker): Path<String>,
+    Json(WorkerOrder { signal }): Json<WorkerOrder>,
+) -> Result<StatusCode, Problem> {
+    open(&api)?.signal(&worker, signal.into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lists the schedules.
+#[utoipa::path(get, path = "/v1/schedules", responses((status = 200, body = Vec<Schedule>)))]
+pub(super) async fn schedules(State(api): State<Api>) -> Result<Json<Vec<Schedule>>, Problem> {
+    let _permit = api.work_permit().await?;
+    Ok(all(open(&api)?.schedules().await?))
+}
+
+/// Creates or replaces a schedule. Each of its times gets one task, whichever member leads.
+#[utoipa::path(put, path = "/v1/schedules/{schedule}", params(("schedule" = String, Path)),
+    request_body = NewSchedule, responses((status = 204)))]
+pub(super) async fn set_schedule(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    Json(new): Json<NewSchedule>,
+) -> Result<StatusCode, Problem> {
+    let mut schedule = aether_queue::tasks::Schedule::new(new.cron, new.task.try_into()?);
+    schedule.catches_up = new.catches_up.unwrap_or_default();
+    schedule.zone = new.zone.unwrap_or(schedule.zone);
+    open(&api)?.set_schedule(&name, schedule).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Deletes a schedule. The tasks that it has pushed stay.
+#[utoipa::path(delete, path = "/v1/schedules/{schedule}", params(("schedule" = String, Path)),
+    responses((status = 204)))]
+pub(super) async fn delete_schedule(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Problem> {
+    open(&api)?.delete_schedule(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

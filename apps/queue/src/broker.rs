@@ -1,0 +1,324 @@
+//! The handle to a broker: opening it, its members, and reading its rows.
+
+mod batcher;
+mod maintenance;
+mod metrics;
+pub(crate) mod signals;
+
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
+
+use aether_consensus::{
+    SubmitError,
+    raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
+};
+use aether_core::PublicKey;
+use aether_mesh::{Closed, Node};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+
+pub(crate) use self::batcher::Pending;
+use self::{batcher::Batcher, signals::Signals};
+use crate::{
+    error::Error,
+    machine::{
+        Machine,
+        op::Op,
+        rows::{Key, Rows},
+    },
+    tasks::Demands,
+};
+
+/// The prefix of the names of Raft groups that are brokers.
+const PREFIX: &str = "queue/";
+
+/// A member's options for a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// The options of its Raft group. By default a write fails after 7 seconds without a majority.
+    pub group: raft::Options,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let timeout = Duration::from_secs(7);
+        Self { group: raft::Options { timeout, ..raft::Options::default() } }
+    }
+}
+
+/// The status of a broker, as seen by one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The status of its group.
+    pub group: raft::Status,
+    /// The bytes of all messages and tasks.
+    pub size: u64,
+    /// The size at which new ones are refused.
+    pub quota: u64,
+}
+
+/// A handle to a member of a broker: one Raft group that holds [streams](crate::streams) and
+/// [task queues](crate::tasks). Cloning is cheap; when the last handle is dropped, the member stops
+/// until it is opened again.
+///
+/// **Consistency.** Every call is linearizable unless its documentation says otherwise, and what is
+/// acknowledged is synced on a majority of the voters. After [`Error::Unavailable`] a write's
+/// outcome is unknown; an id makes a message or task safe to send again.
+#[derive(Clone, Debug)]
+pub struct Broker(pub(crate) Arc<Inner>);
+
+#[derive(Debug)]
+pub(crate) struct Inner {
+    group: RaftGroup<Machine>,
+    signals: Arc<Signals>,
+    batcher: Arc<Batcher>,
+    pub(crate) demands: Demands,
+    runtime: Handle,
+    _tasks: JoinSet<()>,
+}
+
+/// The place where doors find their broker, which a node may join or leave while they are open.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerSlot(pub(crate) watch::Sender<Option<Broker>>);
+
+impl BrokerSlot {
+    /// Replaces the broker, for all clones.
+    pub fn set(&self, broker: Option<Broker>) {
+        self.0.send_replace(broker);
+    }
+
+    /// Returns the broker, unless this node has been removed from it.
+    pub fn get(&self) -> Option<Broker> {
+        self.0.borrow().clone().filter(|broker| !broker.is_removed())
+    }
+}
+
+impl From<Broker> for BrokerSlot {
+    fn from(broker: Broker) -> Self {
+        Self(watch::Sender::new(Some(broker)))
+    }
+}
+
+fn group_name(name: &str) -> Result<String, OpenError> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_name = (1..=48).contains(&name.len()) && name.chars().all(is_plain);
+    is_name.then(|| [PREFIX, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
+}
+
+/// Opening, and the members.
+impl Broker {
+    /// Creates a broker that is to have this many voters, or opens the node's broker of that name.
+    /// It works at once; the first nodes that [join](Self::join) become the other voters.
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, the broker is already open, or storage fails.
+    pub async fn create(
+        node: &Node,
+        name: &str,
+        voters: u8,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let name = group_name(name)?;
+        Self::start(node, |it| RaftGroup::found(node, &name, voters, it, options.group)).await
+    }
+
+    /// Joins the broker of a ticket, or opens it again. Calls wait until the member has caught up.
+    ///
+    /// # Errors
+    /// The ticket is not for a broker of this mesh, the name is taken, or storage fails.
+    pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
+        Self::name_in(ticket)?;
+        Self::start(node, |machine| RaftGroup::join(node, ticket, machine, options.group)).await
+    }
+
+    /// Opens a broker that this node created or joined earlier.
+    ///
+    /// # Errors
+    /// The node is in no such broker, the broker is already open, or storage fails.
+    pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
+        let name = group_name(name)?;
+        Self::start(node, |machine| RaftGroup::reopen(node, &name, machine, options.group)).await
+    }
+
+    /// Makes a new broker of this node's copy of one whose majority is lost for good; see
+    /// [`RaftGroup::recover`] for what that may lose. Numbers of tasks and fencing tokens leap
+    /// ahead of any that the others may have given out.
+    ///
+    /// # Errors
+    /// The node is in no such broker, or storage fails.
+    pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
+        let name = group_name(name)?;
+        let recover = |machine| RaftGroup::recover(node, &name, machine, options.group);
+        let broker = Self::start(node, recover).await?;
+        broker.submit(&Op::Leap).await.map_err(|_| OpenError::Closed)?;
+        Ok(broker)
+    }
+
+    /// Deletes a node's copy of a broker without telling the others, which count it as down until
+    /// it is [removed](Self::remove_member).
+    ///
+    /// # Errors
+    /// The node is in no such broker, or has stopped.
+    pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
+        raft::forget(node, &group_name(name)?).await
+    }
+
+    /// Returns the names of a node's brokers.
+    ///
+    /// # Errors
+    /// The list can't be read, or the node has stopped.
+    pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
+        let groups = raft::list(node).await?;
+        Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+    }
+
+    /// Returns the name of the broker that a ticket is for.
+    ///
+    /// # Errors
+    /// The ticket is for another kind of group.
+    pub fn name_in(ticket: &Ticket) -> Result<&str, OpenError> {
+        ticket.name().strip_prefix(PREFIX).ok_or(OpenError::NoTicket)
+    }
+
+    async fn start<F>(node: &Node, open: impl FnOnce(Machine) -> F) -> Result<Self, OpenError>
+    where
+        F: Future<Output = Result<RaftGroup<Machine>, OpenError>>,
+    {
+        let (signals, batcher) = (Arc::<Signals>::default(), Arc::<Batcher>::default());
+        let group = open(Machine(Arc::clone(&signals))).await?;
+        let (mut _tasks, runtime) = (JoinSet::new(), node.runtime().clone());
+        _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()), &runtime);
+        let chores = maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
+        _tasks.spawn_on(chores, &runtime);
+        let demands = Demands::default();
+        let broker = Self(Arc::new(Inner { group, signals, batcher, demands, runtime, _tasks }));
+        metrics::register(node, &broker);
+        Ok(broker)
+    }
+
+    /// Returns the broker's name.
+    pub fn name(&self) -> &str {
+        &self.0.group.name()[PREFIX.len()..]
+    }
+
+    /// Returns a ticket with which other nodes join. Its holder can read and change everything.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn ticket(&self, node: &Node) -> Result<Ticket, Closed> {
+        self.0.group.ticket(node).await
+    }
+
+    /// Returns this member's view of the broker, without asking any other.
+    ///
+    /// # Errors
+    /// The member has stopped.
+    pub fn status(&self) -> Result<Status, Error> {
+        let meta = self.local(|rows| rows.meta())?;
+        Ok(Status { group: self.0.group.status()?, size: meta.size, quota: meta.quota })
+    }
+
+    /// Whether this node has left the broker or was removed from it, and has deleted its copy.
+    pub fn is_removed(&self) -> bool {
+        matches!(self.0.group.status(), Err(SubmitError::Removed))
+    }
+
+    /// Waits, without a timeout, until the status of the broker's group satisfies a condition.
+    ///
+    /// # Errors
+    /// The member has stopped.
+    pub async fn wait_for(
+        &self,
+        condition: impl FnMut(&raft::Status) -> bool,
+    ) -> Result<(), Error> {
+        Ok(self.0.group.wait_for(condition).await.map(drop)?)
+    }
+
+    /// Removes a node, which may be this one. A learner that has caught up takes a voter's place.
+    ///
+    /// # Errors
+    /// The node is the last member, or too few voters are up.
+    pub async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
+        Ok(self.0.group.remove(node).await?)
+    }
+
+    /// Sets the size at which new messages and tasks are refused. Default: 8 GiB.
+    ///
+    /// # Errors
+    /// The broker doesn't answer.
+    pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
+        self.submit(&Op::SetQuota(bytes)).await.map(drop)
+    }
+
+    /// Stops this member, for all its handles. On return the broker can be opened again.
+    pub async fn shutdown(self) {
+        self.0.group.clone().shutdown().await;
+    }
+}
+
+/// Writing, reading and waiting.
+impl Broker {
+    /// Submits an operation, which is applied after those of earlier calls.
+    pub(crate) fn submit(&self, op: &Op) -> Pending {
+        self.0.batcher.enqueue(Some(op))
+    }
+
+    /// Waits for the operations of earlier calls.
+    pub(crate) fn barrier(&self) -> Pending {
+        self.0.batcher.enqueue(None)
+    }
+
+    /// Returns a snapshot with all that was committed or submitted here before.
+    pub(crate) async fn snapshot(&self) -> Result<Snapshot, Error> {
+        self.barrier().await?;
+        Ok(self.0.group.snapshot().await?)
+    }
+
+    /// Reads a few rows of this member's state, which may trail the leader's.
+    pub(crate) fn local<T>(&self, ask: impl FnOnce(&dyn Rows) -> T) -> Result<T, Error> {
+        Ok(self.look(ask)?.0)
+    }
+
+    /// Like `local`, and returns the index of the state that was read.
+    pub(crate) fn look<T>(&self, ask: impl FnOnce(&dyn Rows) -> T) -> Result<(T, u64), Error> {
+        let snapshot = self.0.group.local_snapshot()?;
+        Ok((snapshot.read(|view| ask(view))?, snapshot.index()))
+    }
+
+    /// Reads a few rows.
+    pub(crate) async fn read<T>(
+        &self,
+        ask: impl FnOnce(&dyn Rows) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.snapshot().await?.read(|view| ask(view))?
+    }
+
+    /// Reads any number of rows, on a thread that may block for long.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&dyn Rows) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let snapshot = self.snapshot().await?;
+        let scan = self.0.runtime.spawn_blocking(move || snapshot.read(|view| ask(view)));
+        scan.await.map_err(|_| SubmitError::Closed)??
+    }
+
+    /// Waits until one of some rows may have changed after an index.
+    pub(crate) async fn changed(&self, keys: &[Key], index: u64) {
+        self.0.signals.changed(&self.0.group, keys, index).await;
+    }
+
+    /// Reads this member's state until `ask` finds something. Until then it names the rows whose
+    /// change may help.
+    pub(crate) async fn until<T>(
+        &self,
+        mut ask: impl FnMut(&dyn Rows) -> ControlFlow<T, Vec<Key>>,
+    ) -> Result<T, Error> {
+        loop {
+            match self.look(&mut ask)? {
+                (ControlFlow::Break(found), _) => return Ok(found),
+                (ControlFlow::Continue(keys), index) => self.changed(&keys, index).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! This member's operations, in their order. Those that come while one command is on its way make
+//! up the next.
+
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use aether_consensus::{SubmitError, raft::RaftGroup};
+use tokio::sync::{Notify, oneshot};
+
+use crate::{
+    error::Error,
+    machine::{
+        Machine,
+        op::{Op, Reply, Report, TaskOp, TaskReply},
+        rows::encode,
+    },
+};
+
+/// The operations and the bytes at which a command is full.
+const FULL: (usize, usize) = (2048, 2 << 20);
+/// The maximum operations and bytes that wait.
+const MAX_WAITING: (usize, usize) = (1 << 16, 64 << 20);
+
+type Answer = oneshot::Sender<Result<Reply, Error>>;
+
+/// The reply to an operation, which takes effect even if this is dropped.
+#[derive(Debug)]
+pub(crate) struct Pending(oneshot::Receiver<Result<Reply, Error>>);
+
+impl Future for Pending {
+    type Output = Result<Reply, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let closed = |_| Err(SubmitError::Closed.into());
+        Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or_else(closed))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// Encoded operations. An empty one is a barrier.
+    items: VecDeque<(Vec<u8>, Answer)>,
+    bytes: usize,
+    is_busy: bool,
+    is_closed: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Batcher {
+    queue: Mutex<Queue>,
+    filled: Notify,
+}
+
+/// Fails what waits, once nothing will submit it.
+struct Closer(Arc<Batcher>);
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        *self.0.lock() = Queue { is_closed: true, ..Queue::default() };
+    }
+}
+
+impl Batcher {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds an operation, or a barrier.
+    pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
+        let ((answer, reply), bytes) = (oneshot::channel(), op.map(encode).unwrap_or_default());
+        let mut queue = self.lock();
+        if op.is_none() && !queue.is_busy {
+            let _ = answer.send(Ok(Reply::Done));
+        } else if bytes.len() > FULL.1 {
+            let _ = answer.send(Err(Error::Invalid("a message or task has at most 1 MiB".into())));
+        } else if queue.items.len() >= MAX_WAITING.0 || queue.bytes >= MAX_WAITING.1 {
+            let _ = answer.send(Err(Error::Busy));
+        } else if !queue.is_closed {
+            queue.bytes += bytes.len();
+            queue.items.push_back((bytes, answer));
+            if !std::mem::replace(&mut queue.is_busy, true) {
+                self.filled.notify_one();
+            }
+        }
+        Pending(reply)
+    }
+
+    /// Returns the next command, its answers with whether each is for an operation, and the number
+    /// of items that are left.
+    fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
+        let (mut queue, mut answers) = (self.lock(), Vec::new());
+        let mut command = Vec::with_capacity(queue.bytes.min(FULL.1));
+        while answers.len() < FULL.0
+            && command.len() < FULL.1
+            && let Some((bytes, answer)) = queue.items.pop_front()
+        {
+            command.extend_from_slice(&bytes);
+            answers.push((!bytes.is_empty(), answer));
+        }
+        (queue.bytes, queue.is_busy) = (queue.bytes - command.len(), !answers.is_empty());
+        (command, answers, queue.items.len())
+    }
+
+    pub(super) async fn run(self: Arc<Self>, group: RaftGroup<Machine>) {
+        let _closer = Closer(Arc::clone(&self));
+        loop {
+            let (command, answers, left) = self.take();
+            if answers.is_empty() {
+                self.filled.notified().await;
+                continue;
+            }
+            let applied = match command.is_empty() {
+                true => Ok(Vec::new()),
+                false => group.submit(&command.into()).await.map(|applied| applied.reply),
+            };
+            match applied {
+                Ok(replies) => self.answer(answers, replies),
+                Err(error) => self.fail(answers, left, &error.into()),
+            }
+            // Those who were answered often have more to submit.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn answer(&self, answers: Vec<(bool, Answer)>, replies: Vec<Result<Reply, Error>>) {
+        let mut replies = replies.into_iter();
+        for (is_op, answer) in answers {
+            let reply = is_op.then(|| replies.next()).flatten().unwrap_or(Ok(Reply::Done));
+            // Tasks that nobody waits for any more would lie idle until their leases end.
+            if let Err(Ok(Reply::Task(TaskReply::Tasks(tasks)))) = answer.send(reply) {
+                for task in tasks {
+                    let op = TaskOp::Report(task.id, task.token, Report::Release(Duration::ZERO));
+                    self.enqueue(Some(&Op::Task(op)));
+                }
+            }
+        }
+    }
+
+    /// Fails a command, and the items that have waited as long.
+    fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
+        let queue = &mut *self.lock();
+        let older = queue.items.drain(..older).inspect(|(bytes, _)| queue.bytes -= bytes.len());
+        let all = answers.into_iter().map(|it| it.1).chain(older.map(|it| it.1));
+        all.for_each(|answer| _ = answer.send(Err(error.clone())));
+    }
+}

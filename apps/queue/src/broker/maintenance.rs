@@ -1,0 +1,63 @@
+//! The leader's chores: moving the log's time on when a timer is due, and planning schedules.
+
+use std::{sync::Arc, time::Duration};
+
+use aether_consensus::{SubmitError, raft::RaftGroup};
+use aether_mesh::Clock;
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::{batcher::Batcher, signals::Signals};
+use crate::{
+    machine::{
+        CHORES, Machine,
+        op::Op,
+        rows::{Key, Rows},
+    },
+    tasks::ScheduleStatus,
+};
+
+/// The pause after a chore, so that timers which are close together share an entry.
+const PAUSE: Duration = Duration::from_millis(5);
+/// The interval of ticks while the log's time is ahead of this clock, in milliseconds. Each moves
+/// it on by half of that: leases still end, and the clock catches up.
+const CRAWL: u64 = 250;
+
+pub(super) async fn run(group: RaftGroup<Machine>, signals: Arc<Signals>, batcher: Arc<Batcher>) {
+    while round(&group, &signals, &batcher).await.is_ok() {}
+}
+
+async fn round(
+    group: &RaftGroup<Machine>,
+    signals: &Signals,
+    batcher: &Batcher,
+) -> Result<(), SubmitError> {
+    group.wait_for(|status| status.is_leader()).await?;
+    let (snapshot, now) = (group.local_snapshot()?, Clock::wall_millis());
+    let (meta, mut ops) = snapshot.read(|view| ((view as &dyn Rows).meta(), plans(view)))?;
+    let index = snapshot.index();
+    drop(snapshot);
+    if meta.next_due <= now.max(meta.time) {
+        ops.push(Op::Tick(now));
+    } else if meta.time > now + CRAWL && meta.next_due < u64::MAX && ops.is_empty() {
+        sleep(Duration::from_millis(CRAWL)).await;
+        ops.push(Op::Tick(meta.time + CRAWL / 2));
+    }
+    if ops.is_empty() {
+        let (keys, due) = ([Key(CHORES.to_vec())], Duration::from_millis(meta.next_due - now));
+        let _ = timeout(due, signals.changed(group, &keys, index)).await;
+    } else {
+        join_all(ops.iter().map(|op| batcher.enqueue(Some(op)))).await;
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Works out the next times of some schedules that lack one.
+fn plans(rows: &dyn Rows) -> Vec<Op> {
+    let plan = |name: String| {
+        let ScheduleStatus { schedule, plan: (after, number), .. } = rows.load(&name)?;
+        Some(Op::Plan { name, number, next: schedule.next(after).ok() })
+    };
+    rows.meta().unplanned.into_iter().take(256).filter_map(plan).collect()
+}

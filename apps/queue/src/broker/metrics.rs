@@ -1,0 +1,111 @@
+//! The metrics of a node's brokers, `aether_queue_<what>`. They are read from its state when asked.
+
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use aether_mesh::Node;
+use prometheus_client::{
+    collector::Collector,
+    encoding::DescriptorEncoder,
+    metrics::MetricType::{self, Counter, Gauge},
+};
+
+use super::{Broker, Inner};
+use crate::{
+    machine::{queues::QueueRow, rows::Rows, streams::StreamRow},
+    streams::{ConsumerStatus, StreamStatus},
+    tasks::QueueStatus,
+};
+
+/// The maximum queues, streams and consumers of a broker that are shown.
+const MAX_SHOWN: usize = 1000;
+const FAMILIES: [(&str, &str, MetricType); 12] = [
+    ("bytes", "Bytes of all messages and tasks", Gauge),
+    ("quota_bytes", "Size at which new messages and tasks are refused", Gauge),
+    ("workers", "Workers that were heard of within a minute", Gauge),
+    ("tasks", "Tasks in each state", Gauge),
+    ("oldest_seconds", "Time for which the next task has been ready", Gauge),
+    ("pushed", "Tasks that were pushed", Counter),
+    ("completed", "Tasks that were completed", Counter),
+    ("failed", "Attempts that failed or ran out of time", Counter),
+    ("stream_messages", "Messages in a stream", Gauge),
+    ("consumer_pending", "Messages that a consumer has yet to deliver", Gauge),
+    ("consumer_unacked", "Messages that wait for an acknowledgement", Gauge),
+    ("consumer_dead", "Messages that have become dead letters", Counter),
+];
+
+type Labels = Vec<(&'static str, String)>;
+
+#[derive(Clone, Debug, Default)]
+struct Brokers(Arc<Mutex<Vec<Weak<Inner>>>>);
+
+pub(super) fn register(node: &Node, broker: &Broker) {
+    let all = node.metrics().shared(|registry| {
+        let all = Brokers::default();
+        registry.register_collector(Box::new(all.clone()));
+        all
+    });
+    let mut all = all.0.lock().unwrap_or_else(PoisonError::into_inner);
+    all.retain(|it| it.strong_count() > 0);
+    all.push(Arc::downgrade(&broker.0));
+}
+
+fn sample(broker: &str, rows: &dyn Rows, samples: &mut Vec<(&'static str, Labels, u64)>) {
+    let mut add = |family, labels: &[(&'static str, &str)], value| {
+        // The encoder doesn't escape.
+        let escape = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"");
+        let labels = [("broker", broker)].into_iter().chain(labels.iter().copied());
+        samples.push((family, labels.map(|(name, text)| (name, escape(text))).collect(), value));
+    };
+    let (meta, mut room) = (rows.meta(), MAX_SHOWN);
+    add("bytes", &[], meta.size);
+    add("quota_bytes", &[], meta.quota);
+    add("workers", &[], meta.workers);
+    for row in rows.all::<QueueRow>(b'q').take(MAX_SHOWN) {
+        let it = QueueStatus::of(rows, row, |_| true);
+        let (queue, states) = (("queue", &*it.name), "ready waiting delayed leased dead");
+        let counts = [it.ready, it.waiting, it.delayed, it.leased, it.dead];
+        for (state, count) in states.split(' ').zip(counts) {
+            add("tasks", &[queue, ("state", state)], count);
+        }
+        add("oldest_seconds", &[queue], it.oldest.as_secs());
+        add("pushed", &[queue], it.pushed);
+        add("completed", &[queue], it.completed);
+        add("failed", &[queue], it.failed);
+    }
+    for row in rows.all::<StreamRow>(b's').take(MAX_SHOWN) {
+        let stream = ("stream", &*row.name);
+        add("stream_messages", &[stream], StreamStatus::of(rows, row.clone()).messages);
+        for it in ConsumerStatus::all(rows, &row).take(room) {
+            let labels = [stream, ("consumer", &it.name)];
+            add("consumer_pending", &labels, it.pending);
+            add("consumer_unacked", &labels, it.unacked);
+            add("consumer_dead", &labels, it.dead);
+            room -= 1;
+        }
+    }
+}
+
+impl Collector for Brokers {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut samples = Vec::new();
+        for broker in all.iter().filter_map(Weak::upgrade).map(Broker) {
+            let _ = broker.local(|rows| sample(broker.name(), rows, &mut samples));
+        }
+        for (family, help, kind) in FAMILIES {
+            let name = format!("aether_queue_{family}");
+            let mut metric = encoder.encode_descriptor(&name, help, None, kind)?;
+            for (_, labels, value) in samples.iter().filter(|it| it.0 == family) {
+                let mut series = metric.encode_family(labels)?;
+                match kind {
+                    Counter => series.encode_counter::<Labels, _, u64>(value, None)?,
+                    _ => series.encode_gauge(&i64::try_from(*value).unwrap_or(i64::MAX))?,
+                }
+            }
+        }
+        Ok(())
+    }
+}

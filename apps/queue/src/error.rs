@@ -1,0 +1,128 @@
+//! Errors of using a broker.
+
+use std::fmt;
+
+use aether_consensus::SubmitError;
+use serde::{Deserialize, Serialize};
+
+/// An error of a call to a broker. Nothing has changed, except after [`Error::Unavailable`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Error {
+    /// Something of this kind and name is missing.
+    #[error("there is no {0} {1}")]
+    NotFound(Kind, String),
+    /// Something of this kind and name exists with other settings.
+    #[error("{0} {1} exists with other settings: update it, or choose another name")]
+    Exists(Kind, String),
+    /// The request is wrong, for this reason.
+    #[error("{0}")]
+    Invalid(String),
+    /// A stream's settings forbid the request.
+    #[error(transparent)]
+    Stream(#[from] Rule),
+    /// The last message is not the expected one, but has this sequence number.
+    #[error("wrong last sequence: {0}")]
+    WrongLastSequence(u64),
+    /// The last message is not the expected one, but has this id.
+    #[error("wrong last msg ID: {0}")]
+    WrongLastId(String),
+    /// The lease has ended, or the task is not in the state that the request needs.
+    #[error("{0}")]
+    Stale(String),
+    /// The queue of this name has as many tasks as it may.
+    #[error("queue {0} is full: try again later, or raise its max_depth")]
+    Full(String),
+    /// The broker has reached its quota.
+    #[error("the broker is full: delete messages or dead tasks, or raise its quota")]
+    NoSpace,
+    /// Too many requests wait at this node.
+    #[error("too many requests wait for the broker: try again in a second")]
+    Busy,
+    /// No answer came, for this reason. **The outcome is unknown.**
+    #[error("the broker has not answered, and the outcome is unknown: {0}")]
+    Unavailable(String),
+}
+
+/// The kinds of things in a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Kind {
+    Stream,
+    Consumer,
+    Message,
+    Queue,
+    Task,
+    Worker,
+    Schedule,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// A rule of streams that a request breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum Rule {
+    #[error("subjects overlap with an existing stream")]
+    Overlap,
+    #[error("maximum messages exceeded")]
+    MaxMessages,
+    #[error("maximum bytes exceeded")]
+    MaxBytes,
+    #[error("maximum messages per subject exceeded")]
+    MaxPerSubject,
+    #[error("message size exceeds maximum allowed")]
+    MaxMessageSize,
+    #[error("maximum consumers limit reached")]
+    MaxConsumers,
+    #[error("invalid operation on sealed stream")]
+    Sealed,
+    #[error("message delete not permitted")]
+    DenyDelete,
+    #[error("stream purge not permitted")]
+    DenyPurge,
+    #[error("rollup not permitted")]
+    DenyRollup,
+    #[error("per-message TTL is disabled")]
+    DenyTtl,
+    #[error("a work queue's consumers must acknowledge each message")]
+    WorkQueueAck,
+    #[error("a work queue's consumers must deliver all messages")]
+    WorkQueueStart,
+    #[error("a work queue has one consumer for a subject: share that among the workers")]
+    WorkQueueOverlap,
+}
+
+impl Error {
+    /// Whether the same request may succeed a little later.
+    pub const fn is_transient(&self) -> bool {
+        matches!(self, Self::Busy | Self::Unavailable(_) | Self::Full(_))
+    }
+}
+
+impl From<SubmitError> for Error {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Busy => Self::Busy,
+            SubmitError::Refused { reason } => Self::Invalid(reason),
+            SubmitError::Expired => Self::Unavailable("a majority of its voters must be up".into()),
+            SubmitError::Store(cause) => Self::Unavailable(cause.to_string()),
+            error => Self::Unavailable(error.to_string()),
+        }
+    }
+}
+
+/// Fails with [`Error::Invalid`] unless a condition holds.
+pub(crate) fn require(holds: bool, reason: &str) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(Error::Invalid(reason.to_owned())) }
+}
+
+pub(crate) fn missing(kind: Kind, name: &(impl ToString + ?Sized)) -> Error {
+    Error::NotFound(kind, name.to_string())
+}

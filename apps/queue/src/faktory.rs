@@ -1,0 +1,57 @@
+//! The door for Faktory's clients and workers, by version 2 of its protocol.
+//!
+//! A job is a task: `jid` is its id, `jobtype` its kind, and `args`, in JSON, its payload. `job`
+//! converts between them, `session` serves a connection, and `admin` has the commands for operators.
+
+mod admin;
+mod job;
+mod session;
+
+use std::{
+    convert::Infallible,
+    fmt,
+    sync::{Arc, atomic::AtomicU64},
+};
+
+use aether_mesh::Clock;
+use tokio::net::TcpListener;
+
+use crate::{BrokerSlot, door::accept};
+
+/// A server through which programs that were written for Faktory use a broker's tasks.
+///
+/// **Consistency.** That of the [`Broker`](crate::Broker). As in Faktory, an `ACK` counts whoever
+/// holds the job by then. A `FAIL` counts only from the worker that does.
+pub struct Door {
+    broker: BrokerSlot,
+    password: Option<String>,
+    started: u64,
+    connections: AtomicU64,
+    commands: AtomicU64,
+}
+
+impl fmt::Debug for Door {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Door").finish_non_exhaustive()
+    }
+}
+
+impl Door {
+    /// Returns a door that asks for no password.
+    pub fn new(broker: impl Into<BrokerSlot>) -> Self {
+        let (broker, started) = (broker.into(), Clock::wall_millis());
+        Self { broker, password: None, started, connections: 0.into(), commands: 0.into() }
+    }
+
+    /// Sets the password that clients must know. It is never sent, but all else is in the clear.
+    #[must_use]
+    pub fn password(self, password: impl Into<String>) -> Self {
+        Self { password: Some(password.into()), ..self }
+    }
+
+    /// Serves until the future is dropped, which closes all connections.
+    pub async fn run(self, listener: TcpListener) -> Infallible {
+        let door = Arc::new(self);
+        accept(listener, |stream| session::serve(stream, Arc::clone(&door))).await
+    }
+}

@@ -1,0 +1,261 @@
+//! One connection: the greeting, and the commands of producers and workers.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use data_encoding::HEXLOWER;
+use futures::future::join_all;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+use tokio::{
+    io::{self, AsyncWriteExt as _, BufReader},
+    net::TcpStream,
+    time::timeout,
+};
+
+use super::{Door, admin, job};
+use crate::{
+    Broker, Error, Kind,
+    door::{hangup, random_name, read_line},
+    error::{missing, require},
+    machine::{
+        op::{Action, Demand, Order, Report, TaskOp},
+        rows::Rows,
+        tasks::TaskRow,
+    },
+    tasks::{Retry, Signal, Task, TaskState, brief},
+};
+
+/// The maximum length of a greeting, and of a command.
+const MAX_LINE: (usize, usize) = (16 << 10, 8 << 20);
+/// The time limit for a client's greeting, and for it to take an answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The wait of a `FETCH`.
+const FETCH: Duration = Duration::from_secs(2);
+/// The times that a password is hashed.
+const ITERATIONS: usize = 4096;
+const NOT_UNIQUE: &str = "NOTUNIQUE Job not unique";
+
+pub(super) enum Answer {
+    Ok,
+    Json(Value),
+    Nothing,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Hello {
+    wid: Option<String>,
+    hostname: Option<String>,
+    pid: Value,
+    labels: Option<Vec<String>>,
+    pwdhash: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Outcome {
+    jid: String,
+    errtype: Option<String>,
+    message: Option<String>,
+    backtrace: Option<Vec<String>>,
+}
+
+struct Session {
+    door: Arc<Door>,
+    worker: String,
+    about: String,
+    /// The queues of its last `FETCH`, and whether the registry has been told of any.
+    queues: Vec<String>,
+    is_listed: bool,
+}
+
+pub(super) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Error> {
+    serde_json::from_str(json).map_err(|error| Error::Invalid(format!("invalid JSON: {error}")))
+}
+
+fn hash(password: &str, salt: &str) -> String {
+    let first = Sha256::new_with_prefix(password).chain_update(salt).finalize();
+    HEXLOWER.encode(&(1..ITERATIONS).fold(first, |hash, _| Sha256::digest(hash)))
+}
+
+async fn send(stream: &mut BufReader<TcpStream>, answer: Result<Answer, Error>) -> io::Result<()> {
+    let text = match answer {
+        Ok(Answer::Ok) => "+OK\r\n".to_owned(),
+        Ok(Answer::Nothing) => "$-1\r\n".to_owned(),
+        Ok(Answer::Json(value)) => {
+            let json = value.to_string();
+            format!("${}\r\n{json}\r\n", json.len())
+        }
+        Err(Error::Invalid(reason)) if reason == NOT_UNIQUE => format!("-{reason}\r\n"),
+        Err(error) => format!("-ERR {}\r\n", error.to_string().replace(char::is_control, " ")),
+    };
+    timeout(PATIENCE, stream.write_all(text.as_bytes())).await?
+}
+
+pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> {
+    let (mut stream, salt) = (BufReader::new(stream), random_name());
+    let challenge = door.password.as_ref().map(|_| format!(r#","i":{ITERATIONS},"s":"{salt}""#));
+    let greeting = format!("+HI {{\"v\":2{}}}\r\n", challenge.unwrap_or_default());
+    stream.write_all(greeting.as_bytes()).await?;
+    let line = timeout(PATIENCE, read_line(&mut stream, MAX_LINE.0)).await??.unwrap_or_default();
+    let mut session = match Session::greet(door, &String::from_utf8_lossy(&line), &salt) {
+        Ok(session) => session,
+        Err(error) => return send(&mut stream, Err(error)).await,
+    };
+    send(&mut stream, Ok(Answer::Ok)).await?;
+    loop {
+        let line = read_line(&mut stream, MAX_LINE.1).await?;
+        let answer = match line.as_deref().map(str::from_utf8) {
+            None => Err(Error::Invalid("a command has at most 8 MiB".to_owned())),
+            Some(Err(_)) => Err(Error::Invalid("a command is text in UTF-8".to_owned())),
+            Some(Ok("END")) => return Ok(()),
+            Some(Ok(line)) => tokio::select! {
+                answer = Box::pin(session.command(line)) => answer,
+                () = hangup(&mut stream), if line.starts_with("FETCH") => return Ok(()),
+            },
+        };
+        send(&mut stream, answer).await?;
+    }
+}
+
+impl Session {
+    fn greet(door: Arc<Door>, line: &str, salt: &str) -> Result<Self, Error> {
+        let json = line.strip_prefix("HELLO ").ok_or(Error::Invalid("say HELLO first".into()))?;
+        let hello: Hello = parse(json)?;
+        // The salt is new, so the time taken to compare tells nothing.
+        let is_admitted = door.password.iter().all(|it| hello.pwdhash == Some(hash(it, salt)));
+        require(is_admitted, "Invalid password")?;
+        let (host, labels) = (hello.hostname.unwrap_or_default(), hello.labels.unwrap_or_default());
+        let about = format!("Faktory, process {} on {host}, {}", hello.pid, labels.join(" "));
+        let about = about.trim_end_matches([',', ' ']).chars().take(200).collect();
+        let worker = hello.wid.filter(|it| !it.is_empty());
+        let worker = worker.unwrap_or_else(|| format!("faktory-{}", random_name()));
+        door.connections.fetch_add(1, Relaxed);
+        Ok(Self { door, worker, about, queues: Vec::new(), is_listed: false })
+    }
+
+    async fn command(&mut self, line: &str) -> Result<Answer, Error> {
+        self.door.commands.fetch_add(1, Relaxed);
+        let none = "this node is in no broker: see `aether queue create` and `aether queue join`";
+        let broker = &self.door.broker.get().ok_or(Error::Invalid(none.to_owned()))?;
+        let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
+        match verb {
+            "PUSH" => push(broker, parse(rest)?).await?,
+            "PUSHB" => return Ok(push_all(broker, parse(rest)?).await),
+            "FETCH" => return Ok(self.fetch(broker, rest).await),
+            "ACK" => acknowledge(broker, &parse::<Outcome>(rest)?.jid).await?,
+            "FAIL" => self.fail(broker, parse(rest)?).await?,
+            "BEAT" => return Ok(self.beat(broker).await),
+            "INFO" => return admin::info(&self.door, broker).await.map(Answer::Json),
+            "FLUSH" => admin::flush(broker).await?,
+            "MUTATE" => admin::mutate(broker, parse(rest)?).await?,
+            "QUEUE" => return admin::queues(broker, rest).await,
+            _ => require(false, &format!("{verb:.32} is not offered by this server"))?,
+        }
+        Ok(Answer::Ok)
+    }
+
+    /// Returns a job. While the broker doesn't answer there is none, since an error ends workers.
+    async fn fetch(&mut self, broker: &Broker, queues: &str) -> Answer {
+        self.queues = queues.split_whitespace().map(str::to_owned).collect();
+        if self.queues.is_empty() {
+            self.queues.push("default".to_owned());
+        }
+        if !std::mem::replace(&mut self.is_listed, true) {
+            drop(broker.run(self.beat_op()));
+        }
+        let (worker, queues) = (self.worker.clone(), self.queues.clone());
+        match broker.lease(&Demand { worker, queues, most: 1, order: Order::Listed }, FETCH).await {
+            Ok(tasks) => tasks.first().map(job::from_task).map_or(Answer::Nothing, Answer::Json),
+            Err(error) => {
+                tracing::warn!(%error, self.worker, "a worker of Faktory gets no job");
+                tokio::time::sleep(FETCH / 4).await;
+                Answer::Nothing
+            }
+        }
+    }
+
+    fn beat_op(&self) -> TaskOp {
+        let (worker, queues, about) =
+            (self.worker.clone(), self.queues.clone(), self.about.clone());
+        TaskOp::Beat { worker, queues, about }
+    }
+
+    async fn beat(&self, broker: &Broker) -> Answer {
+        match broker.run(self.beat_op()).await.and_then(|reply| reply.signal()) {
+            Ok(Signal::Quiet) => Answer::Json(json!({"state": "quiet"})),
+            Ok(Signal::Terminate) => Answer::Json(json!({"state": "terminate"})),
+            Ok(Signal::Run) | Err(_) => Answer::Ok,
+        }
+    }
+
+    async fn fail(&self, broker: &Broker, outcome: Outcome) -> Result<(), Error> {
+        let task = broker.read(|rows| load(rows, &outcome.jid)).await?;
+        if task.state != TaskState::Leased || task.worker.as_ref() != Some(&self.worker) {
+            return Ok(());
+        }
+        let kind = outcome.errtype.filter(|it| !it.is_empty()).unwrap_or_else(|| "unknown".into());
+        let lines = [format!("{kind}: {}", outcome.message.unwrap_or_default())];
+        let error = [&lines[..], &outcome.backtrace.unwrap_or_default()].concat().join("\n");
+        let retry = job::backoff(&task).map_or(Retry::Backoff, Retry::After);
+        let report = Report::Fail(brief(&error).to_owned(), retry);
+        let failed = broker.run(TaskOp::Report(task.id, task.token, report));
+        if job::is_ephemeral(&task) {
+            drop(broker.run(TaskOp::Act(task.id, Some(TaskState::Dead), Action::Discard)));
+        }
+        match failed.await {
+            Err(Error::Stale(_)) => Ok(()),
+            failed => failed.map(drop),
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.door.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+fn load(rows: &dyn Rows, jid: &str) -> Result<Task, Error> {
+    let row = job::find(rows, jid).and_then(|id| rows.load::<TaskRow>(&id));
+    row.map(|it| it.task).ok_or_else(|| missing(Kind::Task, jid))
+}
+
+async fn push(broker: &Broker, job: Map<String, Value>) -> Result<(), Error> {
+    let spec = job::to_task(job)?;
+    let jid = spec.id.clone().filter(|_| spec.unique.is_some());
+    let pushed = broker.tasks().push(spec).await?;
+    let holder =
+        jid.filter(|_| pushed.is_duplicate).map(|it| broker.local(|rows| job::find(rows, &it)));
+    require(holder.transpose()?.is_none_or(|id| id == Some(pushed.id)), NOT_UNIQUE)
+}
+
+/// Pushes jobs, and returns the errors by `jid`.
+async fn push_all(broker: &Broker, jobs: Vec<Map<String, Value>>) -> Answer {
+    let (mut errors, mut jobs) = (Map::new(), jobs.into_iter().peekable());
+    while jobs.peek().is_some() {
+        let one = async |job: Map<String, Value>| {
+            let jid = job.get("jid").and_then(Value::as_str).unwrap_or_default().to_owned();
+            push(broker, job).await.err().map(|error| (jid, error.to_string().into()))
+        };
+        errors.extend(join_all(jobs.by_ref().take(1024).map(one)).await.into_iter().flatten());
+    }
+    Answer::Json(errors.into())
+}
+
+async fn acknowledge(broker: &Broker, jid: &str) -> Result<(), Error> {
+    let complete = |it: Task| broker.run(TaskOp::Report(it.id, it.token, Report::Complete(vec![])));
+    if let Ok(task @ Task { state: TaskState::Leased, .. }) = broker.local(|it| load(it, jid))?
+        && complete(task).await.is_ok()
+    {
+        return Ok(());
+    }
+    // What is done, cancelled or gone may be acknowledged again.
+    match async { complete(broker.read(|rows| load(rows, jid)).await?).await }.await {
+        Err(Error::Stale(_) | Error::NotFound(..)) => Ok(()),
+        done => done.map(drop),
+    }
+}

@@ -1,0 +1,83 @@
+//! The state machine: streams with their consumers, and task queues.
+//!
+//! A [`Command`] is a list of operations. One `tx` applies them in order, then fires the `timers`
+//! that are due, and writes each changed row once. No command scans more than a bounded number of
+//! rows: longer work continues in a timer, or is prepared by the caller from a snapshot.
+//!
+//! | module | job |
+//! |---|---|
+//! | `rows` | the layout of all rows |
+//! | `streams`, `messages` | creating streams; adding and removing their messages |
+//! | `log`, `cursor` | finding messages; a reader's place among them |
+//! | `consumers`, `deliveries` | creating consumers; fetches, acknowledgements and dead letters |
+//! | `tasks`, `leases` | what producers and operators do to a task; what workers do |
+//! | `lists`, `queues` | where a task waits; which is next |
+//! | `workers`, `schedules` | the registry; tasks that recur |
+
+pub(crate) mod consumers;
+pub(crate) mod cursor;
+pub(crate) mod deliveries;
+pub(crate) mod leases;
+pub(crate) mod lists;
+pub(crate) mod log;
+mod messages;
+pub(crate) mod op;
+pub(crate) mod queues;
+pub(crate) mod rows;
+pub(crate) mod schedules;
+pub(crate) mod streams;
+pub(crate) mod tasks;
+#[cfg(test)]
+mod tests;
+mod timers;
+mod tx;
+pub(crate) mod workers;
+
+use std::sync::Arc;
+
+use aether_consensus::{Context, State, StateMachine};
+use bytes::Bytes;
+
+use self::{
+    op::{Op, Reply},
+    rows::RowsMut,
+    tx::Tx,
+};
+use crate::{broker::signals::Signals, error::Error};
+
+/// The key that is raised when the leader may have a chore sooner than it knew.
+pub(crate) const CHORES: &[u8] = b"T";
+
+/// An entry of the broker's log: a sequence of [`Op`]s in CBOR (RFC 8742).
+pub(crate) type Command = Bytes;
+
+#[derive(Debug)]
+pub(crate) struct Machine(pub(crate) Arc<Signals>);
+
+impl StateMachine for Machine {
+    type Command = Command;
+    type Reply = Vec<Result<Reply, Error>>;
+
+    fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
+        let (mut decoder, mut ops) = (minicbor::Decoder::new(&command), Vec::new());
+        while decoder.position() < command.len() {
+            // Skipping one would make this member's state differ from the others'.
+            ops.push(decoder.decode().expect("the log is of a later release: upgrade this node"));
+        }
+        apply(state, context.time, ops, &mut |key| self.0.raise(key, context.height))
+    }
+}
+
+/// Applies a command, and names the changed rows that callers may wait for.
+fn apply(
+    rows: &mut dyn RowsMut,
+    time: u64,
+    ops: Vec<Op>,
+    raise: &mut dyn FnMut(&[u8]),
+) -> Vec<Result<Reply, Error>> {
+    let mut tx = Tx::begin(rows, time);
+    let replies = ops.into_iter().map(|op| tx.run(op)).collect();
+    tx.fire_timers();
+    tx.finish(raise);
+    replies
+}

@@ -1,0 +1,249 @@
+//! Creating, changing and deleting consumers.
+
+use std::rc::Rc;
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    cursor::{Cursor, Source},
+    messages::Sweep,
+    op::{ConsumerOp, Mode, Reply},
+    rows::{Key, Row},
+    streams::StreamRow,
+    timers::{Alarm, Timer},
+    tx::{Tx, millis},
+};
+use crate::{
+    error::{Error, Kind, Rule, missing, require},
+    streams::{AckPolicy, ConsumerConfig, Retention, Start, check_name},
+    subjects::overlaps,
+};
+
+/// The maximum consumers of a stream. Each message is compared with each one's filters.
+const MAX_CONSUMERS: u64 = 4096;
+/// The maximum messages of a consumer that wait for an acknowledgement.
+pub(super) const MAX_ACK_PENDING: u64 = 1 << 16;
+
+/// The part of a consumer that deliveries don't change.
+#[derive(Clone, Debug, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct ConsumerRow {
+    #[n(0)] pub(crate) id: u64,
+    #[n(1)] pub(crate) stream: String,
+    #[n(2)] pub(crate) name: String,
+    #[n(3)] pub(crate) config: ConsumerConfig,
+    #[n(4)] pub(crate) created: u64,
+}
+
+impl Row for ConsumerRow {
+    type Id = u64;
+
+    fn key(id: &u64) -> Key {
+        Key::new(b'c').number(*id)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Progress {
+    #[n(0)] pub(crate) cursor: Cursor,
+    /// The table of the deliveries that are not acknowledged.
+    #[n(1)] pub(crate) table: u64,
+    /// The number of the last delivery, and the highest message delivered.
+    #[n(2)] pub(crate) delivered: u64,
+    #[n(3)] pub(crate) last: u64,
+    /// The lowest message that is not acknowledged, if any is. Within a command, a lower bound.
+    #[n(4)] pub(crate) floor: u64,
+    /// The messages that are not acknowledged; of those, the delayed, the due, and the repeated.
+    #[n(5)] pub(crate) unacked: u64,
+    #[n(6)] pub(crate) delayed: u64,
+    #[n(7)] pub(crate) due: u64,
+    #[n(8)] pub(crate) redelivered: u64,
+    /// A lower bound on the positions of those that are due.
+    #[n(9)] pub(crate) first_due: u64,
+    /// The messages that have become dead letters.
+    #[n(10)] pub(crate) dead: u64,
+    /// The time of its last use.
+    #[n(11)] pub(crate) active: u64,
+    #[n(12)] pub(crate) is_paused: bool,
+    #[n(13)] pub(crate) alarm: Alarm,
+}
+
+impl Row for Progress {
+    type Id = u64;
+
+    fn key(id: &u64) -> Key {
+        Key::new(b'p').number(*id)
+    }
+}
+
+impl Progress {
+    /// Returns how many more messages may wait for an acknowledgement.
+    pub(crate) fn room(&self, config: &ConsumerConfig) -> u64 {
+        let exempt = if config.max_ack_pending == 1 { 0 } else { self.delayed };
+        config.max_ack_pending.min(MAX_ACK_PENDING).saturating_sub(self.unacked - exempt)
+    }
+
+    /// Whether a fetch would get anywhere.
+    pub(crate) fn can_deliver(&self, config: &ConsumerConfig) -> bool {
+        !self.is_paused && (self.due > 0 || (self.cursor.has_more() && self.room(config) > 0))
+    }
+}
+
+fn check_work_queue(stream: &StreamRow, name: &str, config: &ConsumerConfig) -> Result<(), Rule> {
+    let own = &config.filters;
+    let clashes = |theirs: &Vec<String>| {
+        let is_shared = |it: &String| own.iter().any(|filter| overlaps(filter, it));
+        own.is_empty() || theirs.is_empty() || theirs.iter().any(is_shared)
+    };
+    match stream.consumers.iter().any(|(other, (_, theirs))| other != name && clashes(theirs)) {
+        _ if config.ack != AckPolicy::Explicit => Err(Rule::WorkQueueAck),
+        _ if config.start != Start::All => Err(Rule::WorkQueueStart),
+        true => Err(Rule::WorkQueueOverlap),
+        false => Ok(()),
+    }
+}
+
+impl Tx<'_> {
+    pub(super) fn consumer(&mut self, id: u64) -> Option<Rc<ConsumerRow>> {
+        if !self.consumers.contains_key(&id) {
+            self.consumers.insert(id, Rc::new(self.view().load(&id)?));
+        }
+        self.consumers.get(&id).cloned()
+    }
+
+    pub(super) fn progress(&mut self, id: u64) -> &mut Progress {
+        self.progress.edit(self.rows, &id).as_mut().expect("a consumer has its progress")
+    }
+
+    pub(super) fn run_on_consumer(
+        &mut self,
+        stream: &StreamRow,
+        name: String,
+        op: ConsumerOp,
+    ) -> Result<Reply, Error> {
+        let consumer = stream.consumers.get(&name).and_then(|(id, _)| self.consumer(*id));
+        if let Some(consumer) = &consumer {
+            self.progress(consumer.id).active = self.now();
+        }
+        match (op, consumer) {
+            (ConsumerOp::Put(_, id, _), _) if id != stream.id => {
+                return Err(missing(Kind::Stream, &stream.name));
+            }
+            (ConsumerOp::Put(_, _, Mode::Update), None) => {
+                return Err(missing(Kind::Consumer, &name));
+            }
+            (ConsumerOp::Put(new, ..), Some(old)) if new.0 == old.config => {}
+            (ConsumerOp::Put(_, _, Mode::Create), Some(_)) => {
+                return Err(Error::Exists(Kind::Consumer, name));
+            }
+            (ConsumerOp::Put(new, ..), old) => self.put_consumer(stream, name, old, *new)?,
+            (_, None) => return Err(missing(Kind::Consumer, &name)),
+            (ConsumerOp::Fetch { most, max_bytes }, Some(consumer)) => {
+                return Ok(self.fetch(stream, &consumer, most.into(), max_bytes));
+            }
+            (ConsumerOp::Ack(receipt, ack), Some(it)) => self.ack(stream, &it, receipt, ack)?,
+            (ConsumerOp::Delete, Some(consumer)) => self.delete_consumer(stream, &consumer),
+            (ConsumerOp::Touch, Some(_)) => {}
+        }
+        Ok(Reply::Done)
+    }
+
+    fn put_consumer(
+        &mut self,
+        stream: &StreamRow,
+        name: String,
+        old: Option<Rc<ConsumerRow>>,
+        (config, mut cursor): (ConsumerConfig, Cursor),
+    ) -> Result<(), Error> {
+        check_name(&name)?;
+        config.check()?;
+        if stream.config.retention == Retention::WorkQueue {
+            check_work_queue(stream, &name, &config)?;
+        }
+        let max = stream.config.max_consumers.unwrap_or(u64::MAX).min(MAX_CONSUMERS);
+        if let Some(old) = &old {
+            require(old.config.start == config.start, "deliver policy can not be updated")?;
+            require(old.config.ack == config.ack, "ack policy can not be updated")?;
+        } else if stream.consumers.len() as u64 >= max {
+            return Err(Rule::MaxConsumers.into());
+        }
+        let (log, now) = (self.log(stream).clone(), self.now());
+        let is_refiltered = old.as_ref().is_none_or(|old| old.config.filters != config.filters);
+        if is_refiltered {
+            let source = Source { rows: self.view(), log: &log, filters: &config.filters };
+            cursor.catch_up(source, u64::MAX);
+        }
+        let (id, created) =
+            old.as_ref().map_or((self.next_serial(), now), |it| (it.id, it.created));
+        if old.is_none() {
+            let (table, last) = (self.next_serial(), cursor.next.saturating_sub(1).min(log.last));
+            let progress = Progress { cursor, table, last, active: now, ..Progress::default() };
+            self.progress.set(id, Some(progress));
+        } else if is_refiltered {
+            let progress = self.progress(id);
+            progress.cursor = Cursor { next: cursor.next.max(progress.last + 1), ..cursor };
+        }
+        let mut changed = stream.clone();
+        changed.consumers.insert(name.clone(), (id, config.filters.clone()));
+        let row = ConsumerRow { id, stream: stream.name.clone(), name, config, created };
+        self.rows.write(&ConsumerRow::key(&id), &row);
+        self.review(&row);
+        self.consumers.insert(id, Rc::new(row));
+        self.set_consumers(changed, old.is_some() && is_refiltered);
+        Ok(())
+    }
+
+    fn set_consumers(&mut self, stream: StreamRow, may_lose_interest: bool) {
+        let stream = self.save_stream(stream);
+        self.note_change(&stream.name);
+        if may_lose_interest && stream.config.retention == Retention::Interest {
+            let sweep = Sweep::excess(self.log(&stream));
+            self.sweep(&stream, sweep);
+        }
+    }
+
+    fn delete_consumer(&mut self, stream: &StreamRow, consumer: &ConsumerRow) {
+        let mut changed = stream.clone();
+        changed.consumers.remove(&consumer.name);
+        self.drop_consumer(consumer.id);
+        self.set_consumers(changed, true);
+    }
+
+    pub(super) fn drop_consumer(&mut self, id: u64) {
+        let table = self.progress(id).table;
+        self.drop_table(table);
+        self.progress.set(id, None);
+        self.consumers.remove(&id);
+        self.rows.set(&ConsumerRow::key(&id), None);
+    }
+
+    /// Pauses or resumes a consumer, and sets its alarm for the next time that matters.
+    fn review(&mut self, consumer: &ConsumerRow) {
+        let (config, now) = (&consumer.config, self.now());
+        let (resumes, progress) =
+            (config.paused_until.filter(|it| *it > now), self.progress(consumer.id));
+        progress.is_paused = resumes.is_some();
+        let ends = config.inactive_threshold.map(|it| progress.active.saturating_add(millis(it)));
+        if let Some(due) = resumes.or(ends).filter(|due| progress.alarm.set(*due)) {
+            self.set_timer(due, Timer::Consumer(consumer.id));
+        }
+    }
+
+    pub(super) fn on_consumer_timer(&mut self, id: u64) {
+        let Some(consumer) = self.consumer(id) else { return };
+        let (now, progress) = (self.now(), self.progress(id));
+        if !progress.alarm.rings(now) {
+            return;
+        } else if progress.is_paused {
+            progress.active = now;
+        }
+        let idle = now - progress.active;
+        match (consumer.config.inactive_threshold, self.stream(&consumer.stream)) {
+            (Some(limit), Ok(stream)) if idle >= millis(limit) => {
+                self.delete_consumer(&stream, &consumer);
+            }
+            _ => self.review(&consumer),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! A place in a stream: that of a consumer in the broker, or of a reader in memory.
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    log::{Log, SubjectRow},
+    rows::Rows,
+    tx::work,
+};
+use crate::streams::{Message, Start, passes};
+
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Cursor {
+    /// No wanted message is left below this.
+    #[n(0)] pub(crate) next: u64,
+    /// No wanted message has been counted at or above this.
+    #[n(1)] pub(crate) end: u64,
+    /// The last message that has been counted.
+    #[n(2)] pub(crate) counted: u64,
+    /// The wanted messages in `next..end`. It is only shown: removals may be missed in it.
+    #[n(3)] pub(crate) pending: u64,
+    /// The message up to which only the last of each subject is wanted.
+    #[n(4)] pub(crate) horizon: u64,
+}
+
+/// What a cursor reads from.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) rows: &'a dyn Rows,
+    pub(crate) log: &'a Log,
+    pub(crate) filters: &'a [String],
+}
+
+impl Source<'_> {
+    fn patterns(&self) -> impl Iterator<Item = &str> {
+        self.filters.iter().map(String::as_str).chain(self.filters.is_empty().then_some(">"))
+    }
+}
+
+impl Cursor {
+    /// Returns a cursor with all messages counted. That may read a row for each of them.
+    pub(crate) fn start(source: Source<'_>, start: Start) -> Self {
+        let Source { rows, log, filters } = source;
+        let (end, last) =
+            (log.last + 1, || source.patterns().map(|it| log.last_matching(rows, it)));
+        let next = match start {
+            Start::All | Start::LastPerSubject => log.first,
+            Start::New => end,
+            Start::Last => last().max().flatten().unwrap_or(end),
+            Start::Sequence(sequence) => sequence.max(log.first),
+            Start::Time(time) => log.first_since(rows, time),
+        };
+        let horizon = if start == Start::LastPerSubject { log.last } else { 0 };
+        let mut cursor = Self { next, end, counted: log.last, pending: 0, horizon };
+        let is_all = horizon == 0 && filters.iter().all(|it| it == ">");
+        match next {
+            _ if next >= end => {}
+            _ if is_all && next == log.first => cursor.pending = log.messages,
+            _ if is_all && log.messages == end - log.first => cursor.pending = end - next,
+            _ => cursor.count_by_subject(source),
+        }
+        cursor
+    }
+
+    fn count_by_subject(&mut self, source: Source<'_>) {
+        let (Source { rows, log, .. }, mut first, mut end) = (source, self.end, 0);
+        let subjects = source.patterns().flat_map(|pattern| log.subjects(rows, pattern));
+        for (subject, row) in subjects.filter(|(_, row)| row.last >= self.next) {
+            (first, end) = (first.min(row.first), end.max(row.last + 1));
+            self.pending += match row.first.max(log.first) < self.next {
+                _ if self.horizon > 0 => 1,
+                true => log.index(rows, &subject, (self.next, row.last + 1)).count() as u64,
+                false => row.count,
+            };
+        }
+        (self.next, self.end) = (self.next.max(first), end);
+    }
+
+    pub(crate) const fn has_more(&self) -> bool {
+        self.next < self.end
+    }
+
+    /// Counts a new message that passes the filters.
+    pub(crate) const fn count(&mut self, sequence: u64) {
+        if sequence >= self.next {
+            if !self.has_more() {
+                self.next = sequence;
+            }
+            (self.end, self.pending) = (sequence + 1, self.pending + 1);
+        }
+        self.counted = sequence;
+    }
+
+    /// Counts the messages that are new, as far as a budget goes.
+    pub(crate) fn catch_up(&mut self, Source { rows, log, filters }: Source<'_>, mut budget: u64) {
+        for message in log.scan(rows, filters, (self.counted + 1, u64::MAX)) {
+            if budget == 0 {
+                self.counted = message.sequence - 1;
+                return;
+            }
+            budget = budget.saturating_sub(work(message.size()));
+            if passes(filters, &message.subject) {
+                self.count(message.sequence);
+            }
+        }
+        self.counted = self.counted.max(log.last);
+    }
+
+    pub(crate) fn wants(&self, source: Source<'_>, message: &Message) -> bool {
+        let Message { sequence, subject, .. } = message;
+        let is_last = || {
+            let row = source.rows.load::<SubjectRow>(&(source.log.table, subject.clone()));
+            let later = (sequence + 1, self.horizon + 1);
+            row.is_some_and(|row| row.last == *sequence)
+                || source.log.index(source.rows, subject, later).next().is_none()
+        };
+        passes(source.filters, subject) && (*sequence > self.horizon || is_last())
+    }
+
+    /// Offers the wanted messages in order, each with the count of those after it, until `accept`
+    /// declines one or the budget is spent.
+    pub(crate) fn advance(
+        &mut self,
+        source: Source<'_>,
+        budget: &mut u64,
+        mut accept: impl FnMut(Message, u64) -> bool,
+    ) {
+        let mut messages = source.log.scan(source.rows, source.filters, (self.next, self.end));
+        let mut ahead = messages.next();
+        while let Some(message) = ahead {
+            if *budget == 0 {
+                return;
+            }
+            (ahead, self.next) = (messages.next(), message.sequence);
+            *budget = budget.saturating_sub(work(message.size()));
+            if self.wants(source, &message) {
+                let pending = if ahead.is_some() { self.pending.saturating_sub(1) } else { 0 };
+                if !accept(message, pending) {
+                    return;
+                }
+                self.pending = pending;
+            }
+            self.next += 1;
+        }
+        (self.next, self.pending) = (self.next.max(self.end), 0);
+    }
+}

@@ -1,0 +1,171 @@
+//! What workers do with tasks, and what happens when they don't.
+
+use std::{cmp::Reverse, time::Duration};
+
+use super::{
+    lists::End,
+    op::{Demand, Order, Report},
+    queues::QueueRow,
+    timers::Timer,
+    tx::{Tx, work},
+};
+use crate::{
+    MAX_PAYLOAD,
+    error::{Error, Kind, missing, require},
+    tasks::{QueueConfig, Retry, Task, TaskState, check_name},
+};
+
+/// The maximum queues that a worker asks at once.
+pub(crate) const MAX_QUEUES: usize = 1024;
+/// The bytes after which a lease takes no further task.
+const FULL: usize = 1 << 20;
+
+/// Returns the wait after an attempt. The jitter keeps tasks that failed together apart.
+fn backoff(config: &QueueConfig, task: &Task) -> Duration {
+    let doubled = config.backoff.saturating_mul(2_u32.saturating_pow(task.attempts.max(1) - 1));
+    let jitter = task.token.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+    doubled.saturating_add(doubled / 1024 * jitter as u32).min(config.max_backoff)
+}
+
+impl Demand {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        require(self.most > 0, "ask for at least one task")?;
+        require((1..=MAX_QUEUES).contains(&self.queues.len()), "name 1 to 1,024 queues")?;
+        self.queues.iter().chain([&self.worker]).try_for_each(|name| check_name(name))
+    }
+}
+
+impl Tx<'_> {
+    pub(super) fn lease(&mut self, demand: &Demand) -> Result<Vec<Task>, Error> {
+        demand.check()?;
+        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        while tasks.len() < demand.most as usize && bytes < FULL && self.work_left() > 0 {
+            let next = demand.queues.iter().filter_map(|name| {
+                let lane = self.queues.get(self.rows, name)?.startable()?;
+                Some((Reverse(lane.priority), lane.list.head, name))
+            });
+            let next = match demand.order {
+                Order::Listed => next.take(1).min(),
+                Order::Urgent => next.min(),
+            };
+            let Some((_, id, name)) = next else { break };
+            let task = self.with_queue(name, |tx, queue| tx.start_in_time(queue, id, demand));
+            let task = task.flatten();
+            let len = task.as_ref().map_or(0, Task::len);
+            bytes += len;
+            self.spend(work(len as u64));
+            tasks.extend(task);
+        }
+        if !tasks.is_empty() {
+            self.note_lease(demand);
+        }
+        Ok(tasks)
+    }
+
+    fn start_in_time(&mut self, queue: &mut QueueRow, id: u64, demand: &Demand) -> Option<Task> {
+        let (now, row) = (self.now(), self.task(id));
+        if row.task.spec.deadline.is_none_or(|deadline| deadline > now) {
+            return Some(self.start(queue, id, &demand.worker));
+        }
+        row.set_error("its deadline passed before it could start".to_owned());
+        self.kill(queue, id);
+        None
+    }
+
+    pub(super) fn start(&mut self, queue: &mut QueueRow, id: u64, worker: &str) -> Task {
+        queue.note_start(id, self.now());
+        self.transition(queue, id, TaskState::Leased, End::Back);
+        self.extend_lease(&queue.config, id);
+        let (token, row) = (self.next_serial(), self.task(id));
+        let task = &mut row.task;
+        (task.token, task.worker, row.is_awaited) = (token, Some(worker.to_owned()), true);
+        task.attempts = task.attempts.saturating_add(1);
+        task.history.leases += 1;
+        if task.spec.unique.as_ref().is_some_and(|it| it.until_start) {
+            self.free_claim(id, 1);
+        }
+        self.task(id).clone().whole(self.view())
+    }
+
+    fn extend_lease(&mut self, config: &QueueConfig, id: u64) {
+        let length = self.task(id).task.spec.lease.unwrap_or(config.lease);
+        let due = self.after(length);
+        self.task(id).task.due = due;
+        self.set_timer(due, Timer::Task(id));
+    }
+
+    pub(super) fn report(&mut self, id: u64, token: u64, report: Report) -> Result<(), Error> {
+        let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
+        let (state, is_latest) = (row.task.state, row.task.token == token);
+        match (&report, state) {
+            _ if !is_latest => return Err(Error::Stale(format!("task {id} has another lease"))),
+            (Report::Complete(_), TaskState::Completed) => return Ok(()),
+            // The work is done, and nobody has begun it again.
+            (Report::Complete(_), _) if row.is_awaited => {}
+            (_, TaskState::Leased) => {}
+            _ => return Err(Error::Stale(format!("the lease has ended: task {id} is {state}"))),
+        }
+        self.with_queue_of(id, |tx, queue| {
+            match report {
+                Report::Complete(result) => {
+                    require(result.len() <= MAX_PAYLOAD, "a result has at most 1 MiB")?;
+                    queue.completed += 1;
+                    tx.conclude(queue, id, Some(result));
+                }
+                Report::Renew => tx.extend_lease(&queue.config, id),
+                Report::Fail(error, retry) => {
+                    tx.task(id).is_awaited = false;
+                    tx.fail(queue, id, error, retry);
+                }
+                Report::Release(delay) => {
+                    let (due, row) = (tx.after(delay), tx.task(id));
+                    (row.is_awaited, row.task.attempts) = (false, row.task.attempts - 1);
+                    row.task.history.releases += 1;
+                    tx.enqueue(queue, id, due, End::Front);
+                }
+                Report::Amend(priority, notes) => {
+                    require(notes.len() <= 64, "these notes are not charged, and must be short")?;
+                    let spec = &mut tx.task(id).task.spec;
+                    spec.priority = priority;
+                    if spec.is_global.is_none() {
+                        spec.notes = Some(notes);
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn fail(&mut self, queue: &mut QueueRow, id: u64, error: String, retry: Retry) {
+        queue.failed += 1;
+        let row = self.task(id);
+        row.set_error(error);
+        let max_attempts = row.task.spec.max_attempts.unwrap_or(queue.config.max_attempts);
+        let delay = match retry {
+            _ if row.task.attempts >= max_attempts => return self.kill(queue, id),
+            Retry::Never => return self.kill(queue, id),
+            Retry::After(delay) => delay,
+            Retry::Backoff => backoff(&queue.config, &row.task),
+        };
+        // One whose lease ran out has waited its turn already.
+        let end = if row.is_awaited { End::Front } else { End::Back };
+        self.enqueue(queue, id, self.after(delay), end);
+    }
+
+    pub(super) fn on_task_timer(&mut self, id: u64) {
+        let now = self.now();
+        let row = self.tasks.get(self.rows, &id).filter(|row| row.task.due <= now);
+        match row.map(|row| row.task.state) {
+            Some(TaskState::Delayed) => {
+                self.with_queue_of(id, |tx, queue| tx.enqueue(queue, id, now, End::Back));
+            }
+            Some(TaskState::Leased) => self.with_queue_of(id, |tx, queue| {
+                tx.task(id).task.history.timeouts += 1;
+                let error = "its lease ran out: the worker died, hung or was cut off".to_owned();
+                tx.fail(queue, id, error, Retry::After(Duration::ZERO));
+            }),
+            Some(TaskState::Completed | TaskState::Cancelled) => self.forget(id),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Where tasks wait.
+//!
+//! A task that is neither completed nor cancelled is in one doubly linked list, by its state. Of
+//! the tasks with one key, only the first is in a lane; when that starts, the next joins the lane's
+//! end. So keys take turns, and no lease passes over tasks that a key's limits hold back.
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    queues::{Lane, Pace, QueueRow},
+    rows::{Key, Row, Rows},
+    tasks::TaskRow,
+    timers::{Alarm, Timer},
+    tx::Tx,
+};
+use crate::tasks::TaskState;
+
+/// The ids of a list's first and last task, or 0.
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct List {
+    #[n(0)] pub(crate) head: u64,
+    #[n(1)] pub(crate) tail: u64,
+    #[n(2)] pub(crate) len: u64,
+}
+
+impl List {
+    pub(crate) fn iter(self, rows: &dyn Rows) -> impl Iterator<Item = TaskRow> {
+        let mut next = self.head;
+        std::iter::from_fn(move || rows.load::<TaskRow>(&next).inspect(|row| next = row.next))
+    }
+}
+
+/// The end of a list at which a task joins it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Front,
+    Back,
+}
+
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct KeyRow {
+    #[n(0)] pub(crate) waiting: List,
+    /// The task that was let into a lane and hasn't started, or 0.
+    #[n(1)] pub(crate) first: u64,
+    /// The tasks that count against the key's concurrency.
+    #[n(2)] pub(crate) slots: u64,
+    #[n(3)] pace: Pace,
+    #[n(4)] alarm: Alarm,
+}
+
+impl Row for KeyRow {
+    /// The queue and the key.
+    type Id = (String, String);
+
+    fn key((queue, key): &Self::Id) -> Key {
+        Key::new(b'k').name(queue).bytes(key.as_bytes())
+    }
+}
+
+/// Returns the list for a task as it is, unless it belongs in none.
+fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Option<&'a mut List> {
+    let (priority, is_keyed) = (row.task.spec.priority, row.task.spec.key.is_some());
+    Some(match row.task.state {
+        TaskState::Completed | TaskState::Cancelled => return None,
+        TaskState::Delayed => &mut queue.delayed,
+        TaskState::Leased => &mut queue.leased,
+        TaskState::Dead => &mut queue.dead,
+        TaskState::Waiting => &mut key.waiting,
+        TaskState::Ready => {
+            let is_its = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
+            let at = queue.lanes.iter().position(is_its).unwrap_or_else(|| {
+                let (list, served) = (List::default(), queue.started);
+                queue.lanes.push(Lane { priority, is_keyed, list, served });
+                queue.lanes.len() - 1
+            });
+            &mut queue.lanes[at].list
+        }
+    })
+}
+
+impl Tx<'_> {
+    fn unlink(&mut self, queue: &mut QueueRow, key: &mut KeyRow, id: u64) {
+        let row = self.task(id);
+        let (previous, next) = (std::mem::take(&mut row.previous), std::mem::take(&mut row.next));
+        queue.waiting -= u64::from(row.task.state == TaskState::Waiting);
+        let Some(list) = list(queue, key, row) else { return };
+        list.len -= 1;
+        // The first task's `previous` is stale, which spares a write for each that starts.
+        let is_first = list.head == id;
+        match is_first {
+            true => list.head = next,
+            false => self.task(previous).next = next,
+        }
+        match next {
+            0 => list.tail = if is_first { 0 } else { previous },
+            _ if is_first => {}
+            _ => self.task(next).previous = previous,
+        }
+        queue.lanes.retain(|lane| lane.list.len > 0);
+    }
+
+    fn link(&mut self, queue: &mut QueueRow, key: &mut KeyRow, id: u64, end: End) {
+        let row = self.task(id);
+        queue.waiting += u64::from(row.task.state == TaskState::Waiting);
+        let Some(list) = list(queue, key, row) else { return };
+        list.len += 1;
+        match end {
+            _ if list.len == 1 => (list.head, list.tail) = (id, id),
+            End::Front => {
+                row.next = list.head;
+                self.task(std::mem::replace(&mut list.head, id)).previous = id;
+            }
+            End::Back => {
+                row.previous = list.tail;
+                self.task(std::mem::replace(&mut list.tail, id)).next = id;
+            }
+        }
+    }
+
+    /// Moves a task into a state. One that is to be ready may have to wait for its key instead.
+    pub(super) fn transition(&mut self, queue: &mut QueueRow, id: u64, to: TaskState, end: End) {
+        let (now, limits) = (self.now(), queue.config.key_limits);
+        let name = self.task(id).task.spec.key.clone().map(|key| (queue.name.clone(), key));
+        let key = name.as_ref().and_then(|name| self.keys.get(self.rows, name));
+        let mut key = key.copied().unwrap_or_default();
+        self.unlink(queue, &mut key, id);
+        let row = self.task(id);
+        let needs_slot = match to {
+            _ if name.is_none() => false,
+            TaskState::Leased => true,
+            TaskState::Ready | TaskState::Delayed => row.has_slot && limits.concurrency == Some(1),
+            _ => false,
+        };
+        key.slots = key.slots + u64::from(needs_slot) - u64::from(row.has_slot);
+        let must_wait = to == TaskState::Ready && name.is_some() && !needs_slot;
+        row.task.state = if must_wait { TaskState::Waiting } else { to };
+        (row.has_slot, row.task.since) = (needs_slot, now);
+        self.link(queue, &mut key, id, end);
+        let Some(name) = name else { return };
+        if key.first == id {
+            key.first = 0;
+        }
+        if to == TaskState::Leased {
+            key.pace.charge(limits, now);
+        }
+        self.admit(queue, name, key);
+    }
+
+    /// Lets a key's next task into a lane if its limits allow, and stores the key.
+    fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
+        let (now, limits, id) = (self.now(), queue.config.key_limits, key.waiting.head);
+        let has_room = limits.concurrency.is_none_or(|max| key.slots < max.into());
+        let (is_next, allowed) = (id > 0 && key.first == 0 && has_room, key.pace.next(limits));
+        if is_next && allowed <= now {
+            self.unlink(queue, &mut key, id);
+            let row = self.task(id);
+            (row.task.state, row.task.since, row.has_slot) = (TaskState::Ready, now, true);
+            (key.first, key.slots) = (id, key.slots + 1);
+            self.link(queue, &mut key, id, End::Back);
+        }
+        let is_unused = key.waiting.len + key.slots == 0;
+        if is_unused && key.pace.end() <= now {
+            return self.keys.set(name, None);
+        }
+        let due = (is_next && allowed > now).then_some(allowed);
+        let due = due.or_else(|| is_unused.then(|| key.pace.end()));
+        if let Some(due) = due.filter(|due| key.alarm.set(*due)) {
+            self.set_timer(due, Timer::Key(name.0.clone(), name.1.clone()));
+        }
+        self.keys.set(name, Some(key));
+    }
+
+    pub(super) fn on_key_timer(&mut self, queue: &String, key: String) {
+        let name = (queue.clone(), key);
+        let Some(mut key) = self.keys.get(self.rows, &name).copied() else { return };
+        if key.alarm.rings(self.now())
+            && self.with_queue(queue, |tx, queue| tx.admit(queue, name.clone(), key)).is_none()
+        {
+            self.keys.set(name, None);
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! The broker's rows, version 1. Numbers in keys are big endian, names end with a 0, and values are
+//! CBOR.
+//!
+//! | key | value |
+//! |---|---|
+//! | `M` | the [`Meta`] |
+//! | `T`, time, number | some timers |
+//! | `s`, name | a stream's settings and the names of its consumers |
+//! | `j`, pattern | the name of the stream that has this subject |
+//! | `e`, number | the name of a stream that has changed lately, or whose consumers have |
+//! | `l`, stream | its log: the table of its messages, and their counts |
+//! | `c`, consumer | its settings |
+//! | `p`, consumer | its progress |
+//! | `x`, stream, `d`, message id | the sequence number that has it, and when that is forgotten |
+//! | `x`, table, `m`, sequence | a message |
+//! | `x`, table, `s`, subject | the count and bounds of its messages |
+//! | `x`, table, `i`, subject, sequence | nothing: the index of messages by subject |
+//! | `x`, table, `u`, sequence | a delivery that is not acknowledged |
+//! | `x`, table, `r`, position | the sequence number of a message that is to be delivered again |
+//! | `q`, name | a queue |
+//! | `k`, queue, key | the tasks that wait for a key |
+//! | `t`, id | a task, with its neighbours in a list |
+//! | `y`, id | a task's payload, if that is large |
+//! | `n`, kind, queue, name | the task that has claimed an id or a unique key, and until when |
+//! | `w`, name | a worker |
+//! | `z`, name | a schedule |
+//!
+//! A *table* is dropped at once by ceasing to name it, and deleted in the background.
+//!
+//! The store keeps a deleted row as a tombstone, which scans have to pass. So each scan starts at a
+//! remembered lower bound, tasks are in linked lists, and timers are never cancelled.
+
+use std::collections::BTreeMap;
+
+use aether_consensus::{State, View};
+use minicbor::{Decode, Encode};
+
+pub(crate) const META: &[u8] = b"M";
+const DEFAULT_QUOTA: u64 = 8 << 30;
+
+/// Keys and values, in ascending order.
+pub(crate) type RowIter<'a> = Box<dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a>;
+
+pub(crate) trait Rows {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
+
+    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_>;
+}
+
+pub(crate) trait RowsMut: Rows {
+    fn set(&mut self, key: &[u8], value: Option<Vec<u8>>);
+}
+
+impl Rows for View<'_> {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.get(key)
+    }
+
+    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_> {
+        Box::new(self.range(start..end))
+    }
+}
+
+impl Rows for State<'_> {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.get(key)
+    }
+
+    fn range(&self, start: &[u8], end: &[u8]) -> RowIter<'_> {
+        Box::new(self.range(start..end))
+    }
+}
+
+impl RowsMut for State<'_> {
+    fn set(&mut self, key: &[u8], value: Option<Vec<u8>>) {
+        match value {
+            Some(value) => self.put(key, value),
+            None => self.remove(key),
+        }
+    }
+}
+
+/// A key that is being put together.
+#[derive(Clone, Debug)]
+pub(crate) struct Key(pub(crate) Vec<u8>);
+
+impl Key {
+    pub(crate) fn new(tag: u8) -> Self {
+        Self(Vec::with_capacity(48)).bytes(&[tag])
+    }
+
+    pub(crate) fn table(table: u64, tag: u8) -> Self {
+        Self::new(b'x').number(table).bytes(&[tag])
+    }
+
+    pub(crate) fn bytes(mut self, bytes: &[u8]) -> Self {
+        self.0.extend_from_slice(bytes);
+        self
+    }
+
+    pub(crate) fn number(self, number: u64) -> Self {
+        self.bytes(&number.to_be_bytes())
+    }
+
+    pub(crate) fn name(self, name: &str) -> Self {
+        self.bytes(name.as_bytes()).bytes(&[0])
+    }
+}
+
+impl std::ops::Deref for Key {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Returns the number with which a key ends.
+pub(crate) fn last_number(key: &[u8]) -> u64 {
+    key.last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+pub(crate) fn encode(value: &impl Encode<()>) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(128);
+    minicbor::encode(value, &mut bytes).expect("memory can be written");
+    bytes
+}
+
+pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> T {
+    minicbor::decode(bytes).expect("a row is of a later release: upgrade this node")
+}
+
+/// A kind of row that is found by an id.
+pub(crate) trait Row: Encode<()> + for<'b> Decode<'b, ()> {
+    type Id: Clone + Ord;
+
+    fn key(id: &Self::Id) -> Key;
+}
+
+impl dyn Rows + '_ {
+    pub(crate) fn read<T: for<'b> Decode<'b, ()>>(&self, key: &[u8]) -> Option<T> {
+        self.get(key).map(|bytes| decode(&bytes))
+    }
+
+    pub(crate) fn load<R: Row>(&self, id: &R::Id) -> Option<R> {
+        self.read(&R::key(id))
+    }
+
+    /// Iterates over the rows whose keys continue a prefix with text.
+    pub(crate) fn under(&self, prefix: Key) -> RowIter<'_> {
+        self.range(&prefix.clone(), &prefix.bytes(&[u8::MAX]))
+    }
+
+    /// Iterates over the rows whose keys continue a prefix with a number in `from..below`.
+    pub(crate) fn numbered(&self, prefix: Key, from: u64, below: u64) -> RowIter<'_> {
+        self.range(&prefix.clone().number(from), &prefix.number(below))
+    }
+
+    /// Iterates over all rows with a tag and a name.
+    pub(crate) fn all<T: for<'b> Decode<'b, ()>>(&self, tag: u8) -> impl Iterator<Item = T> {
+        self.under(Key::new(tag)).map(|(_, bytes)| decode(&bytes))
+    }
+
+    pub(crate) fn meta(&self) -> Meta {
+        let new = || Meta { quota: DEFAULT_QUOTA, next_due: u64::MAX, ..Meta::default() };
+        self.read(META).unwrap_or_else(new)
+    }
+}
+
+impl dyn RowsMut + '_ {
+    pub(crate) fn write(&mut self, key: &[u8], value: &impl Encode<()>) {
+        self.set(key, Some(encode(value)));
+    }
+}
+
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct Meta {
+    /// The log's time, in milliseconds since 1970.
+    #[n(0)] pub(crate) time: u64,
+    /// The time of the first timer.
+    #[n(1)] pub(crate) next_due: u64,
+    /// A counter that numbers streams, consumers, tables, timers and leases.
+    #[n(2)] pub(crate) serial: u64,
+    #[n(3)] pub(crate) last_task: u64,
+    /// The bytes of all messages, tasks and timers.
+    #[n(4)] pub(crate) size: u64,
+    #[n(5)] pub(crate) quota: u64,
+    /// The number of the latest row `e`.
+    #[n(6)] pub(crate) catalog: u64,
+    /// The counts of what is limited.
+    #[n(7)] pub(crate) patterns: u64,
+    #[n(8)] pub(crate) queues: u64,
+    #[n(9)] pub(crate) workers: u64,
+    #[n(10)] pub(crate) schedules: u64,
+    /// The schedules whose next time the leader has to work out.
+    #[n(11)] pub(crate) unplanned: Vec<String>,
+}
+
+/// The rows of one kind that a command has used, each with whether it has changed.
+#[derive(Debug)]
+pub(super) struct Cache<R: Row>(BTreeMap<R::Id, (Option<R>, bool)>);
+
+impl<R: Row> Default for Cache<R> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<R: Row> Cache<R> {
+    fn slot(&mut self, rows: &dyn Rows, id: &R::Id) -> &mut (Option<R>, bool) {
+        if !self.0.contains_key(id) {
+            return self.0.entry(id.clone()).or_insert((rows.load(id), false));
+        }
+        self.0.get_mut(id).expect("it was just found")
+    }
+
+    pub(super) fn get(&mut self, rows: &dyn Rows, id: &R::Id) -> Option<&R> {
+        self.slot(rows, id).0.as_ref()
+    }
+
+    /// Returns a row's place for a change.
+    pub(super) fn edit(&mut self, rows: &dyn Rows, id: &R::Id) -> &mut Option<R> {
+        let (row, is_changed) = self.slot(rows, id);
+        *is_changed = true;
+        row
+    }
+
+    pub(super) fn set(&mut self, id: R::Id, row: Option<R>) {
+        self.0.insert(id, (row, true));
+    }
+
+    /// Writes the changed rows, and shows each to `written`.
+    pub(super) fn flush(
+        &mut self,
+        rows: &mut dyn RowsMut,
+        mut written: impl FnMut(&[u8], Option<&R>),
+    ) {
+        for (id, (row, _)) in std::mem::take(&mut self.0).into_iter().filter(|(_, it)| it.1) {
+            let key = R::key(&id);
+            rows.set(&key, row.as_ref().map(encode));
+            written(&key, row.as_ref());
+        }
+    }
+}

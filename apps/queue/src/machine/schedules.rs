@@ -1,0 +1,96 @@
+//! Schedules.
+//!
+//! A schedule fires in the log, so once. Its next time is worked out by the leader and then
+//! logged: members whose releases know different rules for a time zone would diverge over it.
+
+use super::{
+    rows::{Key, Row},
+    timers::Timer,
+    tx::Tx,
+};
+use crate::{
+    error::{Error, Kind, missing, require},
+    tasks::{Schedule, ScheduleStatus, TaskSpec, check_name},
+};
+
+const MAX_SCHEDULES: u64 = 4096;
+
+impl Row for ScheduleStatus {
+    type Id = String;
+
+    fn key(name: &String) -> Key {
+        Key::new(b'z').name(name)
+    }
+}
+
+impl Tx<'_> {
+    pub(super) fn set_schedule(
+        &mut self,
+        name: &String,
+        schedule: Option<Box<Schedule>>,
+    ) -> Result<(), Error> {
+        let old = self.view().load::<ScheduleStatus>(name);
+        let Some(schedule) = schedule.map(|it| *it) else {
+            old.ok_or_else(|| missing(Kind::Schedule, name))?;
+            self.meta.schedules -= 1;
+            self.meta.unplanned.retain(|it| it != name);
+            self.rows.set(&ScheduleStatus::key(name), None);
+            return Ok(());
+        };
+        check_name(name)?;
+        schedule.task.check()?;
+        require(schedule.task.len() <= 64 << 10, "a schedule's task has at most 64 KiB")?;
+        require(schedule.task.id.is_none(), "with an id, a schedule would push only one task")?;
+        require(schedule.cron.len() + schedule.zone.len() <= 1024, "the times are too long")?;
+        let row = match old {
+            // Setting it again at each start of a program must not skip a time that is due.
+            Some(old)
+                if (&old.schedule.cron, &old.schedule.zone) == (&schedule.cron, &schedule.zone) =>
+            {
+                self.rows.write(&ScheduleStatus::key(name), &ScheduleStatus { schedule, ..old });
+                return Ok(());
+            }
+            Some(old) => ScheduleStatus { schedule, ..old },
+            None => {
+                require(
+                    self.meta.schedules < MAX_SCHEDULES,
+                    "a broker has 4,096 schedules at most",
+                )?;
+                self.meta.schedules += 1;
+                let (name, next, last) = (name.clone(), None, None);
+                ScheduleStatus { name, schedule, next, last, fired: 0, skipped: 0, plan: (0, 0) }
+            }
+        };
+        self.ask_for_plan(row, self.now());
+        Ok(())
+    }
+
+    fn ask_for_plan(&mut self, mut row: ScheduleStatus, after: u64) {
+        (row.next, row.plan) = (None, (after, self.next_serial()));
+        self.rows.write(&ScheduleStatus::key(&row.name), &row);
+        if !self.meta.unplanned.contains(&row.name) {
+            self.meta.unplanned.push(row.name);
+        }
+    }
+
+    pub(super) fn plan(&mut self, name: &String, number: u64, next: Option<u64>) {
+        let row = self.view().load::<ScheduleStatus>(name);
+        let Some(row) = row.filter(|it| it.plan.1 == number) else { return };
+        self.meta.unplanned.retain(|it| it != name);
+        let next = next.filter(|next| *next > row.plan.0);
+        self.rows.write(&ScheduleStatus::key(name), &ScheduleStatus { next, plan: (0, 0), ..row });
+        self.set_timer(next.unwrap_or(u64::MAX), Timer::Schedule(name.clone()));
+    }
+
+    pub(super) fn on_schedule_timer(&mut self, name: &String) {
+        let Some(mut row) = self.view().load::<ScheduleStatus>(name) else { return };
+        let Some(time) = row.next.filter(|next| *next <= self.now()) else { return };
+        match self.push(TaskSpec { at: Some(time), ..row.schedule.task.clone() }) {
+            Ok(pushed) if !pushed.is_duplicate => row.fired += 1,
+            _ => row.skipped += 1,
+        }
+        row.last = Some(time);
+        let after = if row.schedule.catches_up { time } else { self.now() };
+        self.ask_for_plan(row, after);
+    }
+}

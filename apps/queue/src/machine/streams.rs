@@ -1,0 +1,182 @@
+//! Creating, changing and deleting streams, and finding the one that has a subject.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    log::Log,
+    messages::Sweep,
+    op::Mode,
+    rows::{Key, Row, Rows, decode},
+    tx::Tx,
+};
+use crate::{
+    error::{Error, Kind, Rule, missing, require},
+    streams::{DEAD_LETTERS, DEAD_SUBJECTS, StreamConfig, check_name},
+    subjects::{overlaps, stem},
+};
+
+/// The key that is raised when a stream or consumer is created, changed or deleted.
+pub(crate) const CATALOG: &[u8] = b"e";
+/// The number of such changes that are remembered.
+const HISTORY: u64 = 1024;
+/// The maximum subjects of all streams. A door subscribes to each.
+const MAX_PATTERNS: u64 = 50_000;
+
+/// The part of a stream that messages don't change.
+#[derive(Clone, Debug, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct StreamRow {
+    #[n(0)] pub(crate) id: u64,
+    #[n(1)] pub(crate) name: String,
+    #[n(2)] pub(crate) config: StreamConfig,
+    #[n(3)] pub(crate) created: u64,
+    /// The id and the filters of each consumer, by its name.
+    #[n(4)] pub(crate) consumers: BTreeMap<String, (u64, Vec<String>)>,
+}
+
+impl Row for StreamRow {
+    type Id = String;
+
+    fn key(name: &String) -> Key {
+        Key::new(b's').name(name)
+    }
+}
+
+fn pattern_key(pattern: &str) -> Key {
+    Key::new(b'j').bytes(pattern.as_bytes())
+}
+
+/// Iterates over the names of the streams that overlap a pattern, once for each subject that does.
+pub(crate) fn overlapping<'a>(
+    rows: &'a dyn Rows,
+    pattern: &'a str,
+) -> impl Iterator<Item = String> + 'a {
+    // Such a subject begins with the pattern's stem, or has a wildcard within that.
+    let stem = stem(pattern);
+    let tokens = [0].into_iter().chain(stem.match_indices('.').map(|(dot, _)| dot + 1));
+    let wildcards = tokens.filter(|at| *at < stem.len());
+    let wildcards = wildcards.flat_map(|at| ["*", ">"].map(|it| [&stem[..at], it].concat()));
+    let prefixes = wildcards.chain([stem.to_owned()]);
+    let rows = prefixes.flat_map(|prefix| rows.under(pattern_key(&prefix)));
+    let rows = rows.filter(|(key, _)| overlaps(&String::from_utf8_lossy(&key[1..]), pattern));
+    rows.map(|(_, name)| decode(&name))
+}
+
+/// Returns the names of the streams that have changed after a number, if that is remembered.
+pub(crate) fn changed(rows: &dyn Rows, after: u64) -> Option<Vec<String>> {
+    let numbers = after + 1..=rows.meta().catalog;
+    numbers.map(|number| rows.read(&Key::new(b'e').number(number))).collect()
+}
+
+impl Tx<'_> {
+    pub(super) fn stream(&mut self, name: &String) -> Result<Rc<StreamRow>, Error> {
+        if let Some(stream) = self.streams.get(name) {
+            return Ok(Rc::clone(stream));
+        }
+        let stream = self.view().load(name).ok_or_else(|| missing(Kind::Stream, name))?;
+        Ok(Rc::clone(self.streams.entry(name.clone()).or_insert(Rc::new(stream))))
+    }
+
+    pub(super) fn log(&mut self, stream: &StreamRow) -> &mut Log {
+        self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log")
+    }
+
+    pub(super) fn save_stream(&mut self, stream: StreamRow) -> Rc<StreamRow> {
+        self.rows.write(&StreamRow::key(&stream.name), &stream);
+        let stream = Rc::new(stream);
+        self.streams.insert(stream.name.clone(), Rc::clone(&stream));
+        stream
+    }
+
+    /// Replaces a stream's subjects in the directory.
+    fn list(&mut self, name: &str, old: &[String], new: &[String]) {
+        old.iter().for_each(|pattern| self.rows.set(&pattern_key(pattern), None));
+        new.iter().for_each(|pattern| self.rows.write(&pattern_key(pattern), &name));
+        self.meta.patterns = self.meta.patterns + new.len() as u64 - old.len() as u64;
+        self.note_change(name);
+    }
+
+    /// Notes for the doors that a stream or its consumers have changed.
+    pub(super) fn note_change(&mut self, name: &str) {
+        self.meta.catalog += 1;
+        self.rows.write(&Key::new(b'e').number(self.meta.catalog), &name);
+        self.rows.set(&Key::new(b'e').number(self.meta.catalog.saturating_sub(HISTORY)), None);
+        self.raised.push(CATALOG.to_vec());
+    }
+
+    pub(super) fn put_stream(
+        &mut self,
+        name: String,
+        config: StreamConfig,
+        mode: Mode,
+    ) -> Result<(), Error> {
+        check_name(&name)?;
+        config.check()?;
+        let is_reserved = config.subjects.iter().any(|it| it.starts_with("$DEAD."));
+        let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
+        let reason = "the stream DEAD_LETTERS has the subjects $DEAD.>, and no other stream has";
+        require(is_right || !(is_reserved || name == DEAD_LETTERS), reason)?;
+        let old = match (self.stream(&name), mode) {
+            (Ok(old), _) if old.config == config => return Ok(()),
+            (Ok(_), Mode::Create) => return Err(Error::Exists(Kind::Stream, name)),
+            (Ok(old), _) if old.config.is_sealed => return Err(Rule::Sealed.into()),
+            (Err(error), Mode::Update) => return Err(error),
+            (old, _) => old.ok(),
+        };
+        let mut others = config.subjects.iter().flat_map(|it| overlapping(self.view(), it));
+        if others.any(|other| other != name && other != DEAD_LETTERS) && !is_right {
+            return Err(Rule::Overlap.into());
+        }
+        drop(others);
+        let before = old.as_ref().map_or(0, |it| it.config.subjects.len());
+        let more = config.subjects.len().saturating_sub(before) as u64;
+        let fits = more == 0 || self.meta.patterns + more <= MAX_PATTERNS;
+        require(fits, "a broker's streams have at most 50,000 subjects: delete some")?;
+        match old {
+            Some(old) => self.update_stream(&old, config),
+            None if config.is_sealed => require(false, "a new stream can't be sealed"),
+            None => {
+                self.create_stream(name, config);
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) fn create_stream(&mut self, name: String, config: StreamConfig) -> Rc<StreamRow> {
+        let (id, table, first) = (self.next_serial(), self.next_serial(), config.first_sequence);
+        let log = Log { table, first: first.max(1), last: first.max(1) - 1, ..Log::default() };
+        self.logs.set(id, Some(log));
+        self.list(&name, &[], &config.subjects);
+        let (created, consumers) = (self.now(), BTreeMap::new());
+        self.save_stream(StreamRow { id, name, config, created, consumers })
+    }
+
+    fn update_stream(&mut self, old: &StreamRow, config: StreamConfig) -> Result<(), Error> {
+        config.check_change(&old.config)?;
+        let is_sealable = !(config.is_sealed && old.name == DEAD_LETTERS);
+        require(is_sealable, "dead letters need a place: the stream can't be sealed")?;
+        let needs_sweep = config.retention != old.config.retention
+            || config.max_per_subject != old.config.max_per_subject;
+        self.list(&old.name, &old.config.subjects, &config.subjects);
+        let stream = self.save_stream(StreamRow { config, ..old.clone() });
+        self.trim(&stream, true);
+        if needs_sweep {
+            let sweep = Sweep::excess(self.log(&stream));
+            self.sweep(&stream, sweep);
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_stream(&mut self, stream: &StreamRow) {
+        stream.consumers.values().for_each(|(id, _)| self.drop_consumer(*id));
+        let Log { table, bytes, .. } = *self.log(stream);
+        self.meta.size -= bytes;
+        [table, stream.id].into_iter().for_each(|table| self.drop_table(table));
+        self.logs.set(stream.id, None);
+        self.list(&stream.name, &stream.config.subjects, &[]);
+        self.rows.set(&StreamRow::key(&stream.name), None);
+        self.streams.remove(&stream.name);
+    }
+}

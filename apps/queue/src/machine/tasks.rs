@@ -1,0 +1,229 @@
+//! What producers and operators do to tasks, and how tasks end.
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    lists::End,
+    op::{Action, TaskReply},
+    queues::QueueRow,
+    rows::{Key, Row, Rows},
+    timers::Timer,
+    tx::Tx,
+};
+use crate::{
+    error::{Error, Kind, missing},
+    tasks::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
+};
+
+/// The maximum payload in a task's own row, which is written again whenever a neighbour leaves.
+const MAX_INLINE: usize = 512;
+/// The bytes charged for a task besides its texts.
+const OVERHEAD: u64 = 96;
+
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[rustfmt::skip]
+pub(crate) struct TaskRow {
+    #[n(0)] pub(crate) task: Task,
+    #[n(1)] pub(super) previous: u64,
+    #[n(2)] pub(super) next: u64,
+    /// The bytes charged for it.
+    #[n(3)] pub(super) size: u64,
+    /// Whether its payload has a row of its own.
+    #[n(4)] is_large: bool,
+    /// Whether it counts against its key's concurrency.
+    #[n(5)] pub(super) has_slot: bool,
+    /// Whether the holder of its token has yet to report.
+    #[n(6)] pub(super) is_awaited: bool,
+}
+
+impl Row for TaskRow {
+    type Id = u64;
+
+    fn key(id: &u64) -> Key {
+        Key::new(b't').number(*id)
+    }
+}
+
+fn payload_key(id: u64) -> Key {
+    Key::new(b'y').number(id)
+}
+
+/// Returns the key by which an id is claimed in a queue, or in all for an empty name.
+pub(crate) fn id_key(queue: &str, id: &str) -> Key {
+    Key::new(b'n').bytes(b"i").name(queue).bytes(id.as_bytes())
+}
+
+/// Returns the keys by which a task claims its id, and its unique key.
+fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
+    let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
+    let unique = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
+    [spec.id.as_ref().map(|id| id_key(scope, id)), spec.unique.as_ref().map(|it| unique(&it.key))]
+}
+
+impl TaskRow {
+    /// Returns the task with its payload.
+    pub(crate) fn whole(self, rows: &dyn Rows) -> Task {
+        let mut task = self.task;
+        if self.is_large {
+            task.spec.payload = rows.get(&payload_key(task.id)).unwrap_or_default();
+        }
+        task
+    }
+
+    pub(super) fn set_error(&mut self, mut error: String) {
+        error.truncate(brief(&error).len());
+        self.task.error = Some(error);
+    }
+}
+
+impl Tx<'_> {
+    pub(super) fn task(&mut self, id: u64) -> &mut TaskRow {
+        self.tasks.edit(self.rows, &id).as_mut().expect("a list has only tasks that exist")
+    }
+
+    /// Changes a task that is in a list, with its queue.
+    pub(super) fn with_queue_of<T>(
+        &mut self,
+        id: u64,
+        change: impl FnOnce(&mut Self, &mut QueueRow) -> T,
+    ) -> T {
+        let name = self.task(id).task.spec.queue.clone();
+        self.with_queue(&name, change).expect("a queue with tasks is not forgotten")
+    }
+
+    pub(super) fn push(&mut self, spec: TaskSpec) -> Result<Pushed, Error> {
+        spec.check()?;
+        let (claims, now) = (claims(&spec), self.now());
+        let holder = |key: &Key| self.view().read::<(u64, u64)>(key).filter(|it| it.1 > now);
+        if let Some((id, _)) = claims.iter().flatten().find_map(holder) {
+            return Ok(Pushed { id, is_duplicate: true });
+        }
+        let size = OVERHEAD + spec.len() as u64;
+        self.check_room(size)?;
+        self.with_new_queue(&spec.queue.clone(), |tx, queue| {
+            if queue.config.max_depth.is_some_and(|max| queue.depth() >= max) {
+                return Err(Error::Full(spec.queue));
+            }
+            (queue.pushed, queue.last_push) = (queue.pushed + 1, now);
+            (tx.meta.last_task, tx.meta.size) = (tx.meta.last_task + 1, tx.meta.size + size);
+            let (id, ttl) = (tx.meta.last_task, spec.unique.as_ref().and_then(|it| it.ttl));
+            for (key, until) in claims.iter().zip([None, ttl.map(|ttl| tx.after(ttl))]) {
+                key.iter().for_each(|key| tx.rows.write(key, &(id, until.unwrap_or(u64::MAX))));
+            }
+            let due = tx.after(spec.delay.unwrap_or_default()).max(spec.at.unwrap_or(0));
+            // In this state it belongs in no list, which is where it is.
+            let (state, is_large) = (TaskState::Cancelled, spec.payload.len() > MAX_INLINE);
+            let mut task = Task { id, spec, state, pushed: now, ..Task::default() };
+            if is_large {
+                tx.rows.set(&payload_key(id), Some(std::mem::take(&mut task.spec.payload)));
+            }
+            tx.tasks.set(id, Some(TaskRow { task, size, is_large, ..TaskRow::default() }));
+            tx.enqueue(queue, id, due, End::Back);
+            Ok(Pushed { id, is_duplicate: false })
+        })
+    }
+
+    /// Makes a task ready, now or at a time.
+    pub(super) fn enqueue(&mut self, queue: &mut QueueRow, id: u64, due: u64, end: End) {
+        self.task(id).task.due = due;
+        if due <= self.now() {
+            return self.transition(queue, id, TaskState::Ready, end);
+        }
+        self.transition(queue, id, TaskState::Delayed, End::Back);
+        self.set_timer(due, Timer::Task(id));
+    }
+
+    /// Frees a task's id (0) or unique key (1), unless another has claimed that since.
+    pub(super) fn free_claim(&mut self, id: u64, which: usize) {
+        if let Some(key) = claims(&self.task(id).task.spec)[which].take()
+            && self.view().read::<(u64, u64)>(&key).is_some_and(|(holder, _)| holder == id)
+        {
+            self.rows.set(&key, None);
+        }
+    }
+
+    pub(super) fn kill(&mut self, queue: &mut QueueRow, id: u64) {
+        self.transition(queue, id, TaskState::Dead, End::Back);
+        self.task(id).task.history.deaths += 1;
+        self.free_claim(id, 1);
+    }
+
+    /// Completes a task with a result, or cancels it without.
+    pub(super) fn conclude(&mut self, queue: &mut QueueRow, id: u64, result: Option<Vec<u8>>) {
+        let state = if result.is_some() { TaskState::Completed } else { TaskState::Cancelled };
+        self.transition(queue, id, state, End::Back);
+        self.free_claim(id, 1);
+        // Whole seconds, so that more tasks share a timer's row.
+        let due = self.after(queue.config.retention).div_ceil(1000).saturating_mul(1000);
+        let row = self.tasks.edit(self.rows, &id).as_mut().expect("it was just moved");
+        if std::mem::take(&mut row.is_large) {
+            self.rows.set(&payload_key(id), None);
+        }
+        (row.task.spec.payload, row.task.spec.notes) = (Vec::new(), None);
+        let size = OVERHEAD + (row.task.spec.len() + result.as_ref().map_or(0, Vec::len)) as u64;
+        self.meta.size = self.meta.size + size - std::mem::replace(&mut row.size, size);
+        (row.task.result, row.task.due, row.is_awaited) = (result, due, false);
+        match queue.config.retention.is_zero() {
+            true => self.forget(id),
+            false => self.set_timer(due, Timer::Task(id)),
+        }
+    }
+
+    /// Deletes a task that is in no list.
+    pub(super) fn forget(&mut self, id: u64) {
+        self.free_claim(id, 0);
+        let TaskRow { size, is_large, .. } = *self.task(id);
+        if is_large {
+            self.rows.set(&payload_key(id), None);
+        }
+        self.meta.size -= size;
+        self.tasks.set(id, None);
+    }
+
+    pub(super) fn act(
+        &mut self,
+        id: u64,
+        only_if: Option<TaskState>,
+        action: Action,
+    ) -> Result<TaskReply, Error> {
+        use TaskState::{Cancelled, Completed, Dead, Delayed, Leased};
+        let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
+        let (state, now) = (row.task.state, self.now());
+        let wrong = || Err(Error::Stale(format!("task {id} is {state}")));
+        match (action, state) {
+            _ if only_if.is_some_and(|expected| expected != state) => return wrong(),
+            (Action::Cancel, Cancelled) => {}
+            (Action::Discard, Completed | Cancelled) => self.forget(id),
+            (_, Completed | Cancelled) | (Action::Kill, Dead) | (Action::Claim(_), Leased) => {
+                return wrong();
+            }
+            (Action::Cancel, _) => self.with_queue_of(id, |tx, it| tx.conclude(it, id, None)),
+            (Action::Discard, _) => {
+                self.with_queue_of(id, |tx, it| tx.transition(it, id, Cancelled, End::Back));
+                self.free_claim(id, 1);
+                self.forget(id);
+            }
+            (Action::Kill, _) => {
+                self.task(id).set_error("an operator has killed it".to_owned());
+                self.task(id).is_awaited = false;
+                self.with_queue_of(id, |tx, queue| tx.kill(queue, id));
+            }
+            (Action::Redrive, Dead | Delayed) => {
+                let task = &mut self.task(id).task;
+                task.history.redrives += 1;
+                if state == Dead {
+                    task.attempts = 0;
+                    task.spec.deadline = task.spec.deadline.filter(|it| *it > now);
+                }
+                self.with_queue_of(id, |tx, queue| tx.enqueue(queue, id, now, End::Back));
+            }
+            (Action::Redrive, _) => return wrong(),
+            (Action::Claim(worker), _) => {
+                check_name(&worker)?;
+                let task = self.with_queue_of(id, |tx, queue| tx.start(queue, id, &worker));
+                return Ok(TaskReply::Tasks(vec![task]));
+            }
+        }
+        Ok(TaskReply::Done)
+    }
+}

@@ -1,0 +1,167 @@
+//! What is to be looked at when the log reaches a time.
+//!
+//! A timer is never cancelled: when it fires, the row that it names says whether anything is due.
+//! All that one command sets for one time are stored together.
+
+use minicbor::{Decode, Encode};
+
+use super::{
+    messages::Sweep,
+    rows::{Key, decode, encode, last_number},
+    tx::Tx,
+};
+
+/// The maximum timers in a row.
+const PER_ROW: usize = 256;
+/// The work that timers may do in any command.
+const MIN_BUDGET: u64 = 2048;
+
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(flat)]
+#[rustfmt::skip]
+pub(super) enum Timer {
+    #[n(0)] Task(#[n(0)] u64),
+    #[n(1)] Queue(#[n(0)] String),
+    /// A queue, and one of its keys.
+    #[n(2)] Key(#[n(0)] String, #[n(1)] String),
+    #[n(3)] Worker(#[n(0)] String),
+    #[n(4)] Schedule(#[n(0)] String),
+    /// A stream that may exceed its limits.
+    #[n(5)] Trim(#[n(0)] String),
+    /// A stream, its table, and a message whose time to live ends.
+    #[n(6)] Expire(#[n(0)] String, #[n(1)] u64, #[n(2)] u64),
+    #[n(7)] Sweep(#[n(0)] String, #[n(1)] Sweep),
+    /// The key of a message id.
+    #[n(8)] Forget(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(9)] Consumer(#[n(0)] u64),
+    /// A consumer, and a message that it has delivered.
+    #[n(10)] Delivery(#[n(0)] u64, #[n(1)] u64),
+    /// A table that is dropped, and the first key that may be left of it.
+    #[n(11)] Drop(#[n(0)] u64, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
+}
+
+/// The time of the one timer that counts for a row, so that timers which set others don't multiply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct Alarm(u64);
+
+impl Alarm {
+    pub(super) const fn is_set(self) -> bool {
+        self.0 > 0
+    }
+
+    /// Brings the alarm forward to a time. Returns whether that needs a new timer.
+    pub(super) const fn set(&mut self, due: u64) -> bool {
+        let is_sooner = !self.is_set() || due < self.0;
+        if is_sooner {
+            self.0 = due;
+        }
+        is_sooner
+    }
+
+    /// Clears the alarm if it is due, and returns whether it was.
+    pub(super) const fn rings(&mut self, now: u64) -> bool {
+        let is_due = self.is_set() && self.0 <= now;
+        if is_due {
+            self.0 = 0;
+        }
+        is_due
+    }
+}
+
+impl Tx<'_> {
+    /// Sets a timer. One that is due already fires in the next command.
+    pub(super) fn set_timer(&mut self, due: u64, timer: Timer) {
+        if due < u64::MAX {
+            self.timers.entry(due.max(self.now())).or_default().push(timer);
+        }
+    }
+
+    pub(super) fn drop_table(&mut self, table: u64) {
+        self.set_timer(0, Timer::Drop(table, Key::table(table, 0).0));
+    }
+
+    pub(super) fn write_timers(&mut self) {
+        for (due, timers) in std::mem::take(&mut self.timers) {
+            for some in timers.chunks(PER_ROW) {
+                let key = Key::new(b'T').number(due).number(self.next_serial());
+                let value = encode(&some);
+                self.meta.size += (key.len() + value.len()) as u64;
+                self.rows.set(&key, Some(value));
+            }
+            self.meta.next_due = self.meta.next_due.min(due);
+        }
+    }
+
+    /// Fires the timers that are due, as far as the budget goes. That grows with the command's own
+    /// work, so that timers are fired as fast as they are set.
+    pub(super) fn fire_timers(&mut self) {
+        (self.budget, self.spent) = (MIN_BUDGET + 3 * self.spent, 0);
+        let mut from = Key::new(b'T').number(self.meta.next_due).0;
+        while self.meta.next_due <= self.now() && self.work_left() > 0 {
+            let (mut due, mut next_due) = (Vec::new(), u64::MAX);
+            for (key, value) in self.view().range(&from, b"U") {
+                let time = last_number(&key[..key.len() - 8]);
+                if time > self.now() || due.len() == 64 {
+                    next_due = time;
+                    break;
+                }
+                due.push((time, key, value));
+            }
+            self.meta.next_due = next_due;
+            for (time, key, value) in due {
+                if self.work_left() == 0 {
+                    self.meta.next_due = time;
+                    return;
+                }
+                self.meta.size -= (key.len() + value.len()) as u64;
+                self.rows.set(&key, None);
+                decode::<Vec<Timer>>(&value).into_iter().for_each(|timer| self.fire(timer));
+                from = key;
+            }
+        }
+    }
+
+    fn fire(&mut self, timer: Timer) {
+        self.spend(1);
+        match timer {
+            Timer::Task(id) => self.on_task_timer(id),
+            Timer::Queue(name) => self.on_queue_timer(&name),
+            Timer::Key(queue, key) => self.on_key_timer(&queue, key),
+            Timer::Worker(name) => self.on_worker_timer(name),
+            Timer::Schedule(name) => self.on_schedule_timer(&name),
+            Timer::Trim(stream) => self.on_trim_timer(&stream),
+            Timer::Expire(stream, table, sequence) => self.expire(&stream, table, sequence),
+            Timer::Sweep(stream, sweep) => {
+                if let Ok(stream) = self.stream(&stream) {
+                    self.sweep(&stream, sweep);
+                }
+            }
+            Timer::Forget(key) => {
+                if self.view().read::<(u64, u64)>(&key).is_some_and(|it| it.1 <= self.now()) {
+                    self.rows.set(&key, None);
+                }
+            }
+            Timer::Consumer(id) => self.on_consumer_timer(id),
+            Timer::Delivery(consumer, sequence) => self.on_delivery_timer(consumer, sequence),
+            Timer::Drop(table, from) => self.delete_some(table, &from),
+        }
+    }
+
+    fn delete_some(&mut self, table: u64, from: &[u8]) {
+        let (mut keys, mut left, mut rest) = (Vec::new(), self.work_left(), None);
+        for (key, value) in self.view().range(from, &Key::table(table, u8::MAX)) {
+            if left == 0 {
+                rest = Some(key);
+                break;
+            }
+            left = left.saturating_sub(super::tx::work(value.len() as u64));
+            keys.push(key);
+        }
+        self.spend(self.work_left() - left);
+        keys.iter().for_each(|key| self.rows.set(key, None));
+        if let Some(from) = rest {
+            self.set_timer(0, Timer::Drop(table, from));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The registry of workers. It is there to be looked at: leases don't depend on it.
+
+use super::{
+    leases::MAX_QUEUES,
+    op::Demand,
+    rows::{Key, Row},
+    timers::Timer,
+    tx::Tx,
+};
+use crate::{
+    error::{Error, Kind, missing, require},
+    tasks::{Signal, WorkerStatus, check_name},
+};
+
+/// The maximum workers in the registry. Further ones work without being listed.
+const MAX_WORKERS: u64 = 65_536;
+/// The silence after which a worker is forgotten, in milliseconds.
+const SILENCE: u64 = 60_000;
+
+impl Row for WorkerStatus {
+    type Id = String;
+
+    fn key(name: &String) -> Key {
+        Key::new(b'w').name(name)
+    }
+}
+
+impl Tx<'_> {
+    /// Notes that a worker is alive, and returns it unless the registry is full.
+    fn hear_of(&mut self, name: &String) -> Option<&mut WorkerStatus> {
+        let now = self.now();
+        if self.workers.get(self.rows, name).is_none() && self.meta.workers < MAX_WORKERS {
+            let new =
+                WorkerStatus { name: name.clone(), alarm: now + SILENCE, ..Default::default() };
+            self.set_timer(new.alarm, Timer::Worker(name.clone()));
+            self.workers.set(name.clone(), Some(new));
+            self.meta.workers += 1;
+        }
+        let worker = self.workers.edit(self.rows, name).as_mut()?;
+        worker.seen = now;
+        Some(worker)
+    }
+
+    pub(super) fn note_lease(&mut self, demand: &Demand) {
+        if let Some(worker) = self.hear_of(&demand.worker) {
+            worker.last_lease = Some(worker.seen);
+            worker.queues.clone_from(&demand.queues);
+        }
+    }
+
+    pub(super) fn beat(
+        &mut self,
+        name: &String,
+        queues: Vec<String>,
+        about: String,
+    ) -> Result<Signal, Error> {
+        require(queues.len() <= MAX_QUEUES && about.len() <= 1024, "a worker says too much")?;
+        queues.iter().chain([name]).try_for_each(|name| check_name(name))?;
+        let Some(worker) = self.hear_of(name) else { return Ok(Signal::Run) };
+        if !queues.is_empty() {
+            worker.queues = queues;
+        }
+        worker.about = about;
+        Ok(worker.signal)
+    }
+
+    pub(super) fn signal(&mut self, name: &String, signal: Signal) -> Result<(), Error> {
+        let worker = self.workers.edit(self.rows, name).as_mut();
+        worker.ok_or_else(|| missing(Kind::Worker, name))?.signal = signal;
+        Ok(())
+    }
+
+    pub(super) fn on_worker_timer(&mut self, name: String) {
+        let (now, place) = (self.meta.time, self.workers.edit(self.rows, &name));
+        let Some(worker) = place.as_mut().filter(|it| it.alarm <= now) else { return };
+        worker.alarm = worker.seen + SILENCE;
+        match worker.alarm {
+            due if due > now => self.set_timer(due, Timer::Worker(name)),
+            _ => (*place, self.meta.workers) = (None, self.meta.workers - 1),
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! The calls on consumers.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use aether_mesh::Clock;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{
+    JetStream,
+    error::{ApiError, check},
+    json::{Fields, compact, limit, nanos, page, with, word},
+    streams::{self, ConsumerLimits},
+};
+use crate::{
+    Error, Kind,
+    door::{format_time, random_name},
+    error::require,
+    machine::op::Mode,
+    streams::{AckPolicy, ConsumerConfig, ConsumerStatus, Retention, Start, check_name},
+    subjects::{is_literal, is_storable},
+};
+
+const ACKS: [(&str, AckPolicy); 3] =
+    [("none", AckPolicy::None), ("explicit", AckPolicy::Explicit), ("all", AckPolicy::All)];
+const STARTS: [(&str, Start); 6] = [
+    ("all", Start::All),
+    ("new", Start::New),
+    ("last", Start::Last),
+    ("last_per_subject", Start::LastPerSubject),
+    ("by_start_sequence", Start::Sequence(0)),
+    ("by_start_time", Start::Time(0)),
+];
+const ACTIONS: [(&str, Mode); 3] =
+    [("", Mode::Either), ("create", Mode::Create), ("update", Mode::Update)];
+/// The pulls that may wait at a door, unless a consumer says otherwise.
+const MAX_WAITING: usize = 512;
+
+/// The settings that the broker keeps for the door. Times are in nanoseconds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Notes {
+    durable_name: String,
+    description: String,
+    metadata: BTreeMap<String, String>,
+    pub(super) deliver_subject: Option<String>,
+    pub(super) deliver_group: Option<String>,
+    pub(super) flow_control: bool,
+    pub(super) idle_heartbeat: Option<u64>,
+    pub(super) headers_only: bool,
+    max_waiting: Option<usize>,
+    pub(super) max_batch: Option<u64>,
+    pub(super) max_expires: Option<u64>,
+    pub(super) max_bytes: Option<u64>,
+    num_replicas: u8,
+    mem_storage: bool,
+    /// Whether its filters were given as a list.
+    has_filter_subjects: bool,
+}
+
+impl Notes {
+    /// Reads a consumer's notes. One that was made without the door has none, and is durable.
+    pub(super) fn of(name: &str, config: &ConsumerConfig) -> Self {
+        let plain = |_| Self { durable_name: name.to_owned(), ..Self::default() };
+        serde_json::from_str(&config.notes).unwrap_or_else(plain)
+    }
+
+    pub(super) fn max_waiting(&self) -> usize {
+        self.max_waiting.unwrap_or(MAX_WAITING).min(1 << 16)
+    }
+
+    fn check(&self) -> Result<(), ApiError> {
+        let Some(subject) = &self.deliver_subject else {
+            check(
+                !self.flow_control,
+                10089,
+                "consumer flow control requires a push based consumer",
+            )?;
+            let text = "consumer idle heartbeat requires a push based consumer";
+            return check(self.idle_heartbeat.is_none(), 10088, text);
+        };
+        check(is_storable(subject), 10112, "invalid push consumer deliver subject")?;
+        check(is_literal(subject.as_bytes()), 10079, "consumer deliver subject has wildcards")?;
+        check(self.max_waiting.is_none(), 10080, "consumer in push mode can not set max waiting")?;
+        let is_slow = self.idle_heartbeat.is_none_or(|it| it >= 100_000_000);
+        check(is_slow, 10103, "consumer idle heartbeat needs to be >= 100ms")?;
+        let has_beat = !self.flow_control || self.idle_heartbeat.is_some();
+        check(has_beat, 10108, "consumer with flow control also needs heartbeats")
+    }
+}
+
+fn read_start(fields: &mut Fields) -> Result<Start, ApiError> {
+    let start = fields.word("deliver_policy", &STARTS)?;
+    match (start, fields.take("opt_start_seq")?, fields.time("opt_start_time")?) {
+        (Start::Sequence(_), Some(sequence), None) => Ok(Start::Sequence(sequence)),
+        (Start::Time(_), None, Some(time)) => Ok(Start::Time(time)),
+        (Start::All | Start::New | Start::Last | Start::LastPerSubject, None, None) => Ok(start),
+        _ => Err(ApiError::new(400, 10094, "deliver_policy and its start don't go together")),
+    }
+}
+
+fn read_config(
+    mut fields: Fields,
+    limits: ConsumerLimits,
+) -> Result<(ConsumerConfig, Notes), ApiError> {
+    let (mut notes, usual) = (fields.split::<Notes>()?, ConsumerConfig::default());
+    notes.check()?;
+    notes.max_waiting = notes.max_waiting.filter(|it| *it != MAX_WAITING);
+    let (one, mut filters): (Option<String>, Vec<String>) =
+        (fields.take("filter_subject")?, fields.take("filter_subjects")?);
+    let text = "consumer cannot have both FilterSubject and FilterSubjects specified";
+    check(one.is_none() || filters.is_empty(), 10136, text)?;
+    check(
+        !filters.contains(&String::new()),
+        10139,
+        "consumer filter in FilterSubjects cannot be empty",
+    )?;
+    let is_apart = filters.len() > 256 || !crate::subjects::any_overlap(&filters);
+    check(is_apart, 10138, "consumer subject filters cannot overlap")?;
+    notes.has_filter_subjects = !filters.is_empty();
+    filters.extend(one);
+    fields.word("replay_policy", &[("instant", ())])?;
+    let backoff = fields.take::<Vec<u64>>("backoff")?.into_iter().map(Duration::from_nanos);
+    let (backoff, ack_wait): (Vec<_>, _) = (backoff.collect(), fields.duration("ack_wait")?);
+    let most = fields.take::<Option<i64>>("max_ack_pending")?.or(limits.max_ack_pending);
+    let text = "consumer max ack pending exceeds the stream's limit";
+    check(limits.max_ack_pending.is_none_or(|max| most <= Some(max)), 10121, text)?;
+    let longest = limits.inactive_threshold.map(Duration::from_nanos);
+    let inactive = fields.duration("inactive_threshold")?.or(longest);
+    let text = "consumer inactive threshold exceeds the stream's limit";
+    check(longest.is_none() || inactive <= longest, 10153, text)?;
+    let config = ConsumerConfig {
+        filters,
+        start: read_start(&mut fields)?,
+        ack: fields.word("ack_policy", &ACKS)?,
+        ack_wait: backoff.first().copied().or(ack_wait).unwrap_or(usual.ack_wait),
+        backoff,
+        max_deliver: fields.limit("max_deliver")?,
+        max_ack_pending: most.map_or(usual.max_ack_pending, |it| it.try_into().unwrap_or(u64::MAX)),
+        inactive_threshold: inactive
+            .or(notes.durable_name.is_empty().then_some(Duration::from_secs(5))),
+        paused_until: fields.time("pause_until")?,
+        notes: Value::from(compact(&notes)).to_string(),
+    };
+    fields.finish().map(|()| (config, notes))
+}
+
+fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
+    let (start, sequence, time) = match config.start {
+        Start::Sequence(sequence) => (Start::Sequence(0), sequence, None),
+        Start::Time(time) => (Start::Time(0), 0, Some(format_time(time))),
+        start => (start, 0, None),
+    };
+    let always = json!({
+        "name": name, "deliver_policy": word(&STARTS, &start), "ack_policy": word(&ACKS, &config.ack),
+        "max_deliver": limit(config.max_deliver), "replay_policy": "instant", "num_replicas": 0,
+    });
+    let (has_acks, is_list) =
+        (config.ack != AckPolicy::None, notes.has_filter_subjects || config.filters.len() > 1);
+    let more = json!({
+        "opt_start_seq": sequence, "opt_start_time": time,
+        "ack_wait": nanos(has_acks.then_some(config.ack_wait)),
+        "max_ack_pending": has_acks.then(|| limit(Some(config.max_ack_pending))),
+        "backoff": config.backoff.iter().map(|it| nanos(Some(*it))).collect::<Vec<_>>(),
+        "filter_subject": config.filters.first().filter(|_| !is_list),
+        "filter_subjects": is_list.then_some(&config.filters),
+        "inactive_threshold": nanos(config.inactive_threshold),
+        "pause_until": config.paused_until.map(format_time),
+        "max_waiting": notes.deliver_subject.is_none().then(|| notes.max_waiting()),
+    });
+    with(with(always, Notes { has_filter_subjects: false, ..notes.clone() }), more)
+}
+
+fn pause_state(until: Option<u64>) -> Value {
+    let left = until.unwrap_or(0).saturating_sub(Clock::wall_millis());
+    json!({"paused": left > 0, "pause_remaining": nanos(Some(Duration::from_millis(left)))})
+}
+
+impl JetStream {
+    fn describe(&self, stream: &str, it: &ConsumerStatus, cluster: &Value) -> Value {
+        let notes = Notes::of(&it.name, &it.config);
+        let place = |(number, sequence): (u64, u64)| {
+            let active = json!({"last_active": (number > 0).then(|| format_time(it.active))});
+            with(json!({"consumer_seq": number, "stream_seq": sequence}), active)
+        };
+        let info = json!({
+            "stream_name": stream, "name": it.name, "created": format_time(it.created),
+            "config": write_config(&it.name, &it.config, &notes),
+            "delivered": place(it.delivered), "ack_floor": place(it.ack_floor),
+            "num_ack_pending": it.unacked, "num_redelivered": it.redelivered,
+            "num_waiting": self.feeds.waiting(stream, &it.name), "num_pending": it.pending,
+            "cluster": cluster, "ts": format_time(Clock::wall_millis()),
+        });
+        let bound = json!({"push_bound": self.is_bound(&notes)});
+        with(with(info, bound), pause_state(it.config.paused_until))
+    }
+
+    /// Whether a push consumer has a subscriber.
+    pub(super) fn is_bound(&self, notes: &Notes) -> bool {
+        let group = notes.deliver_group.as_deref().map(str::as_bytes);
+        notes.deliver_subject.iter().any(|it| self.client.router.is_bound(it.as_bytes(), group))
+    }
+
+    /// Creates or updates a consumer. `rest` is what the subject says of its name and filter.
+    pub(super) async fn put_consumer(
+        &self,
+        stream: &str,
+        rest: &[&str],
+        mut body: Fields,
+    ) -> Result<Value, ApiError> {
+        let is_named = body.take::<String>("stream_name")? == stream;
+        check(is_named, 10056, "stream name in subject does not match request")?;
+        let (mode, mut fields) = (body.word("action", &ACTIONS)?, body.object("config")?);
+        let (given, stream) = (fields.take::<Option<String>>("name")?, self.broker.stream(stream));
+        let of = stream.status().await?;
+        let limits = streams::Notes::of(&of.config).consumer_limits.unwrap_or_default();
+        let (mut config, notes) =
+            read_config(fields, limits).map_err(|it| it.in_settings(10012))?;
+        let durable = Some(&*notes.durable_name).filter(|it| !it.is_empty());
+        let names = || rest.first().copied().into_iter().chain(durable).chain(given.as_deref());
+        let name = names().next().map_or_else(random_name, str::to_owned);
+        let text = "consumer name in subject does not match durable name in request";
+        check(names().all(|it| it == name), 10017, text)?;
+        let text = "consumer create request did not match filtered subject from create subject";
+        check(rest.get(1).is_none_or(|it| config.filters == [*it]), 10131, text)?;
+        // An ordered consumer or a watch, which its client makes anew when it is lost.
+        let is_reader = (durable, config.ack, config.paused_until) == (None, AckPolicy::None, None)
+            && (notes.mem_storage || notes.num_replicas == 1)
+            && (of.config.retention, &notes.deliver_group) == (Retention::Limits, &None);
+        let (consumer, exists) = (stream.consumer(&name), of.consumers.contains(&name));
+        let put = async {
+            if is_reader && !exists && mode != Mode::Update {
+                check_name(&name)?;
+                let reader = stream.read(config.filters.clone(), config.start).await?;
+                return self.feeds.add_reader(&consumer, config, reader);
+            } else if exists {
+                let old = consumer.status().await?.config;
+                let was_push = Notes::of(&name, &old).deliver_subject.is_some();
+                let is_same = was_push == notes.deliver_subject.is_some() || mode == Mode::Create;
+                require(is_same, "a consumer can't change between push and pull")?;
+                config.paused_until = old.paused_until;
+            }
+            consumer.put(config, mode).await?;
+            self.broker.local(|rows| consumer.status_in(rows))?
+        };
+        match put.await {
+            Ok(status) => Ok(self.describe(&stream.name, &status, &self.cluster()?.1)),
+            Err(Error::NotFound(Kind::Consumer, _)) => {
+                Err(ApiError::new(400, 10149, "consumer does not exist"))
+            }
+            Err(error) => Err(ApiError::from(error).in_settings(10012)),
+        }
+    }
+
+    pub(super) async fn consumer_info(&self, stream: &str, name: &str) -> Result<Value, ApiError> {
+        let status = match self.feeds.reader(stream, name) {
+            Some(status) => status,
+            None => self.broker.stream(stream).consumer(name).status().await?,
+        };
+        Ok(self.describe(stream, &status, &self.cluster()?.1))
+    }
+
+    pub(super) async fn delete_consumer(
+        &self,
+        stream: &str,
+        name: &str,
+    ) -> Result<Value, ApiError> {
+        if !self.feeds.remove_reader(stream, name) {
+            self.broker.stream(stream).consumer(name).delete().await?;
+        }
+        Ok(json!({"success": true}))
+    }
+
+    pub(super) async fn pause(
+        &self,
+        stream: &str,
+        name: &str,
+        mut body: Fields,
+    ) -> Result<Value, ApiError> {
+        let (consumer, until) =
+            (self.broker.stream(stream).consumer(name), body.time("pause_until")?);
+        let config = consumer.status().await?.config;
+        consumer.update(ConsumerConfig { paused_until: until, ..config }).await?;
+        let answer = json!({"paused": false, "pause_until": super::json::time(until)});
+        Ok(with(answer, pause_state(until)))
+    }
+
+    pub(super) async fn consumers(
+        &self,
+        stream: &str,
+        mut body: Fields,
+        is_detailed: bool,
+    ) -> Result<Value, ApiError> {
+        let (offset, cluster) = (body.take::<usize>("offset")?, self.cluster()?.1);
+        let mut all = self.broker.stream(stream).consumers().await?;
+        all.extend(self.feeds.readers(stream));
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let item = |it: &ConsumerStatus| match is_detailed {
+            true => self.describe(stream, it, &cluster),
+            false => it.name.clone().into(),
+        };
+        let limit = if is_detailed { 256 } else { 1024 };
+        Ok(page("consumers", (all.len(), offset, limit), all.iter().skip(offset).map(item)))
+    }
+}

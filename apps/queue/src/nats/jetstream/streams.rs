@@ -1,0 +1,339 @@
+//! The calls on streams and their messages.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::{
+    JetStream,
+    error::{ApiError, check},
+    json::{Fields, compact, limit, nanos, page, time, with, word},
+};
+use crate::{
+    Error, Kind,
+    door::format_time,
+    error::missing,
+    machine::{
+        log::Log,
+        op::{Mode, StreamOp},
+        rows::Rows,
+        streams::{StreamRow, overlapping},
+    },
+    nats::protocol,
+    streams::{Discard, Keep, Message, Retention, StreamConfig, StreamStatus, find, passes},
+    subjects::is_storable,
+};
+
+const RETENTIONS: [(&str, Retention); 3] = [
+    ("limits", Retention::Limits),
+    ("interest", Retention::Interest),
+    ("workqueue", Retention::WorkQueue),
+];
+/// The maximum subjects in one answer, and their bytes.
+const SUBJECTS_PAGE: (usize, usize) = (100_000, 4 << 20);
+
+/// The settings that the broker keeps for the door.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Notes {
+    description: String,
+    metadata: BTreeMap<String, String>,
+    /// Whatever these two say, a stream is on disk, and compressed there.
+    storage: String,
+    compression: String,
+    allow_direct: bool,
+    pub(super) no_ack: bool,
+    pub(super) consumer_limits: Option<ConsumerLimits>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ConsumerLimits {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) inactive_threshold: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) max_ack_pending: Option<i64>,
+}
+
+impl Notes {
+    pub(super) fn of(config: &StreamConfig) -> Self {
+        serde_json::from_str(&config.notes).unwrap_or_default()
+    }
+}
+
+fn read_config(name: &str, mut fields: Fields, voters: u8) -> Result<StreamConfig, ApiError> {
+    let is_named = fields.take::<String>("name")? == name;
+    check(is_named, 10056, "stream name in subject does not match request")?;
+    let too_many = format!("the broker has {voters} voters, so a stream has that many replicas");
+    check(fields.take::<i64>("num_replicas")? <= voters.into(), 10074, &too_many)?;
+    let is_memory = fields.word("storage", &[("file", false), ("memory", true)])?;
+    let is_compressed = fields.word("compression", &[("none", false), ("s2", true)])?;
+    let mut notes: Notes = fields.split()?;
+    notes.storage = if is_memory { "memory" } else { "" }.to_owned();
+    notes.compression = if is_compressed { "s2" } else { "" }.to_owned();
+    notes.consumer_limits = notes.consumer_limits.map(|it| ConsumerLimits {
+        inactive_threshold: it.inactive_threshold.filter(|it| *it > 0),
+        max_ack_pending: it.max_ack_pending.filter(|it| *it > 0),
+    });
+    let is_new = fields.word("discard", &[("old", false), ("new", true)])?;
+    let discard = match (is_new, fields.take("discard_new_per_subject")?) {
+        (false, false) => Discard::Old,
+        (true, false) => Discard::New,
+        (true, true) => Discard::NewPerSubject,
+        (false, true) => return Err(ApiError::bad("discard new per subject requires discard new")),
+    };
+    let (max_age, window) = (fields.duration("max_age")?, fields.duration("duplicate_window")?);
+    let fits = max_age.is_none() || window <= max_age;
+    check(fits, ApiError::BAD_REQUEST, "duplicates window can not be larger then max age")?;
+    let usual = Duration::from_secs(120).min(max_age.unwrap_or(Duration::MAX));
+    let notes = compact(notes);
+    let config = StreamConfig {
+        subjects: fields.take::<Option<_>>("subjects")?.unwrap_or_else(|| vec![name.to_owned()]),
+        retention: fields.word("retention", &RETENTIONS)?,
+        discard,
+        max_messages: fields.limit("max_msgs")?,
+        max_bytes: fields.limit("max_bytes")?,
+        max_per_subject: fields.limit("max_msgs_per_subject")?,
+        max_age,
+        max_message_size: fields.limit("max_msg_size")?,
+        max_consumers: fields.limit("max_consumers")?,
+        duplicate_window: window.unwrap_or(usual),
+        first_sequence: fields.take("first_seq")?,
+        is_sealed: fields.take("sealed")?,
+        deny_delete: fields.take("deny_delete")?,
+        deny_purge: fields.take("deny_purge")?,
+        allow_rollup: fields.take("allow_rollup_hdrs")?,
+        allow_ttl: fields.take("allow_msg_ttl")?,
+        notes: if notes.is_empty() { String::new() } else { Value::from(notes).to_string() },
+    };
+    fields.finish().map(|()| config)
+}
+
+/// Returns a stream's settings and state. `readers` are the consumers that only this door knows.
+fn describe(it: &StreamStatus, readers: usize, (voters, cluster): &(usize, Value)) -> Value {
+    let StreamStatus { config, .. } = it;
+    let settings = json!({
+        "name": it.name, "subjects": config.subjects,
+        "retention": word(&RETENTIONS, &config.retention),
+        "max_consumers": limit(config.max_consumers), "max_msgs": limit(config.max_messages),
+        "max_bytes": limit(config.max_bytes), "max_age": nanos(config.max_age),
+        "max_msgs_per_subject": limit(config.max_per_subject),
+        "max_msg_size": limit(config.max_message_size),
+        "discard": if config.discard == Discard::Old { "old" } else { "new" },
+        "storage": "file", "compression": "none", "num_replicas": voters,
+        "duplicate_window": nanos(Some(config.duplicate_window)),
+        "allow_direct": false, "mirror_direct": false, "consumer_limits": {},
+        "sealed": config.is_sealed, "deny_delete": config.deny_delete,
+        "deny_purge": config.deny_purge, "allow_rollup_hdrs": config.allow_rollup,
+        "allow_msg_ttl": config.allow_ttl,
+    });
+    let per_subject = config.discard == Discard::NewPerSubject;
+    let rare = json!({"discard_new_per_subject": per_subject, "first_seq": config.first_sequence});
+    let state = json!({
+        "messages": it.messages, "bytes": it.bytes, "first_seq": if it.last > 0 { it.first } else { 0 },
+        "first_ts": time(it.first_time), "last_seq": it.last, "last_ts": time(it.last_time),
+        "consumer_count": it.consumers.len() + readers,
+    });
+    let deleted = (it.last + 1).saturating_sub(it.first + it.messages);
+    json!({
+        "config": with(with(settings, rare), Notes::of(config)), "created": format_time(it.created),
+        "state": with(state, json!({"num_subjects": it.subjects, "num_deleted": deleted})),
+        "cluster": cluster, "ts": format_time(aether_mesh::Clock::wall_millis()),
+    })
+}
+
+fn pattern(fields: &mut Fields, name: &str) -> Result<Option<String>, ApiError> {
+    let pattern = fields.take::<Option<String>>(name)?;
+    let is_pattern = pattern.as_deref().is_none_or(is_storable);
+    check(is_pattern, ApiError::BAD_REQUEST, &format!("{name} is no subject"))?;
+    Ok(pattern)
+}
+
+impl JetStream {
+    /// Returns the number of voters, and what clients are told of the group.
+    pub(super) fn cluster(&self) -> Result<(usize, Value), ApiError> {
+        let group = self.broker.status()?.group;
+        let leader = group.leader.map(|it| aether_mesh::identity::peer_id(&it.node).to_string());
+        let cluster = with(json!({"name": self.broker.name()}), json!({ "leader": leader }));
+        Ok((group.membership.voters.len(), cluster))
+    }
+
+    pub(super) async fn account(&self) -> Result<Value, ApiError> {
+        let count = |rows: &dyn Rows| {
+            let add = |sum: (usize, usize), it: StreamRow| (sum.0 + 1, sum.1 + it.consumers.len());
+            Ok((rows.meta(), rows.all(b's').fold((0, 0), add)))
+        };
+        let (meta, (streams, consumers)) = self.broker.scan(count).await?;
+        Ok(json!({
+            "memory": 0, "storage": meta.size, "reserved_memory": 0, "reserved_storage": 0,
+            "streams": streams, "consumers": consumers, "api": {"total": 0, "errors": 0},
+            "limits": {
+                "max_memory": -1, "max_storage": limit(Some(meta.quota)), "max_streams": -1,
+                "max_consumers": -1, "max_ack_pending": -1, "memory_max_stream_bytes": -1,
+                "storage_max_stream_bytes": -1, "max_bytes_required": false,
+            },
+        }))
+    }
+
+    pub(super) async fn put_stream(
+        &self,
+        name: &str,
+        mut fields: Fields,
+        mode: Mode,
+    ) -> Result<Value, ApiError> {
+        let (stream, voters) =
+            (self.broker.stream(name), self.broker.status()?.group.membership.target);
+        fields.take::<bool>("pedantic")?;
+        let config = read_config(name, fields, voters).map_err(|it| it.in_settings(10052))?;
+        let put = stream.submit(StreamOp::Put(Box::new(config), mode)).await;
+        put.map_err(|error| ApiError::from(error).in_settings(10052))?;
+        self.update_catalog()?;
+        let status =
+            |rows: &dyn Rows| find(rows, &stream.name).map(|it| StreamStatus::of(rows, it.0));
+        let status = self.broker.local(status)??;
+        Ok(describe(&status, self.feeds.readers(name).len(), &self.cluster()?))
+    }
+
+    pub(super) async fn stream_info(
+        &self,
+        name: &str,
+        mut body: Fields,
+    ) -> Result<Value, ApiError> {
+        let (filter, offset) =
+            (pattern(&mut body, "subjects_filter")?, body.take::<usize>("offset")?);
+        let lists_deleted: bool = body.take("deleted_details")?;
+        let (readers, cluster) = (self.feeds.readers(name).len(), self.cluster()?);
+        let info = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
+            let mut info = describe(&StreamStatus::of(rows, stream), readers, &cluster);
+            let (mut subjects, mut total, mut bytes) = (Map::new(), 0, 0);
+            for (subject, row) in filter.iter().flat_map(|it| log.subjects(rows, it)) {
+                if total >= offset && subjects.len() < SUBJECTS_PAGE.0 && bytes < SUBJECTS_PAGE.1 {
+                    bytes += subject.len() + 16;
+                    subjects.insert(subject, row.count.into());
+                }
+                total += 1;
+            }
+            let is_gone = |sequence: &u64| rows.get(&log.message_key(*sequence)).is_none();
+            let searched = if lists_deleted { log.first..log.last + 1 } else { 0..0 };
+            let deleted: Vec<_> = searched.filter(is_gone).take(SUBJECTS_PAGE.0).collect();
+            let limit = if filter.is_some() { SUBJECTS_PAGE.0 } else { 0 };
+            (info["total"], info["offset"], info["limit"]) =
+                (total.into(), offset.into(), limit.into());
+            let details = json!({"subjects": subjects, "deleted": deleted});
+            info["state"] = with(info["state"].take(), details);
+            Ok::<Value, Error>(info)
+        };
+        Ok(self.broker.stream(name).scan(info).await?)
+    }
+
+    pub(super) async fn list_streams(
+        &self,
+        mut body: Fields,
+        is_detailed: bool,
+    ) -> Result<Value, ApiError> {
+        let (filter, offset) = (pattern(&mut body, "subject")?, body.take::<usize>("offset")?);
+        let cluster = self.cluster()?;
+        let list = move |rows: &dyn Rows| {
+            let pattern = filter.as_deref().unwrap_or(">");
+            let names: std::collections::BTreeSet<String> = overlapping(rows, pattern).collect();
+            let (total, rest) = (names.len(), names.into_iter().skip(offset));
+            if !is_detailed {
+                return Ok(page("streams", (total, offset, 1024), rest.map(Value::from)));
+            }
+            let rest = rest.filter_map(|name| rows.load::<StreamRow>(&name));
+            let rest = rest.map(|row| describe(&StreamStatus::of(rows, row), 0, &cluster));
+            Ok(page("streams", (total, offset, 256), rest))
+        };
+        Ok(self.broker.scan(list).await?)
+    }
+
+    pub(super) async fn delete_stream(&self, name: &str) -> Result<Value, ApiError> {
+        self.broker.stream(name).delete().await?;
+        self.update_catalog()?;
+        Ok(json!({"success": true}))
+    }
+
+    pub(super) async fn purge(&self, name: &str, mut body: Fields) -> Result<Value, ApiError> {
+        let filter = pattern(&mut body, "filter")?;
+        let keep = match (body.take("seq")?, body.take("keep")?) {
+            (None, None) => Keep::Nothing,
+            (Some(sequence), None) => Keep::From(sequence),
+            (None, Some(count)) => Keep::Last(count),
+            _ => return Err(ApiError::bad("a purge has seq or keep, not both")),
+        };
+        body.finish()?;
+        let purged = self.broker.stream(name).purge(filter.as_deref().unwrap_or(">"), keep).await?;
+        Ok(json!({"success": true, "purged": purged}))
+    }
+
+    pub(super) async fn remove(&self, name: &str, mut body: Fields) -> Result<Value, ApiError> {
+        let sequence = body.take("seq")?;
+        match self.broker.stream(name).remove(sequence).await {
+            Err(Error::NotFound(Kind::Message, _)) => {
+                Err(ApiError::new(500, 10057, "no message found"))
+            }
+            removed => Ok(removed.map(|()| json!({"success": true}))?),
+        }
+    }
+
+    async fn find_message(&self, name: &str, mut body: Fields) -> Result<Message, ApiError> {
+        let (last, next) =
+            (pattern(&mut body, "last_by_subj")?, pattern(&mut body, "next_by_subj")?);
+        let (sequence, since) = (body.take::<Option<u64>>("seq")?, body.time("start_time")?);
+        body.finish()?;
+        let stream = self.broker.stream(name);
+        let found = match (last, sequence, next, since) {
+            (Some(pattern), None, None, None) => stream.last(&pattern).await?,
+            (None, Some(sequence), None, None) => stream.get(sequence).await?,
+            (Some(_), ..) | (None, None, None, None) => return Err(ApiError::bad("bad request")),
+            (None, sequence, next, since) => {
+                let first = move |rows: &dyn Rows, _, log: Log| {
+                    let from = since.map(|it| log.first_since(rows, it)).max(sequence);
+                    let mut all = log.scan(rows, next.as_slice(), (from.unwrap_or(0), u64::MAX));
+                    Ok(all.find(|it| passes(next.as_slice(), &it.subject)))
+                };
+                stream.scan(first).await?
+            }
+        };
+        Ok(found.ok_or_else(|| missing(Kind::Message, ""))?)
+    }
+
+    pub(super) async fn get(&self, name: &str, body: Fields) -> Result<Value, ApiError> {
+        let it = self.find_message(name, body).await?;
+        let head = json!({"subject": it.subject, "seq": it.sequence, "time": format_time(it.time)});
+        let content =
+            json!({"hdrs": BASE64.encode(&it.headers), "data": BASE64.encode(&it.payload)});
+        Ok(json!({"message": with(head, content)}))
+    }
+
+    /// Answers `DIRECT.GET.` and the rest of a subject.
+    pub(super) async fn direct_get(&self, rest: &str, reply: &[u8], body: &[u8]) {
+        let (name, body) = match rest.split_once('.') {
+            Some((name, subject)) => (name, json!({ "last_by_subj": subject }).to_string().into()),
+            None if body.is_empty() => return self.client.status(reply, "408 Empty Request"),
+            None => (rest, body.to_vec()),
+        };
+        let Ok(body) = Fields::parse(&body) else {
+            return self.client.status(reply, "408 Malformed Request");
+        };
+        let found = self.find_message(name, body).await;
+        let stream = self.broker.local(|rows| rows.load::<StreamRow>(&name.to_owned()));
+        let is_allowed = stream.ok().flatten().is_some_and(|it| Notes::of(&it.config).allow_direct);
+        let message = match found.map_err(|error| error.err_code) {
+            Ok(message) if is_allowed => message,
+            Err(10037) if is_allowed => return self.client.status(reply, "404 Message Not Found"),
+            Err(ApiError::BAD_REQUEST) => return self.client.status(reply, "408 Bad Request"),
+            _ => return self.client.status(reply, "503"),
+        };
+        let headers = &message.headers_with(&[
+            ("Nats-Stream", &name),
+            ("Nats-Subject", &message.subject),
+            ("Nats-Sequence", &message.sequence),
+            ("Nats-Time-Stamp", &format_time(message.time)),
+        ]);
+        let (subject, payload) = (reply, &message.payload);
+        self.client.send(&protocol::Message { subject, headers, payload, ..Default::default() });
+    }
+}

@@ -1,0 +1,177 @@
+//! Publications, acknowledgements and tasks: each becomes one operation, in the order of arrival.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{
+    JetStream,
+    error::{ApiError, check},
+    json::Fields,
+};
+use crate::{
+    Error, Kind,
+    broker::Pending,
+    machine::op::{Ack, ConsumerOp, Op, Receipt, Reply, StreamOp, TaskOp, TaskReply},
+    nats::protocol::Message,
+    streams::{NewMessage, Published, Rollup, headers},
+    tasks::{Pushed, TaskSpec},
+};
+
+/// The headers that ask for what isn't offered begin with one of these.
+const NOT_OFFERED: [&str; 4] = ["nats-schedule", "nats-batch-", "nats-incr", "nats-required-"];
+
+/// An operation on its way.
+pub(super) struct Write {
+    outcome: Result<Pending, ApiError>,
+    reply: Option<Vec<u8>>,
+    /// The stream or queue that is named in the answer. An acknowledgement has none.
+    name: Option<String>,
+}
+
+/// Parses seconds, or a duration as Go writes it. `never` and 0 stand for none.
+fn parse_duration(name: &str, text: &str) -> Result<Option<Duration>, ApiError> {
+    let written = || text.parse::<jiff::SignedDuration>().ok()?.try_into().ok();
+    match text.parse().map(Duration::from_secs).ok().or_else(written) {
+        Some(duration) => Ok(Some(duration).filter(|it| !it.is_zero())),
+        None => Err(ApiError::new(400, 10165, format!("invalid {name}: write one like 90s"))),
+    }
+}
+
+fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, ApiError> {
+    text.parse().map_err(|_| ApiError::bad(format!("{name} is no number that fits")))
+}
+
+fn read_message(stream: &str, subject: &str, message: Message<'_>) -> Result<NewMessage, ApiError> {
+    let mut new = NewMessage::new(subject, message.payload);
+    let (mut expected, mut scope) = (None, subject);
+    for (name, value) in headers(message.headers).filter(|(_, value)| !value.is_empty()) {
+        match &*name.to_ascii_lowercase() {
+            "nats-msg-id" => new.id = Some(value.to_owned()),
+            "nats-expected-stream" => {
+                check(value == stream, 10060, "expected stream does not match")?
+            }
+            "nats-expected-last-sequence" => new.expect_last = Some(number(name, value)?),
+            "nats-expected-last-subject-sequence" => expected = Some(number(name, value)?),
+            "nats-expected-last-subject-sequence-subject" => scope = value,
+            "nats-expected-last-msg-id" => new.expect_last_id = Some(value.to_owned()),
+            "nats-ttl" if value == "never" => return Err(ApiError::not_offered("Nats-TTL: never")),
+            "nats-ttl" => new.ttl = parse_duration("per-message TTL", value)?,
+            "nats-rollup" if value.eq_ignore_ascii_case("sub") => {
+                new.rollup = Some(Rollup::Subject)
+            }
+            "nats-rollup" if value.eq_ignore_ascii_case("all") => new.rollup = Some(Rollup::All),
+            "nats-rollup" => return Err(ApiError::new(500, 10111, "rollup value invalid")),
+            lower if NOT_OFFERED.iter().any(|it| lower.starts_with(it)) => {
+                return Err(ApiError::not_offered(name));
+            }
+            _ => {}
+        }
+    }
+    new.expect_last_of = expected.map(|sequence| (scope.to_owned(), sequence));
+    new.headers = message.headers.to_vec();
+    Ok(new)
+}
+
+fn read_task(queue: &str, message: Message<'_>) -> Result<TaskSpec, ApiError> {
+    let mut spec = TaskSpec::new(queue, message.payload);
+    for (name, value) in headers(message.headers).filter(|(_, value)| !value.is_empty()) {
+        match &*name.to_ascii_lowercase() {
+            "nats-msg-id" => spec.id = Some(value.to_owned()),
+            "aether-key" => spec.key = Some(value.to_owned()),
+            "aether-kind" => spec.kind = Some(value.to_owned()),
+            "aether-priority" => spec.priority = number(name, value)?,
+            "aether-delay" => spec.delay = parse_duration(name, value)?,
+            lower if lower.starts_with("aether-") => return Err(ApiError::not_offered(name)),
+            _ => {}
+        }
+    }
+    Ok(spec)
+}
+
+/// Parses the subject of an acknowledgement: the stream, the consumer, and the delivery.
+fn read_receipt(subject: &str) -> Option<(&str, &str, Receipt)> {
+    let tokens: Vec<&str> = subject.splitn(10, '.').collect();
+    let [_, _, stream, consumer, deliveries, sequence, _, nanos, _] = tokens[..] else {
+        return None;
+    };
+    let (deliveries, sequence) = (deliveries.parse().ok()?, sequence.parse().ok()?);
+    let time = nanos.parse::<u64>().ok()? / 1_000_000;
+    Some((stream, consumer, Receipt { sequence, deliveries, time }))
+}
+
+fn read_ack(verb: &[u8], rest: &[u8]) -> Option<Ack> {
+    let delay = || {
+        let json = || Fields::parse(rest).ok()?.duration("delay").ok()?;
+        json().or_else(|| parse_duration("", str::from_utf8(rest).ok()?.trim()).ok()?)
+    };
+    Some(match verb {
+        b"" | b"+ACK" | b"+OK" | b"+NXT" => Ack::Done,
+        b"-NAK" => Ack::Nak(delay().unwrap_or_default()),
+        b"+WPI" => Ack::Progress,
+        b"+TERM" => Ack::Term,
+        _ => return None,
+    })
+}
+
+impl JetStream {
+    /// Submits what a message for one of the door's subscriptions asks for.
+    pub(super) fn write(&self, sid: &str, subject: &str, message: Message<'_>) -> Option<Write> {
+        let mut reply = message.reply.map(<[u8]>::to_vec);
+        let (op, name) = match sid.split_once('/')? {
+            ("", "ack") => {
+                let (stream, consumer, receipt) = read_receipt(subject)?;
+                let end = message.payload.iter().position(|byte| b" {".contains(byte));
+                let (verb, rest) = message.payload.split_at(end.unwrap_or(message.payload.len()));
+                let op = ConsumerOp::Ack(receipt, read_ack(verb, rest)?);
+                if let Some(inbox) = reply.take_if(|_| verb == b"+NXT") {
+                    self.pull(&format!("{stream}.{consumer}"), &inbox, rest);
+                }
+                (Ok(Op::Stream(stream.into(), StreamOp::Consumer(consumer.into(), op))), None)
+            }
+            ("", _) => {
+                let queue = subject.strip_prefix("$TASKS.PUSH.")?;
+                (read_task(queue, message).map(|it| Op::Task(TaskOp::Push(it))), Some(queue))
+            }
+            (stream, rest) => {
+                reply = reply.filter(|_| !rest.starts_with(super::catalog::SILENT));
+                let publish = |new| Op::Stream(stream.to_owned(), StreamOp::Publish(new));
+                (read_message(stream, subject, message).map(publish), Some(stream))
+            }
+        };
+        let outcome = op.map(|op| self.broker.submit(&op));
+        Some(Write { outcome, reply, name: name.map(str::to_owned) })
+    }
+
+    /// Waits for the outcome of a write, and tells its sender.
+    pub(super) async fn answer(&self, Write { outcome, reply, name }: Write) {
+        let outcome = match outcome {
+            Ok(pending) => Ok(pending.await),
+            Err(error) => Err(error),
+        };
+        let Some(reply) = reply else { return };
+        let (sequence, is_duplicate) = match outcome {
+            Ok(Ok(Reply::Published(Published { sequence: number, is_duplicate })))
+            | Ok(Ok(Reply::Task(TaskReply::Pushed(Pushed { id: number, is_duplicate })))) => {
+                (number, is_duplicate)
+            }
+            // An answer that comes too late is without effect, as in JetStream.
+            Ok(Ok(_) | Err(Error::Stale(_))) => return self.client.reply(&reply, b""),
+            Ok(Err(Error::NotFound(Kind::Stream | Kind::Consumer, _))) => {
+                return self.client.status(&reply, "503");
+            }
+            // Clients take any reply to an acknowledgement for its success.
+            _ if name.is_none() => return self.client.status(&reply, "503"),
+            Ok(Err(error)) => return self.refuse(&reply, name, &error.into()),
+            Err(error) => return self.refuse(&reply, name, &error),
+        };
+        let (name, more) = (json!(name), if is_duplicate { r#","duplicate":true"# } else { "" });
+        self.client
+            .reply(&reply, format!(r#"{{"stream":{name},"seq":{sequence}{more}}}"#).as_bytes());
+    }
+
+    fn refuse(&self, reply: &[u8], name: Option<String>, error: &ApiError) {
+        let answer = json!({"error": error, "stream": name, "seq": 0});
+        self.client.reply(reply, answer.to_string().as_bytes());
+    }
+}

@@ -1,0 +1,206 @@
+//! Streams keep messages in order, and consumers hand them out until they are acknowledged.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use aether_queue::streams::{ConsumerConfig, NewMessage, StreamConfig};
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let node = aether_mesh::Node::spawn(aether_mesh::Preset::Local).await?;
+//! # let broker = aether_queue::Broker::create(&node, "shop", 1, Default::default()).await?;
+//!
+//! let orders = broker.create_stream("orders", StreamConfig::new(["orders.>"])).await?;
+//! orders.publish(NewMessage::new("orders.tea", "12").with_id("order-1")).await?;
+//!
+//! let billing = orders.create_consumer("billing", ConsumerConfig::default()).await?;
+//! for delivery in billing.fetch(100, Duration::from_secs(5)).await? {
+//!     assert_eq!(delivery.message.payload, b"12");
+//!     billing.ack(&delivery).await?;
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Every call can fail because the request is invalid, or the broker doesn't answer.
+
+mod config;
+mod consumer;
+mod message;
+mod reader;
+mod status;
+
+pub use self::{
+    config::{AckPolicy, ConsumerConfig, Discard, Retention, Start, StreamConfig},
+    consumer::Consumer,
+    message::{Delivery, Message, NewMessage, Published, Rollup},
+    reader::Reader,
+    status::{ConsumerStall, ConsumerStatus, StreamStatus},
+};
+pub(crate) use self::{
+    config::{check_name, passes},
+    message::headers,
+};
+use crate::{
+    Broker,
+    broker::Pending,
+    error::{Error, Kind, missing, require},
+    machine::{
+        log::Log,
+        op::{Mode, Op, Reply, StreamOp},
+        rows::Rows,
+        streams::StreamRow,
+    },
+    subjects::is_storable,
+};
+
+/// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
+/// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
+/// is created with its first message, without limits.
+pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
+pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
+
+/// The matching messages that a purge spares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// None.
+    Nothing,
+    /// Those from this sequence number on.
+    From(u64),
+    /// This many of the newest.
+    Last(u64),
+}
+
+/// A handle to the stream of a name. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Stream {
+    pub(crate) broker: Broker,
+    pub(crate) name: String,
+}
+
+/// Streams.
+impl Broker {
+    /// Creates a stream, unless it exists with the same settings.
+    pub async fn create_stream(&self, name: &str, config: StreamConfig) -> Result<Stream, Error> {
+        let stream = self.stream(name);
+        stream.submit(StreamOp::Put(Box::new(config), Mode::Create)).await?;
+        Ok(stream)
+    }
+
+    /// Returns a handle to a stream, without checking that it exists.
+    pub fn stream(&self, name: &str) -> Stream {
+        Stream { broker: self.clone(), name: name.to_owned() }
+    }
+
+    /// Returns all streams with their consumers, ordered by name.
+    pub async fn streams(&self) -> Result<Vec<(StreamStatus, Vec<ConsumerStatus>)>, Error> {
+        let describe = |rows: &dyn Rows, row: StreamRow| {
+            let consumers = ConsumerStatus::all(rows, &row).collect();
+            (StreamStatus::of(rows, row), consumers)
+        };
+        self.scan(move |rows| Ok(rows.all(b's').map(|row| describe(rows, row)).collect())).await
+    }
+}
+
+/// Returns the rows of a stream.
+pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
+    let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
+    let log = rows.load(&stream.id).unwrap_or_default();
+    Ok((stream, log))
+}
+
+impl Stream {
+    /// Returns its name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn submit(&self, op: StreamOp) -> Pending {
+        self.broker.submit(&Op::Stream(self.name.clone(), op))
+    }
+
+    /// Reads any number of its rows.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&dyn Rows, StreamRow, Log) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let name = self.name.clone();
+        self.broker.scan(move |rows| find(rows, &name).and_then(|it| ask(rows, it.0, it.1))).await
+    }
+
+    /// Publishes a message. It is on its way when this returns, behind those of earlier calls, so
+    /// the acknowledgements of many can be awaited together.
+    pub fn publish(
+        &self,
+        message: NewMessage,
+    ) -> impl Future<Output = Result<Published, Error>> + use<> {
+        let pending = self.submit(StreamOp::Publish(message));
+        async {
+            let Reply::Published(published) = pending.await? else { unreachable!("a publish") };
+            Ok(published)
+        }
+    }
+
+    /// Returns its settings and counts.
+    pub async fn status(&self) -> Result<StreamStatus, Error> {
+        self.broker.read(|rows| Ok(StreamStatus::of(rows, find(rows, &self.name)?.0))).await
+    }
+
+    /// Changes its settings. Messages beyond new limits are removed.
+    pub async fn update(&self, config: StreamConfig) -> Result<(), Error> {
+        self.submit(StreamOp::Put(Box::new(config), Mode::Update)).await.map(drop)
+    }
+
+    /// Deletes it, with its messages and consumers.
+    pub async fn delete(&self) -> Result<(), Error> {
+        self.submit(StreamOp::Delete).await.map(drop)
+    }
+
+    /// Returns the message with a sequence number.
+    pub async fn get(&self, sequence: u64) -> Result<Option<Message>, Error> {
+        self.broker.read(|rows| Ok(find(rows, &self.name)?.1.message(rows, sequence))).await
+    }
+
+    /// Returns the last message whose subject matches a pattern.
+    pub async fn last(&self, pattern: &str) -> Result<Option<Message>, Error> {
+        let last = |rows: &dyn Rows, log: Log, pattern: &str| {
+            Ok(log.last_matching(rows, pattern).and_then(|it| log.message(rows, it)))
+        };
+        if crate::subjects::is_literal(pattern.as_bytes()) {
+            return self.broker.read(|rows| last(rows, find(rows, &self.name)?.1, pattern)).await;
+        }
+        let pattern = pattern.to_owned();
+        self.scan(move |rows, _, log| last(rows, log, &pattern)).await
+    }
+
+    /// Removes the message with a sequence number.
+    pub async fn remove(&self, sequence: u64) -> Result<(), Error> {
+        self.submit(StreamOp::Remove(sequence)).await.map(drop)
+    }
+
+    /// Removes the messages that match a pattern, and returns how many. Unless that is all of them,
+    /// it takes steps: others may see a part done, and an error may leave it so.
+    pub async fn purge(&self, pattern: &str, keep: Keep) -> Result<u64, Error> {
+        require(is_storable(pattern), "the pattern is no subject: write > for all")?;
+        let filters = Vec::from_iter((pattern != ">").then(|| pattern.to_owned()));
+        let (pattern, own) = (pattern.to_owned(), filters.clone());
+        let end = move |rows: &dyn Rows, _, log: Log| {
+            let Keep::Last(kept) = keep else { return Ok(log.last + 1) };
+            let count: u64 = log.subjects(rows, &pattern).map(|(_, it)| it.count).sum();
+            let mut all =
+                log.scan(rows, &own, (0, u64::MAX)).filter(|it| passes(&own, &it.subject));
+            Ok(all.nth(count.saturating_sub(kept) as usize).map_or(log.last + 1, |it| it.sequence))
+        };
+        let below = match keep {
+            Keep::From(sequence) => sequence,
+            Keep::Nothing if filters.is_empty() => u64::MAX,
+            _ => self.scan(end).await?,
+        };
+        let (mut total, mut rest) = (0, Some(0));
+        while let Some(from) = rest {
+            let purge = self.submit(StreamOp::Purge { filters: filters.clone(), from, below });
+            let Reply::Purged(count, next) = purge.await? else { unreachable!("a purge") };
+            (total, rest) = (total + count, next);
+        }
+        Ok(total)
+    }
+}

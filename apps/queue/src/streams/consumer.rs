@@ -1,0 +1,146 @@
+//! The handle to a consumer.
+
+use std::{ops::ControlFlow, pin::pin, time::Duration};
+
+use tokio::time::sleep;
+
+use super::{ConsumerConfig, ConsumerStatus, Delivery, Start, Stream, StreamRow, find};
+use crate::{
+    broker::Pending,
+    error::{Error, Kind, missing},
+    machine::{
+        consumers::{ConsumerRow, Progress},
+        cursor::{Cursor, Source},
+        log::Log,
+        op::{Ack, ConsumerOp, Mode, Reply, StreamOp},
+        rows::{Row as _, Rows},
+    },
+};
+
+/// A handle to the consumer of a name. Any number of clients, at any members, may share it: each
+/// message goes to one of them, and again to one if it isn't acknowledged in time.
+#[derive(Clone, Debug)]
+pub struct Consumer {
+    pub(crate) stream: Stream,
+    pub(crate) name: String,
+}
+
+/// Consumers.
+impl Stream {
+    /// Creates a consumer, unless it exists with the same settings.
+    pub async fn create_consumer(
+        &self,
+        name: &str,
+        config: ConsumerConfig,
+    ) -> Result<Consumer, Error> {
+        let consumer = self.consumer(name);
+        consumer.put(config, Mode::Create).await?;
+        Ok(consumer)
+    }
+
+    /// Returns a handle to a consumer, without checking that it exists.
+    pub fn consumer(&self, name: &str) -> Consumer {
+        Consumer { stream: self.clone(), name: name.to_owned() }
+    }
+
+    /// Returns its consumers, ordered by name.
+    pub async fn consumers(&self) -> Result<Vec<ConsumerStatus>, Error> {
+        self.scan(|rows, stream, _| Ok(ConsumerStatus::all(rows, &stream).collect())).await
+    }
+}
+
+impl Consumer {
+    pub(crate) fn submit(&self, op: ConsumerOp) -> Pending {
+        self.stream.submit(StreamOp::Consumer(self.name.clone(), op))
+    }
+
+    /// Returns its id.
+    pub(crate) fn find(&self, rows: &dyn Rows) -> Result<u64, Error> {
+        let found = find(rows, &self.stream.name)?.0.consumers.remove(&self.name);
+        found.map(|(id, _)| id).ok_or_else(|| missing(Kind::Consumer, &self.name))
+    }
+
+    pub(crate) async fn put(&self, config: ConsumerConfig, mode: Mode) -> Result<(), Error> {
+        config.check()?;
+        let name = self.name.clone();
+        let prepare = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
+            let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
+            let start = old.map_or(config.start, |it| Start::Sequence(it.last + 1));
+            let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);
+            Ok(ConsumerOp::Put(Box::new((config, cursor)), stream.id, mode))
+        };
+        self.submit(self.stream.scan(prepare).await?).await.map(drop)
+    }
+
+    /// Changes its settings.
+    pub async fn update(&self, config: ConsumerConfig) -> Result<(), Error> {
+        self.put(config, Mode::Update).await
+    }
+
+    /// Deletes it.
+    pub async fn delete(&self) -> Result<(), Error> {
+        self.submit(ConsumerOp::Delete).await.map(drop)
+    }
+
+    /// Returns its settings and counts.
+    pub async fn status(&self) -> Result<ConsumerStatus, Error> {
+        self.stream.broker.read(|rows| self.status_in(rows)).await
+    }
+
+    pub(crate) fn status_in(&self, rows: &dyn Rows) -> Result<ConsumerStatus, Error> {
+        ConsumerStatus::of(rows, self.find(rows)?)
+            .ok_or_else(|| missing(Kind::Consumer, &self.name))
+    }
+
+    /// Returns up to `most` messages, and waits up to `wait` for the first. Their delivery is
+    /// counted before they are returned: if the call is cancelled, they come again after `ack_wait`.
+    pub async fn fetch(&self, most: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
+        let mut over = pin!(sleep(wait));
+        let may_deliver = |rows: &dyn Rows| {
+            let load = |id| Some((id, rows.load::<ConsumerRow>(&id)?, rows.load::<Progress>(&id)?));
+            match self.find(rows).ok().and_then(load) {
+                Some((id, row, progress)) if !progress.can_deliver(&row.config) => {
+                    ControlFlow::Continue(vec![Progress::key(&id)])
+                }
+                _ => ControlFlow::Break(()),
+            }
+        };
+        loop {
+            let fetch = self.submit(ConsumerOp::Fetch { most, max_bytes: u64::MAX });
+            let Reply::Fetched(deliveries, _) = fetch.await? else { unreachable!("a fetch") };
+            if !deliveries.is_empty() || most == 0 {
+                return Ok(deliveries);
+            }
+            tokio::select! {
+                biased;
+                () = &mut over => return Ok(deliveries),
+                found = self.stream.broker.until(may_deliver) => found?,
+            }
+        }
+    }
+
+    fn answer(&self, to: &Delivery, ack: Ack) -> impl Future<Output = Result<(), Error>> + use<> {
+        let pending = self.submit(ConsumerOp::Ack(to.receipt(), ack));
+        async { pending.await.map(drop) }
+    }
+
+    /// Acknowledges a message, which may be repeated. Fails with [`Error::Stale`] while a later
+    /// delivery is unanswered. Like the other answers, it is on its way when this returns.
+    pub fn ack(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.answer(delivery, Ack::Fenced)
+    }
+
+    /// Gives a message back, to be delivered again after a delay, or to become a dead letter.
+    pub fn nak(
+        &self,
+        delivery: &Delivery,
+        delay: Duration,
+    ) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.answer(delivery, Ack::Nak(delay))
+    }
+
+    /// Starts a delivery's `ack_wait` again.
+    pub fn extend(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.answer(delivery, Ack::Progress)
+    }
+}

@@ -1,0 +1,88 @@
+//! Following a stream without a consumer.
+
+use super::{Delivery, Message, Start, Stream, StreamRow, config::check_patterns};
+use crate::{
+    error::{Error, Kind, missing},
+    machine::{
+        cursor::{Cursor, Source},
+        deliveries::Batch,
+        log::Log,
+        rows::{Key, Row as _, Rows},
+    },
+};
+
+/// The work of one step, in rows. It bounds the time for which a reader blocks its thread.
+const BUDGET: u64 = 1024;
+
+/// A place in a stream that only this value knows. It writes nothing, and costs others nothing.
+///
+/// **Consistency.** It starts from the stream as it is, and then gets each message once and in
+/// order from this member's copy, except those that are removed before it reaches them.
+#[derive(Debug)]
+pub struct Reader {
+    stream: Stream,
+    /// The stream's id, which tells it from a later one of its name.
+    id: u64,
+    filters: Vec<String>,
+    pub(crate) cursor: Cursor,
+    /// The number of the last delivery, and its sequence number.
+    pub(crate) delivered: (u64, u64),
+}
+
+impl Stream {
+    /// Returns a reader of the messages that match one of some patterns, or of all without any.
+    pub async fn read(&self, filters: Vec<String>, start: Start) -> Result<Reader, Error> {
+        check_patterns(&filters, "")?;
+        let stream = self.clone();
+        let place = move |rows: &dyn Rows, row: StreamRow, log: Log| {
+            let cursor = Cursor::start(Source { rows, log: &log, filters: &filters }, start);
+            let delivered = (0, cursor.next.saturating_sub(1).min(log.last));
+            Ok(Reader { stream, id: row.id, filters, cursor, delivered })
+        };
+        self.scan(place).await
+    }
+}
+
+impl Reader {
+    /// Waits for the next messages. Cancel safe.
+    ///
+    /// # Errors
+    /// The stream is deleted, or the member has stopped.
+    pub async fn next(&mut self) -> Result<Vec<Message>, Error> {
+        let broker = self.stream.broker.clone();
+        loop {
+            let mut batch = Batch::new(BUDGET, u64::MAX, 0);
+            let (has_more, index) = broker.look(|rows| self.step(rows, &mut batch))?;
+            match has_more? {
+                _ if !batch.deliveries.is_empty() => {
+                    return Ok(batch.deliveries.into_iter().map(|it| it.message).collect());
+                }
+                true => tokio::task::yield_now().await,
+                false => broker.changed(&[self.key()], index).await,
+            }
+        }
+    }
+
+    /// Returns the key that is raised when there may be more.
+    pub(crate) fn key(&self) -> Key {
+        Log::key(&self.id)
+    }
+
+    /// Adds the next messages to a batch, and returns whether another step may find more.
+    pub(crate) fn step(&mut self, rows: &dyn Rows, batch: &mut Batch) -> Result<bool, Error> {
+        let log: Log =
+            rows.load(&self.id).ok_or_else(|| missing(Kind::Stream, &self.stream.name))?;
+        let (source, delivered) =
+            (Source { rows, log: &log, filters: &self.filters }, &mut self.delivered);
+        self.cursor.catch_up(source, BUDGET);
+        self.cursor.advance(source, &mut { BUDGET }, |message, pending| {
+            let (number, sequence) = (delivered.0 + 1, message.sequence);
+            let fits = batch.add(Delivery { message, deliveries: 1, number, pending });
+            if fits {
+                *delivered = (number, sequence);
+            }
+            fits
+        });
+        Ok(self.cursor.has_more() || self.cursor.counted < log.last)
+    }
+}

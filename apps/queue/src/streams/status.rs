@@ -1,0 +1,141 @@
+//! What is known of streams and consumers. Times are in milliseconds since 1970.
+
+use std::fmt;
+
+use super::{ConsumerConfig, StreamConfig};
+use crate::machine::{
+    consumers::{ConsumerRow, Progress},
+    log::Log,
+    rows::Rows,
+    streams::StreamRow,
+};
+
+/// A stream at one moment. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamStatus {
+    /// Its name.
+    pub name: String,
+    /// Its settings.
+    pub config: StreamConfig,
+    /// The time at which it was created.
+    pub created: u64,
+    /// The number of its messages.
+    pub messages: u64,
+    /// Their bytes, as [`StreamConfig::max_bytes`] counts them.
+    pub bytes: u64,
+    /// The number of their subjects.
+    pub subjects: u64,
+    /// The sequence number of its first message, or else of the next to come.
+    pub first: u64,
+    /// The time of its first message.
+    pub first_time: Option<u64>,
+    /// The sequence number of the last message that was published, which may be gone.
+    pub last: u64,
+    /// The time of that message.
+    pub last_time: Option<u64>,
+    /// The names of its consumers.
+    pub consumers: Vec<String>,
+}
+
+impl StreamStatus {
+    pub(crate) fn of(rows: &dyn Rows, row: StreamRow) -> Self {
+        let log: Log = rows.load(&row.id).unwrap_or_default();
+        let Log { messages, bytes, subjects, first, last, last_time, .. } = log;
+        Self {
+            name: row.name,
+            config: row.config,
+            created: row.created,
+            messages,
+            bytes,
+            subjects,
+            first,
+            first_time: log.message(rows, first).map(|it| it.time),
+            last,
+            last_time: (last_time > 0).then_some(last_time),
+            consumers: row.consumers.into_keys().collect(),
+        }
+    }
+}
+
+/// A consumer at one moment. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConsumerStatus {
+    /// Its name.
+    pub name: String,
+    /// Its settings.
+    pub config: ConsumerConfig,
+    /// The time at which it was created.
+    pub created: u64,
+    /// The time at which it was last used.
+    pub active: u64,
+    /// The number of its last delivery, and the highest sequence number delivered.
+    pub delivered: (u64, u64),
+    /// The delivery and the sequence number up to which all is acknowledged.
+    pub ack_floor: (u64, u64),
+    /// The messages that it has yet to deliver for the first time.
+    pub pending: u64,
+    /// The messages that are delivered, and not acknowledged.
+    pub unacked: u64,
+    /// Those of them that were delivered more than once.
+    pub redelivered: u64,
+    /// The messages that have become dead letters.
+    pub dead: u64,
+    /// The reason for which a fetch would get none of the messages that are left.
+    pub stall: Option<ConsumerStall>,
+}
+
+/// A reason for which a consumer delivers nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConsumerStall {
+    /// It is paused.
+    Paused,
+    /// As many messages as it allows wait for an acknowledgement.
+    Unacked,
+    /// What is left was given back, for later.
+    Delayed,
+}
+
+impl fmt::Display for ConsumerStall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Paused => "paused",
+            Self::Unacked => "at max_ack_pending: it waits for acknowledgements",
+            Self::Delayed => "what is left was given back, for later",
+        })
+    }
+}
+
+impl ConsumerStatus {
+    pub(crate) fn of(rows: &dyn Rows, id: u64) -> Option<Self> {
+        let (row, progress) = (rows.load::<ConsumerRow>(&id)?, rows.load::<Progress>(&id)?);
+        let Progress { cursor, active, unacked, redelivered, dead, .. } = progress;
+        let (delivered, first) = ((progress.delivered, progress.last), progress.floor);
+        let ack_floor = progress.find(rows, first).map(|it| (it.number - 1, first - 1));
+        let stall = match progress.is_paused {
+            true => Some(ConsumerStall::Paused),
+            _ if progress.can_deliver(&row.config) => None,
+            _ if cursor.has_more() => Some(ConsumerStall::Unacked),
+            _ => (progress.delayed > 0).then_some(ConsumerStall::Delayed),
+        };
+        Some(Self {
+            name: row.name,
+            config: row.config,
+            created: row.created,
+            active,
+            delivered,
+            ack_floor: ack_floor.unwrap_or(delivered),
+            pending: if cursor.has_more() { cursor.pending } else { 0 },
+            unacked,
+            redelivered,
+            dead,
+            stall,
+        })
+    }
+
+    pub(crate) fn all(rows: &dyn Rows, stream: &StreamRow) -> impl Iterator<Item = Self> {
+        stream.consumers.values().filter_map(|(id, _)| Self::of(rows, *id))
+    }
+}

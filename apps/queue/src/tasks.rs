@@ -1,0 +1,227 @@
+//! Task queues: work that is handed to whoever is free, until one of them reports its result.
+//!
+//! ```
+//! use aether_queue::tasks::{TaskSpec, Worker};
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let node = aether_mesh::Node::spawn(aether_mesh::Preset::Local).await?;
+//! # let broker = aether_queue::Broker::create(&node, "shop", 1, Default::default()).await?;
+//!
+//! let tasks = broker.tasks();
+//! let pushed = tasks.push(TaskSpec::new("shout", "hello")).await?;
+//!
+//! let worker = Worker::new(&tasks, ["shout"]).concurrency(8);
+//! let done = async { drop(tasks.finished(pushed.id).await) };
+//! worker.run(|task| async move { Ok(task.payload().to_ascii_uppercase()) }, done).await?;
+//!
+//! assert_eq!(tasks.get(pushed.id).await?.result.unwrap(), b"HELLO");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A task may *run* more than once, as when its worker dies. Only one run's result is accepted. An
+//! effect outside the broker counts once if its receiver checks the task's id or its
+//! [token](Task::token).
+//!
+//! [`Tasks`] is for producers and workers, and [`Broker`] has the calls for operators. Every call
+//! can fail because the request is invalid, or the broker doesn't answer.
+
+mod admin;
+mod gateway;
+mod leasing;
+mod queue;
+mod schedule;
+mod task;
+mod worker;
+
+use std::{ops::ControlFlow, time::Duration};
+
+use aether_mesh::Client;
+use futures::future::Either;
+use tokio::time::timeout;
+
+use self::gateway::Request;
+pub(crate) use self::{
+    admin::listed,
+    leasing::Demands,
+    task::{brief, check_name},
+};
+pub use self::{
+    queue::{Limits, QueueConfig, QueueStatus, Signal, Stall, WorkerStatus},
+    schedule::{Schedule, ScheduleStatus},
+    task::{History, Lease, Pushed, Retry, Task, TaskSpec, TaskState, Unique},
+    worker::{Failure, Worker},
+};
+use crate::{
+    Broker,
+    error::{Error, Kind, missing},
+    machine::{
+        op::{Action, Demand, Op, Order, Reply, Report, TaskOp, TaskReply},
+        rows::{Row as _, Rows},
+        tasks::TaskRow,
+    },
+};
+
+/// A handle to a broker's tasks, at a [member](Broker::tasks) or [through one](Self::connect).
+/// Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Tasks(Link);
+
+#[derive(Clone, Debug)]
+enum Link {
+    Member(Broker),
+    Gateway(Client),
+}
+
+/// Returns a task with its payload.
+pub(crate) fn find(rows: &dyn Rows, id: u64) -> Result<Task, Error> {
+    rows.load::<TaskRow>(&id).map(|row| row.whole(rows)).ok_or_else(|| missing(Kind::Task, &id))
+}
+
+impl Broker {
+    /// Returns the handle for producers and workers.
+    pub fn tasks(&self) -> Tasks {
+        Tasks(Link::Member(self.clone()))
+    }
+
+    /// Submits an operation on tasks, behind those of earlier calls.
+    pub(crate) fn run(&self, op: TaskOp) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
+        let pending = self.submit(&Op::Task(op));
+        async {
+            let Reply::Task(reply) = pending.await? else { unreachable!("it was for tasks") };
+            Ok(reply)
+        }
+    }
+
+    /// Returns a task when it is finished, or after a wait.
+    async fn task(&self, id: u64, wait: Duration) -> Result<Task, Error> {
+        let finished = |rows: &dyn Rows| match find(rows, id) {
+            Ok(task) if !task.state.is_final() => ControlFlow::Continue(vec![TaskRow::key(&id)]),
+            found => ControlFlow::Break(found),
+        };
+        // A result never changes, and a task that is missing here may be new.
+        if !wait.is_zero() {
+            if self.local(|rows| rows.get(&TaskRow::key(&id)).is_none())? {
+                self.snapshot().await?;
+            }
+            if let Ok(found) = timeout(wait, self.until(finished)).await
+                && let task @ Task { state: TaskState::Completed, .. } = found??
+            {
+                return Ok(task);
+            }
+        }
+        self.read(|rows| find(rows, id)).await
+    }
+}
+
+impl TaskReply {
+    pub(crate) fn pushed(self) -> Result<Pushed, Error> {
+        if let Self::Pushed(pushed) = self { Ok(pushed) } else { Err(gateway::garbled()) }
+    }
+
+    pub(crate) fn tasks(self) -> Result<Vec<Task>, Error> {
+        if let Self::Tasks(tasks) = self { Ok(tasks) } else { Err(gateway::garbled()) }
+    }
+
+    pub(crate) fn signal(self) -> Result<Signal, Error> {
+        if let Self::Signal(signal) = self { Ok(signal) } else { Err(gateway::garbled()) }
+    }
+}
+
+impl Tasks {
+    fn run(&self, op: TaskOp) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
+        match &self.0 {
+            Link::Member(broker) => Either::Left(broker.run(op)),
+            Link::Gateway(client) => Either::Right(gateway::call(client, &Request::Run(op))),
+        }
+    }
+
+    async fn ask(&self, request: Request) -> Result<Vec<Task>, Error> {
+        match &self.0 {
+            Link::Member(broker) => gateway::answer(broker, request).await?.tasks(),
+            Link::Gateway(client) => gateway::call(client, &request).await?.tasks(),
+        }
+    }
+
+    /// Pushes a task. At a member it is on its way when this returns, behind those of earlier
+    /// calls; through a gateway, await one before the next if their order matters.
+    pub fn push(&self, spec: TaskSpec) -> impl Future<Output = Result<Pushed, Error>> + use<> {
+        let pushing = self.run(TaskOp::Push(spec));
+        async { pushing.await?.pushed() }
+    }
+
+    /// Returns a task. A completed or cancelled one is known for its queue's `retention`.
+    pub async fn get(&self, id: u64) -> Result<Task, Error> {
+        self.wait(id, Duration::ZERO).await
+    }
+
+    /// Returns a task when it is completed, cancelled or dead, or else after some time.
+    pub async fn wait(&self, id: u64, wait: Duration) -> Result<Task, Error> {
+        self.ask(Request::Get(id, wait)).await?.pop().ok_or_else(gateway::garbled)
+    }
+
+    /// Waits, without a timeout, until a task is completed, cancelled or dead.
+    pub async fn finished(&self, id: u64) -> Result<Task, Error> {
+        loop {
+            match self.wait(id, Duration::from_secs(5)).await {
+                Ok(task) if !task.state.is_final() => {}
+                Err(error) if error.is_transient() => tokio::time::sleep(worker::RETRY).await,
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Cancels a task that isn't completed. Its worker learns of that when it renews or reports.
+    pub async fn cancel(&self, id: u64) -> Result<(), Error> {
+        self.run(TaskOp::Act(id, None, Action::Cancel)).await.map(drop)
+    }
+
+    /// Leases up to `most` tasks, from the first of some queues that has any. Waits up to `wait`
+    /// for the first. [`Worker`] does this, and all that follows, by itself.
+    pub async fn lease(
+        &self,
+        worker: &str,
+        queues: &[String],
+        most: u32,
+        wait: Duration,
+    ) -> Result<Vec<Task>, Error> {
+        let (worker, queues) = (worker.to_owned(), queues.to_vec());
+        self.ask(Request::Lease(Demand { worker, queues, most, order: Order::Listed }, wait)).await
+    }
+
+    async fn report(&self, Lease { id, token }: Lease, report: Report) -> Result<(), Error> {
+        self.run(TaskOp::Report(id, token, report)).await.map(drop)
+    }
+
+    /// Completes a task and stores its result, in one step that may be repeated. Fails with
+    /// [`Error::Stale`] if the task has been leased again or cancelled.
+    pub async fn complete(&self, lease: Lease, result: impl Into<Vec<u8>>) -> Result<(), Error> {
+        self.report(lease, Report::Complete(result.into())).await
+    }
+
+    /// Reports that an attempt has failed.
+    pub async fn fail(&self, lease: Lease, error: &str, retry: Retry) -> Result<(), Error> {
+        self.report(lease, Report::Fail(brief(error).to_owned(), retry)).await
+    }
+
+    /// Starts a lease's time again. Fails with [`Error::Stale`] if it has ended.
+    pub async fn renew(&self, lease: Lease) -> Result<(), Error> {
+        self.report(lease, Report::Renew).await
+    }
+
+    /// Gives a task back, for after a delay. The attempt doesn't count.
+    pub async fn release(&self, lease: Lease, delay: Duration) -> Result<(), Error> {
+        self.report(lease, Report::Release(delay)).await
+    }
+
+    /// Keeps a worker in the registry for another minute, and returns what it is told.
+    pub async fn beat(
+        &self,
+        worker: &str,
+        queues: &[String],
+        about: &str,
+    ) -> Result<Signal, Error> {
+        let (worker, queues, about) = (worker.to_owned(), queues.to_vec(), about.to_owned());
+        self.run(TaskOp::Beat { worker, queues, about }).await?.signal()
+    }
+}

@@ -1,0 +1,227 @@
+//! What operators see of queues, workers and schedules, and what they do to them.
+
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+
+use aether_mesh::Clock;
+use futures::future::join_all;
+
+use super::{
+    QueueConfig, QueueStatus, Schedule, ScheduleStatus, Signal, Stall, Task, TaskState,
+    WorkerStatus,
+};
+use crate::{
+    Broker,
+    error::{Error, Kind, missing},
+    machine::{
+        lists::{KeyRow, List},
+        op::{Action, TaskOp},
+        queues::QueueRow,
+        rows::{Key, Rows, decode},
+        tasks::TaskRow,
+    },
+};
+
+/// The time for which ready tasks may wait before that is put down to the workers.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The bytes after which a list of tasks ends.
+const MAX_LISTED: usize = 16 << 20;
+
+impl QueueStatus {
+    pub(crate) fn of(rows: &dyn Rows, row: QueueRow, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let now = Clock::wall_millis().max(rows.meta().time);
+        let since = |time: u64| Duration::from_millis(now.saturating_sub(time));
+        let heads = row.lanes.iter().filter_map(|lane| rows.load::<TaskRow>(&lane.list.head));
+        let oldest = heads.map(|it| since(it.task.since)).max().unwrap_or_default();
+        let stall = match row.ready() {
+            _ if row.paused_until.is_some() => Some(Stall::Paused),
+            0 if row.waiting > 0 => Some(Stall::Keys),
+            0 => (row.delayed.len > 0 && row.leased.len == 0).then_some(Stall::Delayed),
+            _ if row.is_throttled => Some(Stall::Rate),
+            _ if row.is_at_concurrency() => Some(Stall::Concurrency),
+            _ if !is_wanted(&row.name) && row.leased.len == 0 => Some(Stall::NoWorker),
+            _ => (oldest.min(since(row.last_start)) > PATIENCE).then_some(Stall::IdleWorkers),
+        };
+        Self {
+            ready: row.ready(),
+            name: row.name,
+            config: row.config,
+            waiting: row.waiting,
+            delayed: row.delayed.len,
+            leased: row.leased.len,
+            dead: row.dead.len,
+            pushed: row.pushed,
+            completed: row.completed,
+            failed: row.failed,
+            oldest,
+            paused_until: row.paused_until,
+            stall,
+        }
+    }
+}
+
+/// Returns the names of the queues that workers ask for.
+fn wanted(rows: &dyn Rows) -> BTreeSet<String> {
+    let running = rows.all::<WorkerStatus>(b'w').filter(|it| it.signal == Signal::Run);
+    running.flat_map(|it| it.queues).collect()
+}
+
+/// Iterates over a queue's tasks in a state. Completed and cancelled ones are in no list.
+pub(crate) fn listed<'a>(
+    rows: &'a dyn Rows,
+    mut queue: QueueRow,
+    state: TaskState,
+) -> impl Iterator<Item = TaskRow> + 'a {
+    queue.lanes.sort_by_key(|lane| Reverse(lane.priority));
+    let lists: Box<dyn Iterator<Item = List>> = match state {
+        TaskState::Ready => Box::new(queue.lanes.into_iter().map(|lane| lane.list)),
+        TaskState::Waiting => {
+            let keys = rows.under(Key::new(b'k').name(&queue.name));
+            Box::new(keys.map(|(_, bytes)| decode::<KeyRow>(&bytes).waiting))
+        }
+        TaskState::Delayed => Box::new([queue.delayed].into_iter()),
+        TaskState::Leased => Box::new([queue.leased].into_iter()),
+        TaskState::Dead => Box::new([queue.dead].into_iter()),
+        TaskState::Completed | TaskState::Cancelled => Box::new(std::iter::empty()),
+    };
+    lists.flat_map(move |list| list.iter(rows))
+}
+
+fn load(rows: &dyn Rows, queue: &String) -> Result<QueueRow, Error> {
+    rows.load(queue).ok_or_else(|| missing(Kind::Queue, queue))
+}
+
+/// Queues.
+impl Broker {
+    /// Returns all queues, ordered by name. One that is empty and has no settings of its own is
+    /// forgotten a day after its last push.
+    pub async fn queues(&self) -> Result<Vec<QueueStatus>, Error> {
+        self.scan(|rows| {
+            let wanted = wanted(rows);
+            let status = |row| QueueStatus::of(rows, row, |name| wanted.contains(name));
+            Ok(rows.all(b'q').map(status).collect())
+        })
+        .await
+    }
+
+    /// Returns a queue.
+    pub async fn queue(&self, name: &str) -> Result<QueueStatus, Error> {
+        let name = name.to_owned();
+        let status = move |rows: &dyn Rows| {
+            Ok(QueueStatus::of(rows, load(rows, &name)?, |name| wanted(rows).contains(name)))
+        };
+        self.scan(status).await
+    }
+
+    /// Sets a queue's settings, and creates it if it is missing.
+    pub async fn configure(&self, queue: &str, config: QueueConfig) -> Result<(), Error> {
+        self.run(TaskOp::Configure(queue.to_owned(), config)).await.map(drop)
+    }
+
+    /// Starts none of a queue's tasks for some time. Zero resumes it.
+    pub async fn pause(&self, queue: &str, duration: Duration) -> Result<(), Error> {
+        self.run(TaskOp::Pause(queue.to_owned(), duration)).await.map(drop)
+    }
+
+    /// Returns the first `most` of a queue's tasks in a state, or fewer that have 16 MiB. Completed
+    /// and cancelled tasks aren't listed.
+    pub async fn tasks_in(
+        &self,
+        queue: &str,
+        state: TaskState,
+        most: usize,
+    ) -> Result<Vec<Task>, Error> {
+        let (queue, mut bytes) = (queue.to_owned(), 0);
+        self.scan(move |rows| {
+            let all = listed(rows, load(rows, &queue)?, state).map(|row| row.whole(rows));
+            let fits = |task: &Task| {
+                bytes += task.len();
+                bytes < MAX_LISTED
+            };
+            Ok(all.take(most).take_while(fits).collect())
+        })
+        .await
+    }
+
+    /// Makes a dead task ready, with all its attempts; or a delayed one.
+    pub async fn redrive(&self, id: u64) -> Result<(), Error> {
+        self.run(TaskOp::Act(id, None, Action::Redrive)).await.map(drop)
+    }
+
+    /// Deletes a task, whatever its state.
+    pub async fn discard(&self, id: u64) -> Result<(), Error> {
+        self.run(TaskOp::Act(id, None, Action::Discard)).await.map(drop)
+    }
+
+    /// Redrives the tasks of a queue that are dead now, in steps. Returns how many.
+    pub async fn redrive_all(&self, queue: &str) -> Result<u64, Error> {
+        self.act_on(Some(queue), TaskState::Dead, (|_| true, usize::MAX), Action::Redrive).await
+    }
+
+    /// Deletes the tasks of a queue that are in a state now, in steps. Returns how many.
+    pub async fn discard_all(&self, queue: &str, state: TaskState) -> Result<u64, Error> {
+        self.act_on(Some(queue), state, (|_| true, usize::MAX), Action::Discard).await
+    }
+
+    /// Does something to the first tasks in a state that are chosen, of one queue or of all.
+    pub(crate) async fn act_on(
+        &self,
+        queue: Option<&str>,
+        state: TaskState,
+        (is_chosen, most): (impl Fn(&Task) -> bool + Send + 'static, usize),
+        action: Action,
+    ) -> Result<u64, Error> {
+        let queue = queue.map(str::to_owned);
+        let choose = move |rows: &dyn Rows| {
+            let queues = match queue {
+                Some(name) => vec![load(rows, &name)?],
+                None => rows.all(b'q').collect(),
+            };
+            let all = queues.into_iter().flat_map(|queue| listed(rows, queue, state));
+            Ok(all.filter(|it| is_chosen(&it.task)).take(most).map(|it| it.task.id).collect())
+        };
+        let (ids, mut count): (Vec<u64>, _) = (self.scan(choose).await?, 0);
+        for some in ids.chunks(1024) {
+            // One that waits for its key becomes ready when the one before it is gone.
+            let only_if = Some(state).filter(|state| *state != TaskState::Waiting);
+            let acts = some.iter().map(|id| self.run(TaskOp::Act(*id, only_if, action.clone())));
+            for done in join_all(acts).await {
+                match done {
+                    Ok(_) => count += 1,
+                    Err(Error::Stale(_) | Error::NotFound(..)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(count)
+    }
+}
+
+/// Workers and schedules.
+impl Broker {
+    /// Returns the workers that were heard of within a minute, ordered by name.
+    pub async fn workers(&self) -> Result<Vec<WorkerStatus>, Error> {
+        self.scan(|rows| Ok(rows.all(b'w').collect())).await
+    }
+
+    /// Sets what a worker is told at its next heartbeat.
+    pub async fn signal(&self, worker: &str, signal: Signal) -> Result<(), Error> {
+        self.run(TaskOp::Signal(worker.to_owned(), signal)).await.map(drop)
+    }
+
+    /// Creates or replaces a schedule. Setting the same times again, as at each start of a program,
+    /// neither skips nor repeats one.
+    pub async fn set_schedule(&self, name: &str, schedule: Schedule) -> Result<(), Error> {
+        schedule.next(Clock::wall_millis())?;
+        self.run(TaskOp::Schedule(name.to_owned(), Some(Box::new(schedule)))).await.map(drop)
+    }
+
+    /// Deletes a schedule. The tasks that it has pushed stay.
+    pub async fn delete_schedule(&self, name: &str) -> Result<(), Error> {
+        self.run(TaskOp::Schedule(name.to_owned(), None)).await.map(drop)
+    }
+
+    /// Returns all schedules, ordered by name.
+    pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>, Error> {
+        self.scan(|rows| Ok(rows.all(b'z').collect())).await
+    }
+}

@@ -1,0 +1,108 @@
+//! The service through which nodes that aren't members push and work on tasks.
+
+use std::time::Duration;
+
+use aether_mesh::{Call, Client, Node, ServeError, Service, ServiceHandle};
+use bytes::Bytes;
+use minicbor::{Decode, Encode};
+
+use super::{Link, Tasks};
+use crate::{
+    Broker, Error,
+    machine::{
+        op::{Action, Demand, Report, TaskOp, TaskReply},
+        rows::encode,
+    },
+};
+
+const ENDPOINT: &str = "v1";
+/// The maximum calls at a member, of which most wait for tasks.
+const MAX_CALLS: u32 = 16_384;
+/// The time that a call has beyond its own wait.
+const GRACE: Duration = Duration::from_secs(10);
+/// The longest wait of a call.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
+
+#[derive(Debug, Encode, Decode)]
+#[rustfmt::skip]
+pub(super) enum Request {
+    #[n(0)] Run(#[n(0)] TaskOp),
+    #[n(1)] Lease(#[n(0)] Demand, #[n(1)] Duration),
+    #[n(2)] Get(#[n(0)] u64, #[n(1)] Duration),
+}
+
+fn service(broker: &str) -> String {
+    format!("aether.queue.{broker}")
+}
+
+pub(super) fn garbled() -> Error {
+    Error::Invalid("the gateway and its client are of releases that don't match".to_owned())
+}
+
+impl Broker {
+    /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, by
+    /// [`Tasks::connect`], until the handle is dropped.
+    ///
+    /// # Errors
+    /// The node has stopped, or serves too many services.
+    pub async fn serve_gateway(&self, node: &Node) -> Result<ServiceHandle, ServeError> {
+        let broker = self.clone();
+        let handle = move |call: Call<Bytes>| {
+            let (broker, request) = (broker.clone(), minicbor::decode(&call.value));
+            async move {
+                let Ok(request) = request else { return Ok(Err(garbled())) };
+                Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
+            }
+        };
+        let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
+        node.serve(&service(self.name()), gateway).await
+    }
+}
+
+impl Tasks {
+    /// Returns a handle that calls whichever members of a broker [serve](Broker::serve_gateway) its
+    /// gateway. This node keeps no copy, and may come and go.
+    pub fn connect(node: &Node, broker: &str) -> Self {
+        Self(Link::Gateway(node.client(&service(broker))))
+    }
+}
+
+pub(super) async fn answer(broker: &Broker, request: Request) -> Result<TaskReply, Error> {
+    use TaskOp::{Act, Beat, Push, Report};
+    match request {
+        Request::Run(op @ (Push(_) | Report(..) | Beat { .. } | Act(_, _, Action::Cancel))) => {
+            broker.run(op).await
+        }
+        Request::Run(_) => Err(Error::Invalid("only a member may do this".to_owned())),
+        Request::Lease(demand, wait) => broker.lease(&demand, wait).await.map(TaskReply::Tasks),
+        Request::Get(id, wait) => Ok(TaskReply::Tasks(vec![broker.task(id, wait).await?])),
+    }
+}
+
+pub(super) fn call(
+    client: &Client,
+    request: &Request,
+) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
+    let (wait, may_repeat) = match request {
+        Request::Run(TaskOp::Push(spec)) => (Duration::ZERO, spec.id.is_some()),
+        Request::Run(TaskOp::Report(.., Report::Fail(..) | Report::Release(_))) => {
+            (Duration::ZERO, false)
+        }
+        Request::Run(_) => (Duration::ZERO, true),
+        Request::Lease(_, wait) => (*wait, false),
+        Request::Get(_, wait) => (*wait, true),
+    };
+    let call = client.call::<Result<Bytes, Error>>(ENDPOINT, &Bytes::from(encode(request)));
+    let call = call.deadline(wait.min(MAX_WAIT) + GRACE);
+    let call = if may_repeat { call.idempotent() } else { call };
+    async {
+        let reply = match call.await {
+            Ok(reply) => reply?,
+            Err(error @ aether_mesh::CallFailed::TooLarge { .. }) => {
+                return Err(Error::Invalid(error.to_string()));
+            }
+            Err(error) => return Err(Error::Unavailable(error.to_string())),
+        };
+        minicbor::decode(&reply).map_err(|_| garbled())
+    }
+}

@@ -1,0 +1,237 @@
+//! A worker: it leases tasks, runs a handler for each, renews their leases and reports.
+
+use std::{fmt, pin::pin, time::Duration};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{Fuse, FusedFuture as _},
+    stream::FuturesUnordered,
+};
+use tokio::{
+    runtime::{self, Runtime},
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use super::{Lease, Retry, Signal, Task, Tasks};
+use crate::{Error, MAX_PAYLOAD, door::random_name};
+
+/// The pause before a call that got no answer is repeated.
+pub(super) const RETRY: Duration = Duration::from_millis(200);
+/// The wait of one call for tasks, which bounds the time that an idle worker takes to stop.
+const POLL: Duration = Duration::from_secs(1);
+/// The interval of heartbeats.
+const BEAT: Duration = Duration::from_secs(5);
+/// The time for which a worker that stops still tries to report.
+const LAST_REPORT: Duration = Duration::from_secs(10);
+
+/// The reason for which an attempt has failed. Any error converts into one, so `?` works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// What operators are shown.
+    pub message: String,
+    /// When the task is tried again.
+    pub retry: Retry,
+}
+
+impl Failure {
+    /// Returns a failure after which the task is tried again, with its queue's back-off.
+    pub fn new(message: impl fmt::Display) -> Self {
+        Self { message: message.to_string(), retry: Retry::Backoff }
+    }
+
+    /// Returns a failure that no further attempt would mend.
+    pub fn permanent(message: impl fmt::Display) -> Self {
+        Self { message: message.to_string(), retry: Retry::Never }
+    }
+}
+
+impl<E: std::error::Error> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::new(error)
+    }
+}
+
+/// What is to be reported of a task.
+enum Outcome {
+    Ended(Result<Vec<u8>, Failure>),
+    Interrupted,
+    /// The lease has ended, so nothing.
+    Lost,
+}
+
+/// The threads of the handlers, which are not waited for.
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// A worker's settings.
+#[derive(Clone, Debug)]
+pub struct Worker {
+    tasks: Tasks,
+    name: String,
+    queues: Vec<String>,
+    concurrency: usize,
+    grace: Duration,
+}
+
+impl Worker {
+    /// Returns a worker that takes one task at a time, from the first of some queues that has any.
+    pub fn new(tasks: &Tasks, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let name = format!("worker-{}", random_name());
+        let queues = queues.into_iter().map(Into::into).collect();
+        Self { tasks: tasks.clone(), name, queues, concurrency: 1, grace: Duration::from_secs(25) }
+    }
+
+    /// Sets its name in the registry. Default: a random one.
+    #[must_use]
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..self }
+    }
+
+    /// Sets the number of tasks that it works on at a time, from 1 to 16,384.
+    #[must_use]
+    pub fn concurrency(self, tasks: usize) -> Self {
+        Self { concurrency: tasks.clamp(1, 1 << 14), ..self }
+    }
+
+    /// Sets the time that tasks have to finish once it stops. Default: 25 seconds.
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
+    }
+
+    /// Works until `stop` completes or an operator terminates it. It then takes no more tasks, and
+    /// gives back those that outlast the grace. While the broker doesn't answer, it keeps trying.
+    ///
+    /// Handlers run on threads of their own, so one that blocks doesn't lose its lease. One is
+    /// dropped if its task is cancelled or its lease ends; one that panics has failed.
+    ///
+    /// # Errors
+    /// A name is invalid, or no thread can be started.
+    pub async fn run<H, F>(self, handler: H, stop: impl Future<Output = ()>) -> Result<(), Error>
+    where
+        H: Fn(Task) -> F + Clone + Send + 'static,
+        F: Future<Output = Result<Vec<u8>, Failure>> + Send + 'static,
+    {
+        let mut builder = runtime::Builder::new_multi_thread();
+        let built = builder.thread_name("aether-worker").enable_all().build();
+        let built = built.map_err(|error| Error::Invalid(format!("no threads: {error}")))?;
+        let (runtime, _threads) = (built.handle().clone(), Threads(Some(built)));
+        let (signal, late) = (watch::Sender::new(Signal::Run), watch::Sender::new(false));
+        let (mut working, mut reporting) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let (mut stop, mut beats) = (pin!(stop.fuse()), pin!(self.beat(&signal).fuse()));
+        let (mut leasing, mut grace) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
+        let (mut is_stopping, mut told) = (false, signal.subscribe());
+        while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
+            let late_reports = reporting.len().saturating_sub(self.concurrency);
+            let room = self.concurrency.saturating_sub(working.len() + late_reports);
+            let may_lease = !is_stopping && *signal.borrow() == Signal::Run && room > 0;
+            if may_lease && leasing.is_terminated() {
+                leasing.set(self.lease(room as u32).fuse());
+            }
+            let mut ends = false;
+            tokio::select! {
+                () = &mut stop => ends = true,
+                () = &mut beats => {}
+                _ = told.changed() => ends = *told.borrow() == Signal::Terminate,
+                () = &mut grace => late.send_modify(|is_late| *is_late = true),
+                leased = &mut leasing => for task in leased? {
+                    let (lease, length) = (task.lease(), task.due.saturating_sub(task.since));
+                    let (mut run, handler) = (JoinSet::new(), handler.clone());
+                    run.spawn_on(async move { handler(task).await }, &runtime);
+                    working.push(self.attend(run, lease, Duration::from_millis(length), &late));
+                },
+                Some(first) = working.next() => {
+                    // All that have ended make room for one request.
+                    let more = std::iter::from_fn(|| working.next().now_or_never().flatten());
+                    for (lease, outcome) in [first].into_iter().chain(more) {
+                        reporting.push(self.report(lease, outcome, &late));
+                    }
+                }
+                Some(()) = reporting.next() => {}
+            }
+            if ends && !std::mem::replace(&mut is_stopping, true) {
+                grace.set(sleep(self.grace).fuse());
+            }
+        }
+        Ok(())
+    }
+
+    async fn beat(&self, signal: &watch::Sender<Signal>) {
+        let about = format!("process {}, {} at a time", std::process::id(), self.concurrency);
+        loop {
+            if let Ok(told) = self.tasks.beat(&self.name, &self.queues, &about).await {
+                signal.send_replace(told);
+            }
+            sleep(BEAT).await;
+        }
+    }
+
+    async fn lease(&self, most: u32) -> Result<Vec<Task>, Error> {
+        match self.tasks.lease(&self.name, &self.queues, most, POLL).await {
+            Err(error) if error.is_transient() => {
+                tracing::warn!(%error, "a worker gets no tasks, and keeps trying");
+                sleep(RETRY).await;
+                Ok(Vec::new())
+            }
+            leased => leased,
+        }
+    }
+
+    /// Renews a lease until its handler ends.
+    async fn attend(
+        &self,
+        mut run: JoinSet<Result<Vec<u8>, Failure>>,
+        lease: Lease,
+        length: Duration,
+        late: &watch::Sender<bool>,
+    ) -> (Lease, Outcome) {
+        let renew = async {
+            let mut pause = length / 3;
+            loop {
+                sleep(pause).await;
+                pause = match Box::pin(self.tasks.renew(lease)).await {
+                    Ok(()) => length / 3,
+                    Err(error) if error.is_transient() => RETRY,
+                    Err(error) => break tracing::warn!(%error, "a worker gives up a task"),
+                };
+            }
+        };
+        let mut late = late.subscribe();
+        let outcome = tokio::select! {
+            biased;
+            Some(ended) = run.join_next() => Outcome::Ended(ended.unwrap_or_else(|it| Err(it.into()))),
+            () = renew => Outcome::Lost,
+            _ = late.wait_for(|is_late| *is_late) => Outcome::Interrupted,
+        };
+        (lease, outcome)
+    }
+
+    async fn report(&self, lease: Lease, outcome: Outcome, late: &watch::Sender<bool>) {
+        let send = async || match &outcome {
+            Outcome::Ended(Ok(result)) if result.len() > MAX_PAYLOAD => {
+                self.tasks.fail(lease, "its result exceeds 1 MiB", Retry::Never).await
+            }
+            Outcome::Ended(Ok(result)) => self.tasks.complete(lease, &result[..]).await,
+            Outcome::Ended(Err(it)) => self.tasks.fail(lease, &it.message, it.retry).await,
+            Outcome::Interrupted => self.tasks.release(lease, Duration::ZERO).await,
+            Outcome::Lost => Ok(()),
+        };
+        loop {
+            match timeout(LAST_REPORT, send()).await {
+                Ok(Ok(())) => return,
+                Ok(Err(error)) if !error.is_transient() => {
+                    return tracing::warn!(%error, "a worker's report is refused");
+                }
+                _ if *late.borrow() => return,
+                _ => sleep(RETRY).await,
+            }
+        }
+    }
+}
