@@ -14,6 +14,8 @@
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             slow, full and damaged disks;
 #             the test suites of etcd's clients; and the same histories on openraft
+#   queue     200 histories of a broker under faults; the test suites of NATS's clients;
+#             and ten million messages that wait
 #   web       real web applications, bare and behind edges
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
@@ -73,6 +75,14 @@ store() {
     return "$status"
 }
 
+queue() {
+    local status=0
+    AETHER_HISTORIES=${AETHER_HISTORIES:-200} ./testnet/run.sh --stages queue || status=1
+    ./apps/queue/tests/judges/run.sh all || status=1
+    cargo run --release --locked -p aether-bench -- backlog || status=1
+    return $status
+}
+
 web() {
     ./apps/cdn/tests/applications/run.sh all
 }
@@ -121,10 +131,10 @@ bench() {
 
 parts=("$@")
 [[ ${#parts[@]} -gt 0 ]] ||
-    parts=(seeds values kills store web tour networks systems compat soak fuzz mutants bench)
+    parts=(seeds values kills store queue web tour networks systems compat soak fuzz mutants bench)
 for part in "${parts[@]}"; do
     case $part in
-        seeds | values | kills | store | web | tour | networks | systems | compat) ;;
+        seeds | values | kills | store | queue | web | tour | networks | systems | compat) ;;
         soak | fuzz | mutants | bench) ;;
         *) echo "nightly: there is no part $part; see the top of $0" >&2; exit 2 ;;
     esac

@@ -27,6 +27,10 @@ mod groups {}
 mod key_value_store {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/queues.md")]
+mod queues {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/sharded-maps.md")]
 mod sharded_maps {}
 

@@ -50,7 +50,7 @@ use crate::{
         rows::Rows,
         streams::StreamRow,
     },
-    subjects::is_storable,
+    subjects::{is_literal, is_storable},
 };
 
 /// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
@@ -165,7 +165,9 @@ impl Stream {
         let last = |rows: &dyn Rows, log: Log, pattern: &str| {
             Ok(log.last_matching(rows, pattern).and_then(|it| log.message(rows, it)))
         };
-        if crate::subjects::is_literal(pattern.as_bytes()) {
+        if !is_storable(pattern) {
+            return self.status().await.map(|_| None);
+        } else if is_literal(pattern.as_bytes()) {
             return self.broker.read(|rows| last(rows, find(rows, &self.name)?.1, pattern)).await;
         }
         let pattern = pattern.to_owned();

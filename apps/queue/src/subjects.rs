@@ -37,13 +37,22 @@ pub(crate) fn is_storable(pattern: &str) -> bool {
     is_plain && pattern.len() <= MAX_STORED && is_pattern(pattern.as_bytes())
 }
 
-/// Whether some subject matches both patterns. If one is literal: whether it matches the other.
+/// Whether some subject matches both patterns.
 pub(crate) fn overlaps(one: &str, other: &str) -> bool {
-    let (mut one, mut other) = (tokens(one.as_bytes()), tokens(other.as_bytes()));
+    compare(one, other, true)
+}
+
+pub(crate) fn matches(pattern: &str, subject: &str) -> bool {
+    compare(pattern, subject, false)
+}
+
+fn compare(pattern: &str, other: &str, is_pattern: bool) -> bool {
+    let (mut one, mut other) = (tokens(pattern.as_bytes()), tokens(other.as_bytes()));
     loop {
         match (one.next(), other.next()) {
-            (None, None) | (Some(b">"), Some(_)) | (Some(_), Some(b">")) => return true,
-            (Some(a), Some(b)) if a == b || a == b"*" || b == b"*" => {}
+            (None, None) | (Some(b">"), Some(_)) => return true,
+            (Some(_), Some(b">")) if is_pattern => return true,
+            (Some(a), Some(b)) if a == b || a == b"*" || (is_pattern && b == b"*") => {}
             _ => return false,
         }
     }
@@ -158,6 +167,7 @@ mod tests {
             let literal = subject.join(".").replace(['*', '>'], "c");
             for pattern in &patterns {
                 prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
+                prop_assert_eq!(super::matches(pattern, &subject.join(".")), is_match(pattern));
                 prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
             }
             (0..).zip(&patterns).for_each(|(n, it)| tree.remove(it.as_bytes(), n));

@@ -214,7 +214,8 @@ impl Tasks {
         self.report(lease, Report::Release(delay)).await
     }
 
-    /// Keeps a worker in the registry for another minute, and returns what it is told.
+    /// Keeps a worker in the registry for another minute, and returns what it is told. With another
+    /// `about` it counts as restarted, and is told to run.
     pub async fn beat(
         &self,
         worker: &str,

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod poll;
+mod queues;
 mod report;
 mod sessions;
 mod todo;

@@ -7,7 +7,8 @@ use anyhow::Context as _;
 use crate::{
     report::Report,
     works::{
-        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, service, shards, soak,
+        Effort, blob, cdn, consensus, crdt, documents, gossip, kv, ledger, queue, service, shards,
+        soak,
     },
 };
 
@@ -60,6 +61,8 @@ pub enum Name {
     Ledger,
     /// The key-value store, compared with etcd.
     Kv,
+    /// The broker, compared with nats-server, RabbitMQ and beanstalkd.
+    Queue,
     /// The HTTP cache, compared with nginx and Varnish.
     Cdn,
     /// Minutes of sustained writes to the store, a space, a group and a ledger. The exit status is
@@ -68,7 +71,10 @@ pub enum Name {
     /// A sharded map of 10 million keys while a node joins, one is drained and a shard splits. The
     /// exit status is 1 if a put failed or took a second.
     Shards,
-    /// All workloads except `soak` and `shards`.
+    /// A broker with 10 million messages and as many tasks. The exit status is 1 if it takes 1 GiB
+    /// of memory, 10 seconds to start, or half as long again for a fetch.
+    Backlog,
+    /// All workloads except `soak`, `shards` and `backlog`.
     All,
 }
 
@@ -84,8 +90,9 @@ impl Name {
             Self::Consensus => &["consensus"],
             Self::Ledger => &["ledger"],
             Self::Kv => &["kv"],
+            Self::Queue => &["queue"],
             Self::Cdn => &["cdn"],
-            Self::Soak | Self::Shards => &[],
+            Self::Soak | Self::Shards | Self::Backlog => &[],
             Self::All => &[
                 "gossip",
                 "service",
@@ -95,6 +102,7 @@ impl Name {
                 "consensus",
                 "ledger",
                 "kv",
+                "queue",
                 "cdn",
             ],
         }
@@ -113,6 +121,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         match options.name {
             Name::Kv => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
+            Name::Queue => runtime.block_on(queue::member::run(serde_json::from_str(host)?))?,
             Name::Shards => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
             _ => {
                 let host = serde_json::from_str(host).context(UNKNOWN)?;
@@ -121,11 +130,12 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if matches!(options.name, Name::Soak | Name::Shards) {
+    if matches!(options.name, Name::Soak | Name::Shards | Name::Backlog) {
         let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let is_steady = match options.name {
             Name::Soak => runtime.block_on(soak::measure(length)),
+            Name::Backlog => runtime.block_on(queue::backlog::measure(options.quick))?,
             _ => runtime.block_on(shards::measure(options.quick))?,
         };
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -147,6 +157,7 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             "consensus" => runtime.block_on(consensus::measure(effort, &mut report)),
             "ledger" => runtime.block_on(ledger::measure(effort, &mut report)),
             "kv" => runtime.block_on(kv::measure(effort, &mut report)),
+            "queue" => runtime.block_on(queue::measure(effort, &mut report)),
             "cdn" => runtime.block_on(cdn::measure(effort, &mut report)),
             other => anyhow::bail!("there is no work named {other}"),
         }
@@ -199,6 +210,10 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(kv::trial::run(&trial))?)
         }
+        Name::Queue => {
+            let trial = serde_json::from_str(trial).context(UNKNOWN)?;
+            serde_json::to_string(&runtime.block_on(queue::trial::run(&trial))?)
+        }
         Name::Cdn => {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(cdn::trial::run(&trial))?)
@@ -207,7 +222,7 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(soak::trial::run(&trial))?)
         }
-        Name::Shards => anyhow::bail!("`shards` has no trials"),
+        Name::Shards | Name::Backlog => anyhow::bail!("`shards` and `backlog` have no trials"),
         Name::All => anyhow::bail!("a trial is of one work"),
     }?)
 }

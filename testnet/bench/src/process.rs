@@ -109,6 +109,11 @@ impl JsonProcess {
         serde_json::from_str(&line).context("a process said something else")
     }
 
+    /// Kills the process, and waits until it is gone.
+    pub async fn kill(mut self) -> anyhow::Result<()> {
+        Ok(self.child.kill().await?)
+    }
+
     /// Closes the process's stdin and waits for it to exit.
     pub async fn end(mut self) -> anyhow::Result<()> {
         drop(self.input);

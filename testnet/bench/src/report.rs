@@ -99,6 +99,10 @@ pub const GOALS: &[Goal] = &[
     at_most("kv/put-by-1", 0.8),
     at_most("kv/watch-p99", 1.0),
     at_most("kv/idle-100-groups", 1.0),
+    at_least("queue/publishes-by-64", 3.0),
+    at_least("queue/publishes-by-1", 1.0),
+    at_least("queue/core-messages", 0.7),
+    at_least("queue/tasks", 1.0),
     at_least("cdn/hits-1k", 1.0),
     at_least("cdn/hits-64k", 1.0),
     at_least("cdn/hits-10m", 0.9),
@@ -111,7 +115,7 @@ pub const GOALS: &[Goal] = &[
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The workload: `gossip`, `service`, `blob`, `crdt`, `documents`, `consensus`, `ledger`,
-    /// `kv` or `cdn`.
+    /// `kv`, `queue` or `cdn`.
     pub work: String,
     /// The system under test.
     pub subject: String,

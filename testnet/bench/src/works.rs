@@ -8,6 +8,7 @@ pub mod documents;
 pub mod gossip;
 pub mod kv;
 pub mod ledger;
+pub mod queue;
 mod runs;
 pub mod service;
 pub mod shards;

@@ -25,7 +25,10 @@ pub use self::{
     maps::{MapPage, SpaceState},
     sites::{Purged, Site},
 };
-pub(crate) use self::{shardmaps::MapStatus, stores::StoreStatus};
+pub(crate) use self::{
+    shardmaps::MapStatus,
+    stores::{BROKER, Paths, STORE, StoreStatus},
+};
 use crate::sse::{SseEvent, SseParser};
 
 /// The request timeout, sized for a machine that runs fifty nodes.

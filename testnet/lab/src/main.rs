@@ -63,7 +63,10 @@ fn main() -> ExitCode {
     }
     let args = Args::parse();
     // Nodes that are kept must be reachable from other terminals.
-    if args.stages().iter().any(|stage| matches!(stage, Stage::Store | Stage::Shards))
+    if args
+        .stages()
+        .iter()
+        .any(|stage| matches!(stage, Stage::Store | Stage::Shards | Stage::Queue))
         && !args.keep
         && let Err(error) = firewall::enter_namespace()
     {

@@ -26,6 +26,7 @@ use clap::ValueEnum;
 use crate::{
     api::Agreed,
     lab::{Lab, now},
+    store::Subject,
 };
 
 /// The minimum number of nodes for the tour to include [`Stage::Churn`].
@@ -76,6 +77,9 @@ pub enum Stage {
     /// Clients of a sharded map see linearizable histories while its shards move and split, and
     /// its nodes are killed, suspended and partitioned. Runs only when named.
     Shards,
+    /// A broker loses no task or message, and takes no second result, while its members are killed,
+    /// suspended, replaced and partitioned. Runs only when named.
+    Queue,
 }
 
 impl Stage {
@@ -108,6 +112,7 @@ impl Stage {
             Self::Churn => "churn",
             Self::Outage => "outage",
             Self::Shards => "shards",
+            Self::Queue => "queue",
         }
     }
 
@@ -125,12 +130,13 @@ impl Stage {
             Self::Kills => kills::run(lab).await,
             Self::Agree => agree::run(lab).await,
             Self::Pay => pay::run(lab).await,
-            Self::Store => store::run(lab).await,
+            Self::Store => store::run(lab, self.name(), Subject::Store).await,
             Self::Edge => edge::run(lab).await,
             Self::Flood => flood::run(lab).await,
             Self::Churn => churn::run(lab).await,
             Self::Outage => outage::run(lab).await,
             Self::Shards => shards::run(lab).await,
+            Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
         }
     }
 }

@@ -1,19 +1,22 @@
-//! A trial of a key-value store or a sharded map: clients use it while a stage injects faults, and
-//! what they saw is checked afterwards.
+//! A trial of a key-value store, a sharded map or a broker: clients use it while a stage injects
+//! faults, and what they saw is checked afterwards.
 //!
 //! - [`members`]: the nodes that hold the store, and what can happen to them; [`clocks`]: their
 //!   wall clocks; [`partition`]: the links between them; [`shards`]: changes of a map.
 //! - [`doors`]: etcd's JSON API, through whichever member answers.
 //! - [`registers`]: clients that read and write keys; [`history`]: the check of what they saw.
 //! - [`holders`]: clients that hold leases; [`lease`]: the check of what they saw.
+//! - [`queues`]: clients of a broker; [`effects`]: the check of what they saw.
 
 mod clocks;
 mod doors;
+mod effects;
 mod history;
 mod holders;
 mod lease;
 mod members;
 mod partition;
+mod queues;
 mod registers;
 mod shards;
 
@@ -22,7 +25,7 @@ use std::{cell::Cell, fs, num::NonZero, thread, time::Duration};
 use anyhow::{Result, bail};
 use futures::{StreamExt as _, future::try_join_all, stream};
 
-use self::{doors::Doors, holders::Holders, registers::Registers};
+use self::{doors::Doors, holders::Holders, queues::Queues, registers::Registers};
 pub(crate) use self::{members::Members, partition::Partition, registers::HISTORY};
 use crate::{
     lab::{Lab, now},
@@ -43,6 +46,7 @@ pub(crate) enum Subject {
     Store,
     /// A sharded map. It has no leases.
     Map,
+    Broker,
 }
 
 /// The clients, and what they have seen.
@@ -50,13 +54,19 @@ pub(crate) struct Load {
     doors: Doors,
     registers: Registers,
     holders: Holders,
+    queues: Queues,
     is_over: Cell<bool>,
 }
 
 impl Load {
-    /// Returns the number of operations on keys that were answered.
+    /// Returns the number of operations on keys, tasks and messages that were answered.
     pub(crate) fn answered(&self) -> usize {
-        self.registers.answered()
+        self.registers.answered() + self.queues.answered()
+    }
+
+    /// Returns the number of histories so far.
+    pub(crate) fn recorded(&self) -> usize {
+        self.registers.answered() / HISTORY + self.queues.checked.borrow().len()
     }
 
     /// Waits until this many more operations are answered.
@@ -79,6 +89,7 @@ pub(crate) async fn trial(
         doors: Doors::new(subject, u64::try_from(lab.draw(1 << 30))?)?,
         registers: Registers::default(),
         holders: Holders::default(),
+        queues: Queues::default(),
         is_over: Cell::new(false),
     };
     let mut members = Members::found(lab, &load.doors).await?;
@@ -91,6 +102,10 @@ pub(crate) async fn trial(
             load.is_over.set(true);
             Ok(())
         };
+        if subject == Subject::Broker {
+            let clients = (0..2).map(|_| load.queues.run(&load.doors, &load.is_over));
+            return futures::try_join!(faults, try_join_all(clients)).map(drop);
+        }
         let clients = (0..CLIENTS).map(|_| load.registers.run(&load.doors, &load.is_over));
         futures::try_join!(faults, try_join_all(clients))?;
         load.registers.read_all(&load.doors).await
@@ -115,6 +130,10 @@ pub(crate) async fn trial(
     let term = members.status(members.nodes().start).await?.term;
     members.dissolve().await?;
     lab.report.measure(stage, "terms", float(term), "");
+    if subject == Subject::Broker {
+        report_queues(lab, stage, &load);
+        return Ok(());
+    }
     report_keys(lab, stage, &load, took).await?;
     let leases = load.holders.take();
     lab.report.measure(stage, "leases that ran out", float(leases.len()), "");
@@ -124,6 +143,16 @@ pub(crate) async fn trial(
     let early = early.inspect(|lease| println!("  {lease:?}")).count();
     lab.report.none(stage, "leases that ended early", early);
     Ok(())
+}
+
+fn report_queues(lab: &mut Lab, stage: &str, load: &Load) {
+    let (report, checked) = (&mut lab.report, load.queues.checked.take());
+    report.measure(stage, "operations", float(load.answered()), "");
+    report.measure(stage, "stale results refused", float(load.queues.stale.get()), "");
+    report.measure(stage, "messages delivered again", float(load.queues.redelivered.get()), "");
+    report.measure(stage, "histories", float(checked.len()), "");
+    let broken = checked.iter().flatten().inspect(|promise| println!("  {promise}"));
+    report.none(stage, "promises broken", broken.count());
 }
 
 async fn report_keys(lab: &mut Lab, stage: &str, load: &Load, took: Duration) -> Result<()> {

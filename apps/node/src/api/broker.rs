@@ -61,7 +61,7 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Json<Broker>, Problem
         Err(error) => Broker { error: Some(error), ..broker },
         Ok(aether_queue::Status { group, size, quota, .. }) => {
             let (members, wanted_voters) = (members(&api, &group).await?, group.membership.target);
-            Broker { wanted_voters, members, size, quota, ..broker }
+            Broker { wanted_voters, members, term: group.term, size, quota, ..broker }
         }
     }))
 }

@@ -120,8 +120,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn priorities_keep_their_order(one: u32, shift in 0..32, step: u8) {
-            let (one, other) = (one >> shift, (one >> shift).saturating_add(step.into()));
+        fn priorities_keep_their_order(one: u32, shift in 0..32_u32, step: u8) {
+            let (one, other) = (one >> shift, (one >> shift).saturating_add(u32::from(step)));
             prop_assert!(to_priority(one) >= to_priority(other));
             prop_assert!(from_priority(to_priority(one)) <= one);
             prop_assert_eq!(to_priority(from_priority(to_priority(one))), to_priority(one));

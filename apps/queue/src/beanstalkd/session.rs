@@ -60,6 +60,8 @@ pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> 
             Ok((_, Command::Quit)) => return Ok(()),
             Ok((verb, command)) => {
                 session.door.counts().note(verb);
+                let may_wait =
+                    matches!(command, Command::Reserve(it) if it != Some(Duration::ZERO));
                 let done = match (read_body(&mut stream, command).await?, session.door.broker.get())
                 {
                     (Err(refusal), _) => Ok(refusal.into()),
@@ -67,7 +69,7 @@ pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> 
                     (Ok(body), Some(broker)) => tokio::select! {
                         biased;
                         done = Box::pin(session.run(&broker, command, body)) => done,
-                        () = hangup(&mut stream), if matches!(command, Command::Reserve(_)) => {
+                        () = hangup(&mut stream), if may_wait => {
                             Ok("TIMED_OUT".into())
                         }
                     },
@@ -290,13 +292,20 @@ impl Session {
 
 /// Makes buried jobs ready, or if there are none, delayed ones.
 async fn kick(broker: &Broker, tube: &str, most: usize) -> Result<u64, Error> {
-    let dead = broker.read(|rows| Ok(rows.load::<QueueRow>(&tube.into()).map(|it| it.dead.len)));
-    let state = match dead.await? {
-        None => return Ok(0),
-        Some(0) => TaskState::Delayed,
-        Some(_) => TaskState::Dead,
+    let tube = tube.to_owned();
+    let choose = move |rows: &dyn Rows| {
+        let queue = rows.load::<QueueRow>(&tube).unwrap_or_default();
+        if queue.dead.len > 0 {
+            let first = queue.dead.iter(rows).take(most);
+            return Ok((TaskState::Dead, first.map(|it| it.task.id).collect()));
+        }
+        let mut all: Vec<_> =
+            queue.delayed.iter(rows).map(|it| (it.task.due, it.task.id)).collect();
+        all.sort_unstable();
+        Ok((TaskState::Delayed, all.into_iter().take(most).map(|(_, id)| id).collect()))
     };
-    broker.act_on(Some(tube), state, (|_| true, most), Action::Redrive).await
+    let (state, ids) = broker.scan(choose).await?;
+    broker.act_on_each(ids, Some(state), Action::Redrive).await
 }
 
 impl Drop for Session {

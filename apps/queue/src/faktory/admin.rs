@@ -71,7 +71,7 @@ pub(super) async fn queues(broker: &Broker, rest: &str) -> Result<Answer, Error>
         let done = match verb {
             "PAUSE" => broker.pause(&name, Duration::MAX).await,
             "RESUME" => broker.pause(&name, Duration::ZERO).await,
-            "REMOVE" => empty(broker, Some(&name), &[TaskState::Waiting, TaskState::Ready]).await,
+            "REMOVE" => empty(broker, &name).await,
             "LATENCY" => {
                 let oldest = broker.queue(&name).await.map(|it| it.oldest.as_secs_f64());
                 latencies.insert(name, oldest.clone().unwrap_or(0.0).into());
@@ -81,22 +81,18 @@ pub(super) async fn queues(broker: &Broker, rest: &str) -> Result<Answer, Error>
         };
         done.or_else(|error| if let Error::NotFound(..) = error { Ok(()) } else { Err(error) })?;
     }
-    Ok(if verb == "LATENCY" { Answer::Json(latencies.into()) } else { Answer::Ok })
+    Ok(if verb == "LATENCY" { Value::from(latencies).into() } else { Answer::Ok })
 }
 
-async fn empty(broker: &Broker, queue: Option<&str>, states: &[TaskState]) -> Result<(), Error> {
-    for state in states {
-        // Only Faktory's own jobs: a test suite's `FLUSH` must not take others' tasks with it.
-        let is_chosen = queue.is_some();
-        let chosen = (move |task: &Task| is_chosen || task.spec.is_global.is_some(), usize::MAX);
-        broker.act_on(queue, *state, chosen, Action::Discard).await?;
-    }
-    Ok(())
+async fn empty(broker: &Broker, queue: &str) -> Result<(), Error> {
+    broker.discard_all(queue, TaskState::Waiting).await?;
+    broker.discard_all(queue, TaskState::Ready).await.map(drop)
 }
 
+/// Deletes Faktory's own jobs: a test suite's `FLUSH` must not take others' tasks with it.
 pub(super) async fn flush(broker: &Broker) -> Result<(), Error> {
-    use TaskState::{Dead, Delayed, Leased, Ready};
-    empty(broker, None, &[Delayed, Ready, Leased, Dead]).await
+    let ids = broker.scan(|rows| Ok(job::all(rows).collect())).await?;
+    broker.act_on_each(ids, None, Action::Discard).await.map(drop)
 }
 
 pub(super) async fn mutate(broker: &Broker, mutation: Mutation) -> Result<(), Error> {
@@ -123,5 +119,5 @@ pub(super) async fn mutate(broker: &Broker, mutation: Mutation) -> Result<(), Er
             && (jids.is_empty() || jids.contains(&job::jid(task)))
             && jobtype.iter().all(|it| it.is_empty() || task.spec.kind.as_ref() == Some(it))
     };
-    broker.act_on(None, state, (is_chosen, usize::MAX), action).await.map(drop)
+    broker.act_on(None, state, is_chosen, action).await.map(drop)
 }

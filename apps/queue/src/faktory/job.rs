@@ -1,17 +1,20 @@
 //! Faktory's jobs as tasks, and tasks as jobs.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json, value::RawValue};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     Error,
     door::{format_time, parse_time},
     error::require,
-    machine::{rows::Rows, tasks::id_key},
+    machine::{
+        rows::{Rows, decode},
+        tasks::id_key,
+    },
     tasks::{Task, TaskSpec, Unique},
 };
 
@@ -20,11 +23,14 @@ const FOREIGN: &str = "aether-task-";
 const RETRIES: i64 = 25;
 const RESERVATION: u64 = 1800;
 
+/// A job's fields as they were written, since parsing them would round numbers.
+type Fields = BTreeMap<String, Box<RawValue>>;
+
 #[derive(Debug, Deserialize)]
 struct Job {
     jid: String,
     jobtype: String,
-    args: Vec<Value>,
+    args: Box<RawValue>,
     queue: Option<String>,
     at: Option<String>,
     reserve_for: Option<u64>,
@@ -45,13 +51,15 @@ fn time(text: Option<String>) -> Result<Option<u64>, Error> {
     text.filter(|it| !it.is_empty()).map(|it| parse_time(&it)).transpose().map_err(Error::Invalid)
 }
 
-pub(super) fn to_task(mut fields: Map<String, Value>) -> Result<TaskSpec, Error> {
+pub(super) fn to_task(json: &str) -> Result<TaskSpec, Error> {
     let wrong = |error| Error::Invalid(format!("that is no job: {error}"));
-    let job = Job::deserialize(&fields).map_err(wrong)?;
+    let job: Job = serde_json::from_str(json).map_err(wrong)?;
+    let mut fields: Fields = serde_json::from_str(json).map_err(wrong)?;
+    require(job.args.get().starts_with('['), "a job's args are an array")?;
     let custom = job.custom.unwrap_or_default();
     require(custom.bid.is_none(), "batches are not offered by this server")?;
     require(!job.jid.starts_with(FOREIGN), "a jid can't begin with aether-task-")?;
-    let payload = Value::from(job.args).to_string().into_bytes();
+    let payload = job.args.get().as_bytes().to_vec();
     let unique = custom.unique_for.filter(|it| *it > 0).map(|seconds| Unique {
         key: HEXLOWER
             .encode(&Sha256::new_with_prefix(&job.jobtype).chain_update(&payload).finalize()),
@@ -59,7 +67,7 @@ pub(super) fn to_task(mut fields: Map<String, Value>) -> Result<TaskSpec, Error>
         ttl: Some(Duration::from_secs(seconds)),
     });
     let known = ["jid", "jobtype", "args", "queue", "at", "enqueued_at", "failure"];
-    fields.retain(|name, value| !value.is_null() && !known.contains(&&**name));
+    fields.retain(|name, value| value.get() != "null" && !known.contains(&&**name));
     let queue = job.queue.filter(|it| !it.is_empty()).unwrap_or_else(|| "default".to_owned());
     let lease = job.reserve_for.filter(|it| *it > 0).unwrap_or(RESERVATION);
     Ok(TaskSpec {
@@ -71,13 +79,13 @@ pub(super) fn to_task(mut fields: Map<String, Value>) -> Result<TaskSpec, Error>
         unique,
         max_attempts: Some(job.retry.unwrap_or(RETRIES).clamp(0, 1 << 30) as u32 + 1),
         lease: Some(Duration::from_secs(lease)),
-        notes: Some(Value::from(fields).to_string()),
+        notes: serde_json::to_string(&fields).ok(),
         is_global: Some(()),
         ..TaskSpec::new(queue, payload)
     })
 }
 
-fn notes(task: &Task) -> Option<Map<String, Value>> {
+fn notes(task: &Task) -> Option<Fields> {
     serde_json::from_str(task.spec.notes.as_ref().filter(|_| task.spec.is_global.is_some())?).ok()
 }
 
@@ -94,22 +102,25 @@ pub(super) fn find(rows: &dyn Rows, jid: &str) -> Option<u64> {
     }
 }
 
+/// Iterates over the numbers of all tasks that came as jobs.
+pub(super) fn all(rows: &dyn Rows) -> impl Iterator<Item = u64> {
+    rows.under(id_key("", "")).map(|(_, claim)| decode::<(u64, u64)>(&claim).0)
+}
+
 /// Returns a task as a job. A payload that is no JSON array becomes the only argument.
-pub(super) fn from_task(task: &Task) -> Value {
-    let mut job = Value::from(notes(task).unwrap_or_default());
-    let args = match serde_json::from_slice(task.payload()) {
-        Ok(args @ Value::Array(_)) => args,
-        Ok(only) => json!([only]),
-        Err(_) => json!([String::from_utf8_lossy(task.payload())]),
+pub(super) fn from_task(task: &Task) -> String {
+    let (spec, pushed) = (&task.spec, format_time(task.pushed));
+    // In JSON a line can end only between values, and some clients read a job as one line.
+    let json = serde_json::from_slice::<&RawValue>(task.payload());
+    let args = match json.map(|it| it.get().replace(['\r', '\n'], " ")) {
+        Ok(args) if args.starts_with('[') => args,
+        Ok(only) => format!("[{only}]"),
+        Err(_) => json!([String::from_utf8_lossy(task.payload())]).to_string(),
     };
-    let spec = &task.spec;
-    (job["jid"], job["args"]) = (jid(task).into(), args);
-    job["jobtype"] = spec.kind.as_deref().unwrap_or(&spec.queue).into();
-    (job["queue"], job["enqueued_at"]) =
-        (spec.queue.clone().into(), format_time(task.pushed).into());
-    for (name, usual) in [("created_at", job["enqueued_at"].clone()), ("retry", RETRIES.into())] {
-        job[name] = job.get(name).cloned().unwrap_or(usual);
-    }
+    let mut job = json!({
+        "jid": jid(task), "jobtype": spec.kind.as_ref().unwrap_or(&spec.queue), "queue": spec.queue,
+        "created_at": pushed, "enqueued_at": pushed, "retry": RETRIES,
+    });
     if let (Some(error), 2..) = (&task.error, task.attempts) {
         let (errtype, message) = error.split_once(": ").unwrap_or(("unknown", error));
         let (message, backtrace) = message.split_once('\n').unwrap_or((message, ""));
@@ -119,12 +130,15 @@ pub(super) fn from_task(task: &Task) -> Value {
             "backtrace": backtrace.lines().collect::<Vec<_>>(), "failed_at": format_time(task.since),
         });
     }
-    job
+    let mut fields: Fields = serde_json::from_str(&job.to_string()).unwrap_or_default();
+    fields.extend(notes(task).unwrap_or_default());
+    fields.extend(RawValue::from_string(args).map(|args| ("args".to_owned(), args)));
+    serde_json::to_string(&fields).unwrap_or_default()
 }
 
 /// Whether a job is to be dropped when it fails.
 pub(super) fn is_ephemeral(task: &Task) -> bool {
-    notes(task).is_some_and(|job| job.get("retry").is_some_and(|it| *it == 0))
+    notes(task).is_some_and(|job| job.get("retry").is_some_and(|it| it.get() == "0"))
 }
 
 /// Returns Faktory's wait after a job's attempt, unless it is no job.

@@ -8,7 +8,7 @@ use std::{
 use data_encoding::HEXLOWER;
 use futures::future::join_all;
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value, json, value::RawValue};
 use sha2::{Digest as _, Sha256};
 use tokio::{
     io::{self, AsyncWriteExt as _, BufReader},
@@ -41,8 +41,14 @@ const NOT_UNIQUE: &str = "NOTUNIQUE Job not unique";
 
 pub(super) enum Answer {
     Ok,
-    Json(Value),
+    Json(String),
     Nothing,
+}
+
+impl From<Value> for Answer {
+    fn from(value: Value) -> Self {
+        Self::Json(value.to_string())
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -85,10 +91,7 @@ async fn send(stream: &mut BufReader<TcpStream>, answer: Result<Answer, Error>) 
     let text = match answer {
         Ok(Answer::Ok) => "+OK\r\n".to_owned(),
         Ok(Answer::Nothing) => "$-1\r\n".to_owned(),
-        Ok(Answer::Json(value)) => {
-            let json = value.to_string();
-            format!("${}\r\n{json}\r\n", json.len())
-        }
+        Ok(Answer::Json(json)) => format!("${}\r\n{json}\r\n", json.len()),
         Err(Error::Invalid(reason)) if reason == NOT_UNIQUE => format!("-{reason}\r\n"),
         Err(error) => format!("-ERR {}\r\n", error.to_string().replace(char::is_control, " ")),
     };
@@ -143,13 +146,13 @@ impl Session {
         let broker = &self.door.broker.get().ok_or(Error::Invalid(none.to_owned()))?;
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         match verb {
-            "PUSH" => push(broker, parse(rest)?).await?,
+            "PUSH" => push(broker, rest).await?,
             "PUSHB" => return Ok(push_all(broker, parse(rest)?).await),
             "FETCH" => return Ok(self.fetch(broker, rest).await),
             "ACK" => acknowledge(broker, &parse::<Outcome>(rest)?.jid).await?,
             "FAIL" => self.fail(broker, parse(rest)?).await?,
             "BEAT" => return Ok(self.beat(broker).await),
-            "INFO" => return admin::info(&self.door, broker).await.map(Answer::Json),
+            "INFO" => return admin::info(&self.door, broker).await.map(Answer::from),
             "FLUSH" => admin::flush(broker).await?,
             "MUTATE" => admin::mutate(broker, parse(rest)?).await?,
             "QUEUE" => return admin::queues(broker, rest).await,
@@ -186,8 +189,8 @@ impl Session {
 
     async fn beat(&self, broker: &Broker) -> Answer {
         match broker.run(self.beat_op()).await.and_then(|reply| reply.signal()) {
-            Ok(Signal::Quiet) => Answer::Json(json!({"state": "quiet"})),
-            Ok(Signal::Terminate) => Answer::Json(json!({"state": "terminate"})),
+            Ok(Signal::Quiet) => json!({"state": "quiet"}).into(),
+            Ok(Signal::Terminate) => json!({"state": "terminate"}).into(),
             Ok(Signal::Run) | Err(_) => Answer::Ok,
         }
     }
@@ -224,7 +227,7 @@ fn load(rows: &dyn Rows, jid: &str) -> Result<Task, Error> {
     row.map(|it| it.task).ok_or_else(|| missing(Kind::Task, jid))
 }
 
-async fn push(broker: &Broker, job: Map<String, Value>) -> Result<(), Error> {
+async fn push(broker: &Broker, job: &str) -> Result<(), Error> {
     let spec = job::to_task(job)?;
     let jid = spec.id.clone().filter(|_| spec.unique.is_some());
     let pushed = broker.tasks().push(spec).await?;
@@ -234,16 +237,16 @@ async fn push(broker: &Broker, job: Map<String, Value>) -> Result<(), Error> {
 }
 
 /// Pushes jobs, and returns the errors by `jid`.
-async fn push_all(broker: &Broker, jobs: Vec<Map<String, Value>>) -> Answer {
+async fn push_all(broker: &Broker, jobs: Vec<Box<RawValue>>) -> Answer {
     let (mut errors, mut jobs) = (Map::new(), jobs.into_iter().peekable());
     while jobs.peek().is_some() {
-        let one = async |job: Map<String, Value>| {
-            let jid = job.get("jid").and_then(Value::as_str).unwrap_or_default().to_owned();
-            push(broker, job).await.err().map(|error| (jid, error.to_string().into()))
+        let one = async |job: Box<RawValue>| {
+            let error = push(broker, job.get()).await.err()?.to_string().into();
+            Some((parse::<Outcome>(job.get()).map(|it| it.jid).unwrap_or_default(), error))
         };
         errors.extend(join_all(jobs.by_ref().take(1024).map(one)).await.into_iter().flatten());
     }
-    Answer::Json(errors.into())
+    Value::from(errors).into()
 }
 
 async fn acknowledge(broker: &Broker, jid: &str) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::{
     op::{ConsumerOp, Mode, Reply},
     rows::{Key, Row},
     streams::StreamRow,
-    timers::{Alarm, Timer},
+    timers::{Alarm, Timer, is_late},
     tx::{Tx, millis},
 };
 use crate::{
@@ -21,8 +21,10 @@ use crate::{
 
 /// The maximum consumers of a stream. Each message is compared with each one's filters.
 const MAX_CONSUMERS: u64 = 4096;
+/// The maximum bytes of those filters, which are in the stream's row.
+const MAX_FILTERS: usize = 1 << 20;
 /// The maximum messages of a consumer that wait for an acknowledgement.
-pub(super) const MAX_ACK_PENDING: u64 = 1 << 16;
+const MAX_ACK_PENDING: u64 = 1 << 16;
 
 /// The part of a consumer that deliveries don't change.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -168,6 +170,9 @@ impl Tx<'_> {
         } else if stream.consumers.len() as u64 >= max {
             return Err(Rule::MaxConsumers.into());
         }
+        let others = stream.consumers.iter().filter(|it| *it.0 != name).flat_map(|it| &it.1.1);
+        let fits = others.chain(&config.filters).map(String::len).sum::<usize>() <= MAX_FILTERS;
+        require(fits, "the filters of a stream's consumers have at most 1 MiB together")?;
         let (log, now) = (self.log(stream).clone(), self.now());
         let is_refiltered = old.as_ref().is_none_or(|old| old.config.filters != config.filters);
         if is_refiltered {
@@ -233,9 +238,10 @@ impl Tx<'_> {
     pub(super) fn on_consumer_timer(&mut self, id: u64) {
         let Some(consumer) = self.consumer(id) else { return };
         let (now, progress) = (self.now(), self.progress(id));
+        let is_late = is_late(progress.alarm.time(), now);
         if !progress.alarm.rings(now) {
             return;
-        } else if progress.is_paused {
+        } else if progress.is_paused || progress.unacked > progress.due || is_late {
             progress.active = now;
         }
         let idle = now - progress.active;

@@ -127,12 +127,20 @@ impl Cursor {
         mut accept: impl FnMut(Message, u64) -> bool,
     ) {
         let mut messages = source.log.scan(source.rows, source.filters, (self.next, self.end));
-        let mut ahead = messages.next();
+        let mut look_ahead = |budget: &mut u64| {
+            messages.find(|it| {
+                let is_found = *budget == 0 || passes(source.filters, &it.subject);
+                *budget = budget.saturating_sub(if is_found { 0 } else { work(it.size()) });
+                is_found
+            })
+        };
+        let mut ahead = look_ahead(budget);
         while let Some(message) = ahead {
+            self.next = message.sequence;
             if *budget == 0 {
                 return;
             }
-            (ahead, self.next) = (messages.next(), message.sequence);
+            ahead = look_ahead(budget);
             *budget = budget.saturating_sub(work(message.size()));
             if self.wants(source, &message) {
                 let pending = if ahead.is_some() { self.pending.saturating_sub(1) } else { 0 };

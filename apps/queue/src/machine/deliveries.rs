@@ -3,16 +3,16 @@
 use minicbor::{Decode, Encode};
 
 use super::{
-    consumers::{ConsumerRow, MAX_ACK_PENDING, Progress},
+    consumers::{ConsumerRow, Progress},
     cursor::Source,
     op::{Ack, Receipt, Reply},
     rows::{Key, Rows, decode, last_number},
     streams::StreamRow,
-    timers::Timer,
+    timers::{GRACE, Timer, is_late},
     tx::{Tx, work},
 };
 use crate::{
-    error::Error,
+    error::{Error, Kind, missing},
     streams::{AckPolicy, DEAD_LETTERS, DEAD_SUBJECTS, Delivery, Message, Retention, StreamConfig},
 };
 
@@ -223,23 +223,24 @@ impl Tx<'_> {
         &mut self,
         stream: &StreamRow,
         consumer: &ConsumerRow,
-        Receipt { sequence, deliveries, time }: Receipt,
+        receipt @ Receipt { sequence, deliveries, time }: Receipt,
         ack: Ack,
     ) -> Result<(), Error> {
         let (id, progress) = (consumer.id, *self.progress(consumer.id));
-        // What is done or gone may be acknowledged again.
         let found = progress.find(self.view(), sequence).filter(|it| it.time == time);
-        let Some(old) = found else { return Ok(()) };
-        if old.deliveries != deliveries && !matches!(ack, Ack::Done | Ack::Term) {
+        let is_superseded = found.is_some_and(|it| it.deliveries != deliveries);
+        if is_superseded && !matches!(ack, Ack::Done | Ack::Term) {
             return Err(Error::Stale(format!("message {sequence} has been delivered again")));
+        } else if sequence > progress.last {
+            // It was an earlier consumer of this name that delivered it.
+            return Err(missing(Kind::Consumer, &consumer.name));
+        } else if consumer.config.ack == AckPolicy::All && matches!(ack, Ack::Fenced | Ack::Done) {
+            self.ack_all(stream, id, receipt);
+            return Ok(());
         }
+        // What is done or gone may be acknowledged again.
+        let Some(old) = found else { return Ok(()) };
         match ack {
-            Ack::Fenced | Ack::Done if consumer.config.ack == AckPolicy::All => {
-                let all = progress.unacked(self.view(), sequence).take(MAX_ACK_PENDING as usize);
-                for (sequence, old) in all.collect::<Vec<_>>() {
-                    self.finish_delivery(stream, id, sequence, old);
-                }
-            }
             Ack::Fenced | Ack::Done | Ack::Term => self.finish_delivery(stream, id, sequence, old),
             Ack::Nak(delay) => {
                 let phase = (!delay.is_zero()).then(|| Phase::Delayed(self.after(delay)));
@@ -251,6 +252,19 @@ impl Tx<'_> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn ack_all(&mut self, stream: &StreamRow, id: u64, receipt: Receipt) {
+        let (progress, most) = (*self.progress(id), self.work_left() as usize + 1);
+        let all = progress.unacked(self.view(), receipt.sequence).take(most);
+        for (sequence, old) in all.take_while(|it| it.1.time <= receipt.time).collect::<Vec<_>>() {
+            self.progress(id).floor = sequence;
+            self.finish_delivery(stream, id, sequence, old);
+            self.spend(1);
+            if self.work_left() == 0 {
+                return self.set_timer(0, Timer::AckAll(id, receipt));
+            }
+        }
     }
 
     fn finish_delivery(&mut self, stream: &StreamRow, id: u64, sequence: u64, old: Unacked) {
@@ -333,6 +347,10 @@ impl Tx<'_> {
             && let Some(consumer) = self.consumer(id)
             && let Ok(stream) = self.stream(&consumer.stream)
         {
+            if old.phase == Phase::Out(due) && is_late(due, self.now()) {
+                let phase = Phase::Out(self.after(consumer.config.wait(old.deliveries).min(GRACE)));
+                return self.set_unacked(id, sequence, Some(old), Some(Unacked { phase, ..old }));
+            }
             self.retry(
                 &stream,
                 &consumer,
@@ -348,7 +366,8 @@ impl Tx<'_> {
         let progress = *self.progress.get(self.rows, &id).expect("it is a consumer");
         if sequence >= progress.cursor.next {
             let cursor = &mut self.progress(id).cursor;
-            cursor.pending = cursor.pending.saturating_sub(1);
+            // Up to the horizon it may not have been counted, and too few would end a watch early.
+            cursor.pending = cursor.pending.saturating_sub((sequence > cursor.horizon).into());
         } else if let Some(old) = progress.find(self.view(), sequence) {
             self.set_unacked(id, sequence, Some(old), None);
         }

@@ -6,7 +6,7 @@ use super::{
     lists::End,
     op::{Demand, Order, Report},
     queues::QueueRow,
-    timers::Timer,
+    timers::{GRACE, is_late},
     tx::{Tx, work},
 };
 use crate::{
@@ -75,7 +75,7 @@ impl Tx<'_> {
     pub(super) fn start(&mut self, queue: &mut QueueRow, id: u64, worker: &str) -> Task {
         queue.note_start(id, self.now());
         self.transition(queue, id, TaskState::Leased, End::Back);
-        self.extend_lease(&queue.config, id);
+        self.extend_lease(&queue.config, id, Duration::MAX);
         let (token, row) = (self.next_serial(), self.task(id));
         let task = &mut row.task;
         (task.token, task.worker, row.is_awaited) = (token, Some(worker.to_owned()), true);
@@ -87,11 +87,11 @@ impl Tx<'_> {
         self.task(id).clone().whole(self.view())
     }
 
-    fn extend_lease(&mut self, config: &QueueConfig, id: u64) {
-        let length = self.task(id).task.spec.lease.unwrap_or(config.lease);
+    fn extend_lease(&mut self, config: &QueueConfig, id: u64, most: Duration) {
+        let length = self.task(id).task.spec.lease.unwrap_or(config.lease).min(most);
         let due = self.after(length);
         self.task(id).task.due = due;
-        self.set_timer(due, Timer::Task(id));
+        self.set_task_timer(id, due);
     }
 
     pub(super) fn report(&mut self, id: u64, token: u64, report: Report) -> Result<(), Error> {
@@ -112,7 +112,7 @@ impl Tx<'_> {
                     queue.completed += 1;
                     tx.conclude(queue, id, Some(result));
                 }
-                Report::Renew => tx.extend_lease(&queue.config, id),
+                Report::Renew => tx.extend_lease(&queue.config, id, Duration::MAX),
                 Report::Fail(error, retry) => {
                     tx.task(id).is_awaited = false;
                     tx.fail(queue, id, error, retry);
@@ -160,6 +160,9 @@ impl Tx<'_> {
                 self.with_queue_of(id, |tx, queue| tx.enqueue(queue, id, now, End::Back));
             }
             Some(TaskState::Leased) => self.with_queue_of(id, |tx, queue| {
+                if is_late(tx.task(id).task.due, now) {
+                    return tx.extend_lease(&queue.config, id, GRACE);
+                }
                 tx.task(id).task.history.timeouts += 1;
                 let error = "its lease ran out: the worker died, hung or was cut off".to_owned();
                 tx.fail(queue, id, error, Retry::After(Duration::ZERO));

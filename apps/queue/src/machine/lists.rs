@@ -8,12 +8,15 @@ use minicbor::{Decode, Encode};
 
 use super::{
     queues::{Lane, Pace, QueueRow},
-    rows::{Key, Row, Rows},
+    rows::{Key, Row, Rows, decode},
     tasks::TaskRow,
     timers::{Alarm, Timer},
     tx::Tx,
 };
 use crate::tasks::TaskState;
+
+/// The keys that one timer looks at.
+const STEP: usize = 1024;
 
 /// The ids of a list's first and last task, or 0.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
@@ -151,6 +154,7 @@ impl Tx<'_> {
     /// Lets a key's next task into a lane if its limits allow, and stores the key.
     fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
         let (now, limits, id) = (self.now(), queue.config.key_limits, key.waiting.head);
+        key.pace.cap(limits, now);
         let has_room = limits.concurrency.is_none_or(|max| key.slots < max.into());
         let (is_next, allowed) = (id > 0 && key.first == 0 && has_room, key.pace.next(limits));
         if is_next && allowed <= now {
@@ -170,6 +174,23 @@ impl Tx<'_> {
             self.set_timer(due, Timer::Key(name.0.clone(), name.1.clone()));
         }
         self.keys.set(name, Some(key));
+    }
+
+    /// Applies new limits to the keys of a queue from one on.
+    pub(super) fn review_keys(&mut self, queue: &String, from: &str) {
+        self.keys.flush(self.rows, |_, _| {});
+        let prefix = Key::new(b'k').name(queue);
+        let (start, end) =
+            (prefix.clone().bytes(from.as_bytes()), prefix.clone().bytes(&[u8::MAX]));
+        let some: Vec<_> = self.view().range(&start, &end).take(STEP + 1).collect();
+        for (at, (name, bytes)) in some.into_iter().enumerate() {
+            let name = String::from_utf8_lossy(&name[prefix.len()..]).into_owned();
+            if at == STEP {
+                return self.set_timer(0, Timer::Keys(queue.clone(), name));
+            }
+            self.spend(2);
+            self.with_queue(queue, |tx, it| tx.admit(it, (queue.clone(), name), decode(&bytes)));
+        }
     }
 
     pub(super) fn on_key_timer(&mut self, queue: &String, key: String) {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     streams::Message,
-    subjects::{is_literal, overlaps, stem},
+    subjects::{is_literal, matches, stem},
 };
 
 /// The part of a stream that changes with each message.
@@ -150,7 +150,7 @@ impl Log {
         let end = start.clone().bytes(if is_literal(pattern.as_bytes()) { &[0] } else { &[255] });
         rows.range(&start, &end).map(move |(key, row)| {
             let subject = String::from_utf8_lossy(&key[skipped..]).into_owned();
-            let is_match = overlaps(pattern, &subject);
+            let is_match = matches(pattern, &subject);
             (subject, decode(&row), is_match)
         })
     }

@@ -24,6 +24,9 @@ const MAX_COMPARED: usize = 1024;
 /// The removals that a new message may cause even when the command's budget is spent.
 const MIN_REMOVALS: u64 = 64;
 
+/// The size up to which a message may replace a smaller one in a full broker.
+const MARKER: u64 = 512;
+
 /// A removal of many messages, which continues in timers.
 #[derive(Clone, Debug, Encode, Decode)]
 #[rustfmt::skip]
@@ -48,8 +51,7 @@ impl Sweep {
 
 fn check(stream: &StreamRow, new: &NewMessage) -> Result<(), Error> {
     let (config, len) = (&stream.config, new.headers.len() + new.payload.len());
-    let is_subject = is_storable(&new.subject) && is_literal(new.subject.as_bytes());
-    require(is_subject, "a message's subject is words between dots, without * or >")?;
+    require(is_storable(&new.subject), "a subject is up to 2 KiB of words between dots")?;
     require(passes(&config.subjects, &new.subject), "the stream doesn't have this subject")?;
     require(new.id.as_ref().is_none_or(|id| id.len() <= 1024), "an id has at most 1 KiB")?;
     let broken = [
@@ -85,7 +87,8 @@ impl Tx<'_> {
         self.append(stream, &message);
         self.log(stream).last_id = id;
         if rollup == Some(Rollup::Subject) {
-            let first = self.subject(stream, &message.subject).first;
+            let is_one = is_literal(message.subject.as_bytes());
+            let first = if is_one { self.subject(stream, &message.subject).first } else { 0 };
             let sweep = Sweep::of(self.log(stream), vec![message.subject], first..sequence);
             self.sweep(stream, sweep);
         }
@@ -119,8 +122,10 @@ impl Tx<'_> {
             let row = self.subject(stream, pattern);
             log.last_of(self.view(), pattern, row)
         } else {
+            self.check_work()?;
             self.subjects.flush(self.rows, |_, _| {});
             let compared = log.candidates(self.view(), pattern).take(MAX_COMPARED + 1).count();
+            self.spend(3 * compared as u64);
             require(compared <= MAX_COMPARED, "the condition spans more than 1,024 subjects")?;
             log.last_matching(self.view(), pattern)
         };
@@ -137,10 +142,11 @@ impl Tx<'_> {
         rollup: Option<Rollup>,
     ) -> Result<(), Error> {
         let (config, size) = (&stream.config, message.size());
-        self.check_room(size)?;
         if config.max_bytes.is_some_and(|max| size > max) {
             return Err(Rule::MaxBytes.into());
-        } else if config.discard == Discard::Old || rollup == Some(Rollup::All) {
+        }
+        let room = self.check_room(size);
+        if rollup == Some(Rollup::All) || (config.discard == Discard::Old && room.is_ok()) {
             return Ok(());
         }
         let count = self.subject(stream, &message.subject).count;
@@ -150,14 +156,22 @@ impl Tx<'_> {
         }
         let replaces = is_at_limit || rollup.is_some();
         let replaced = replaces.then(|| self.first_of(stream, &message.subject)).flatten();
-        let log = self.log(stream);
-        let messages = log.messages + u64::from(replaced.is_none());
-        let bytes = log.bytes + size - replaced.map_or(0, |it| it.size());
-        match (config.max_messages, config.max_bytes) {
-            (Some(max), _) if messages > max => Err(Rule::MaxMessages.into()),
-            (_, Some(max)) if bytes > max => Err(Rule::MaxBytes.into()),
-            _ => Ok(()),
+        let (log, freed) = (self.log(stream).clone(), replaced.as_ref().map(Message::size));
+        let messages = log.messages + u64::from(freed.is_none());
+        let bytes = log.bytes + size - freed.unwrap_or(0);
+        let is_too_many = config.max_messages.is_some_and(|max| messages > max);
+        let is_too_large = config.max_bytes.is_some_and(|max| bytes > max);
+        match config.discard {
+            Discard::Old if is_too_large => return Ok(()),
+            Discard::Old => {}
+            _ if is_too_many => return Err(Rule::MaxMessages.into()),
+            _ if is_too_large => return Err(Rule::MaxBytes.into()),
+            _ => {}
         }
+        // A full broker still takes what replaces as much, such as the marker that deletes a key.
+        let freed =
+            freed.or_else(|| log.next(self.view(), 0).filter(|_| is_too_many).map(|it| it.size()));
+        room.or_else(|full| freed.filter(|it| size <= MARKER.max(*it)).map(drop).ok_or(full))
     }
 
     /// Adds a message that has the next sequence number, and removes what then exceeds the limits.

@@ -45,6 +45,13 @@ impl Pace {
         self.0 = micros.map_or(0, |it| self.0.max(now.saturating_mul(1000)).saturating_add(it));
     }
 
+    /// Forgives what was charged under a lower rate.
+    pub(super) fn cap(&mut self, limits: Limits, now: u64) {
+        let mut most = Self(now.saturating_mul(1000).saturating_add(BURST));
+        most.charge(limits, now);
+        self.0 = self.0.min(most.0);
+    }
+
     /// Returns the time from which the next start is allowed, in milliseconds.
     pub(super) fn next(self, limits: Limits) -> u64 {
         limits.interval.map_or(0, |_| self.0.saturating_sub(BURST).div_ceil(1000))
@@ -195,7 +202,10 @@ impl Tx<'_> {
 
     pub(super) fn configure(&mut self, name: &String, config: QueueConfig) -> Result<(), Error> {
         config.check()?;
-        self.with_new_queue(name, |_, queue| {
+        self.with_new_queue(name, |tx, queue| {
+            if queue.config.key_limits != config.key_limits && queue.waiting > 0 {
+                tx.set_timer(0, Timer::Keys(name.clone(), String::new()));
+            }
             if queue.config.limits.interval != config.limits.interval {
                 queue.pace = Pace::default();
             }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, Rule, missing, require},
-    streams::{DEAD_LETTERS, DEAD_SUBJECTS, StreamConfig, check_name},
+    streams::{DEAD_LETTERS, DEAD_SUBJECTS, Discard, StreamConfig, check_name},
     subjects::{overlaps, stem},
 };
 
@@ -48,11 +48,11 @@ fn pattern_key(pattern: &str) -> Key {
     Key::new(b'j').bytes(pattern.as_bytes())
 }
 
-/// Iterates over the names of the streams that overlap a pattern, once for each subject that does.
+/// Iterates over the subjects that may overlap a pattern, with the stream's name for each that does.
 pub(crate) fn overlapping<'a>(
     rows: &'a dyn Rows,
     pattern: &'a str,
-) -> impl Iterator<Item = String> + 'a {
+) -> impl Iterator<Item = Option<String>> + 'a {
     // Such a subject begins with the pattern's stem, or has a wildcard within that.
     let stem = stem(pattern);
     let tokens = [0].into_iter().chain(stem.match_indices('.').map(|(dot, _)| dot + 1));
@@ -60,8 +60,9 @@ pub(crate) fn overlapping<'a>(
     let wildcards = wildcards.flat_map(|at| ["*", ">"].map(|it| [&stem[..at], it].concat()));
     let prefixes = wildcards.chain([stem.to_owned()]);
     let rows = prefixes.flat_map(|prefix| rows.under(pattern_key(&prefix)));
-    let rows = rows.filter(|(key, _)| overlaps(&String::from_utf8_lossy(&key[1..]), pattern));
-    rows.map(|(_, name)| decode(&name))
+    rows.map(|(key, name)| {
+        overlaps(&String::from_utf8_lossy(&key[1..]), pattern).then(|| decode(&name))
+    })
 }
 
 /// Returns the names of the streams that have changed after a number, if that is remembered.
@@ -118,6 +119,8 @@ impl Tx<'_> {
         let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
         let reason = "the stream DEAD_LETTERS has the subjects $DEAD.>, and no other stream has";
         require(is_right || !(is_reserved || name == DEAD_LETTERS), reason)?;
+        let is_open = !config.is_sealed && config.discard == Discard::Old;
+        require(is_open || !is_right, "dead letters need a place: their stream can't refuse any")?;
         let old = match (self.stream(&name), mode) {
             (Ok(old), _) if old.config == config => return Ok(()),
             (Ok(_), Mode::Create) => return Err(Error::Exists(Kind::Stream, name)),
@@ -125,11 +128,9 @@ impl Tx<'_> {
             (Err(error), Mode::Update) => return Err(error),
             (old, _) => old.ok(),
         };
-        let mut others = config.subjects.iter().flat_map(|it| overlapping(self.view(), it));
-        if others.any(|other| other != name && other != DEAD_LETTERS) && !is_right {
-            return Err(Rule::Overlap.into());
+        if !is_right {
+            self.check_overlap(&name, &config.subjects)?;
         }
-        drop(others);
         let before = old.as_ref().map_or(0, |it| it.config.subjects.len());
         let more = config.subjects.len().saturating_sub(before) as u64;
         let fits = more == 0 || self.meta.patterns + more <= MAX_PATTERNS;
@@ -144,6 +145,17 @@ impl Tx<'_> {
         }
     }
 
+    fn check_overlap(&mut self, name: &str, subjects: &[String]) -> Result<(), Error> {
+        self.check_work()?;
+        let (mut compared, most) = (0, 2 * MAX_PATTERNS);
+        let all = subjects.iter().flat_map(|it| overlapping(self.view(), it));
+        let all = all.take(most as usize).inspect(|_| compared += 1);
+        let is_taken = all.flatten().any(|other| other != name && other != DEAD_LETTERS);
+        self.spend(compared);
+        require(compared < most, "too many of the subjects begin with a wildcard")?;
+        if is_taken { Err(Rule::Overlap.into()) } else { Ok(()) }
+    }
+
     pub(super) fn create_stream(&mut self, name: String, config: StreamConfig) -> Rc<StreamRow> {
         let (id, table, first) = (self.next_serial(), self.next_serial(), config.first_sequence);
         let log = Log { table, first: first.max(1), last: first.max(1) - 1, ..Log::default() };
@@ -155,8 +167,6 @@ impl Tx<'_> {
 
     fn update_stream(&mut self, old: &StreamRow, config: StreamConfig) -> Result<(), Error> {
         config.check_change(&old.config)?;
-        let is_sealable = !(config.is_sealed && old.name == DEAD_LETTERS);
-        require(is_sealable, "dead letters need a place: the stream can't be sealed")?;
         let needs_sweep = config.retention != old.config.retention
             || config.max_per_subject != old.config.max_per_subject;
         self.list(&old.name, &old.config.subjects, &config.subjects);

@@ -7,7 +7,6 @@ use super::{
     op::{Action, TaskReply},
     queues::QueueRow,
     rows::{Key, Row, Rows},
-    timers::Timer,
     tx::Tx,
 };
 use crate::{
@@ -130,7 +129,7 @@ impl Tx<'_> {
             return self.transition(queue, id, TaskState::Ready, end);
         }
         self.transition(queue, id, TaskState::Delayed, End::Back);
-        self.set_timer(due, Timer::Task(id));
+        self.set_task_timer(id, due);
     }
 
     /// Frees a task's id (0) or unique key (1), unless another has claimed that since.
@@ -165,7 +164,7 @@ impl Tx<'_> {
         (row.task.result, row.task.due, row.is_awaited) = (result, due, false);
         match queue.config.retention.is_zero() {
             true => self.forget(id),
-            false => self.set_timer(due, Timer::Task(id)),
+            false => self.set_task_timer(id, due),
         }
     }
 

@@ -3,10 +3,13 @@
 //! A timer is never cancelled: when it fires, the row that it names says whether anything is due.
 //! All that one command sets for one time are stored together.
 
+use std::time::Duration;
+
 use minicbor::{Decode, Encode};
 
 use super::{
     messages::Sweep,
+    op::Receipt,
     rows::{Key, decode, encode, last_number},
     tx::Tx,
 };
@@ -15,6 +18,14 @@ use super::{
 const PER_ROW: usize = 256;
 /// The work that timers may do in any command.
 const MIN_BUDGET: u64 = 2048;
+
+/// The time that clients get to be heard after the log has stood still.
+pub(super) const GRACE: Duration = Duration::from_secs(5);
+
+/// Whether a timer fires so late that the log must have stood still, and no client could be heard.
+pub(super) const fn is_late(due: u64, now: u64) -> bool {
+    now.saturating_sub(due) > 1000
+}
 
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(flat)]
@@ -38,6 +49,12 @@ pub(super) enum Timer {
     #[n(10)] Delivery(#[n(0)] u64, #[n(1)] u64),
     /// A table that is dropped, and the first key that may be left of it.
     #[n(11)] Drop(#[n(0)] u64, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
+    /// A task, and its time, which was too far off for a timer that can't be cancelled.
+    #[n(12)] Distant(#[n(0)] u64, #[n(1)] u64),
+    /// A queue whose limits on keys have changed, and the first key that may not know.
+    #[n(13)] Keys(#[n(0)] String, #[n(1)] String),
+    /// A consumer, and a delivery up to which all is acknowledged.
+    #[n(14)] AckAll(#[n(0)] u64, #[n(1)] Receipt),
 }
 
 /// The time of the one timer that counts for a row, so that timers which set others don't multiply.
@@ -46,6 +63,10 @@ pub(super) enum Timer {
 pub(crate) struct Alarm(u64);
 
 impl Alarm {
+    pub(super) const fn time(self) -> u64 {
+        self.0
+    }
+
     pub(super) const fn is_set(self) -> bool {
         self.0 > 0
     }
@@ -74,6 +95,13 @@ impl Tx<'_> {
     pub(super) fn set_timer(&mut self, due: u64, timer: Timer) {
         if due < u64::MAX {
             self.timers.entry(due.max(self.now())).or_default().push(timer);
+        }
+    }
+
+    pub(super) fn set_task_timer(&mut self, id: u64, due: u64) {
+        match self.after(Duration::from_secs(3600)) {
+            soon if due <= soon + 1000 => self.set_timer(due, Timer::Task(id)),
+            soon => self.set_timer(soon, Timer::Distant(id, due)),
         }
     }
 
@@ -126,6 +154,19 @@ impl Tx<'_> {
         self.spend(1);
         match timer {
             Timer::Task(id) => self.on_task_timer(id),
+            Timer::Distant(id, due) => {
+                if self.tasks.get(self.rows, &id).is_some_and(|row| row.task.due == due) {
+                    self.set_task_timer(id, due);
+                }
+            }
+            Timer::Keys(queue, from) => self.review_keys(&queue, &from),
+            Timer::AckAll(consumer, receipt) => {
+                if let Some(consumer) = self.consumer(consumer)
+                    && let Ok(stream) = self.stream(&consumer.stream)
+                {
+                    self.ack_all(&stream, consumer.id, receipt);
+                }
+            }
             Timer::Queue(name) => self.on_queue_timer(&name),
             Timer::Key(queue, key) => self.on_key_timer(&queue, key),
             Timer::Worker(name) => self.on_worker_timer(name),

@@ -98,6 +98,11 @@ impl<'a> Tx<'a> {
         self.budget.saturating_sub(self.spent)
     }
 
+    /// Refuses an operation that can't stop early, in a command that has done much of their like.
+    pub(super) const fn check_work(&self) -> Result<(), Error> {
+        if self.spent > 16 * BUDGET { Err(Error::Busy) } else { Ok(()) }
+    }
+
     /// Checks that there is room for more bytes.
     pub(super) const fn check_room(&self, bytes: u64) -> Result<(), Error> {
         if self.meta.size + bytes > self.meta.quota { Err(Error::NoSpace) } else { Ok(()) }

@@ -60,7 +60,10 @@ impl Tx<'_> {
         if !queues.is_empty() {
             worker.queues = queues;
         }
-        worker.about = about;
+        if worker.about != about {
+            // It is another process under the same name.
+            (worker.about, worker.signal) = (about, Signal::Run);
+        }
         Ok(worker.signal)
     }
 

@@ -150,7 +150,9 @@ impl JetStream {
         if let Some(rest) = call.strip_prefix("DIRECT.GET.") {
             return self.direct_get(rest, &reply, &body).await;
         }
-        let (kind, result) = match Fields::parse(&body) {
+        let plain = ["INFO", "STREAM.DELETE.", "CONSUMER.INFO.", "CONSUMER.DELETE."];
+        let body = if plain.iter().any(|it| call.starts_with(it)) { &[][..] } else { &body };
+        let (kind, result) = match Fields::parse(body) {
             Ok(request) => self.dispatch(&call, request).await,
             Err(error) => ("system", Err(error)),
         };

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// The bytes at which a connection is cut off, as in nats-server.
 const MAX_PENDING: usize = 64 << 20;
@@ -24,6 +24,8 @@ pub(super) struct Outbox {
     pending: Mutex<(Vec<u8>, State)>,
     filled: Notify,
     emptied: Notify,
+    /// The pings that were added, and those that were answered.
+    pings: watch::Sender<(u64, u64)>,
 }
 
 impl Outbox {
@@ -42,6 +44,20 @@ impl Outbox {
             (*bytes, *state) = (Vec::new(), State::Overflowed);
         }
         (*state == State::Open).then_some(bytes.len() > CONGESTED)
+    }
+
+    /// Adds a ping. The future waits for its answer, which shows that all before it was done.
+    pub(super) fn ping(&self) -> impl Future<Output = ()> + use<> {
+        let (mut number, mut pings) = (0, self.pings.subscribe());
+        self.push(|out| {
+            out.extend_from_slice(b"PING\r\n");
+            self.pings.send_modify(|(sent, _)| (*sent, number) = (*sent + 1, *sent + 1));
+        });
+        async move { drop(pings.wait_for(|(_, answered)| *answered >= number).await) }
+    }
+
+    pub(super) fn on_pong(&self) {
+        self.pings.send_modify(|(_, answered)| *answered += 1);
     }
 
     pub(super) fn is_congested(&self) -> bool {

@@ -7,6 +7,7 @@ use std::{
         Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use aether_mesh::{Node, PeerId};
@@ -23,6 +24,7 @@ use crate::subjects::{Tree, is_pattern, tokens};
 const CLIENT_BUDGET: usize = 128 << 20;
 const DOOR_BUDGET: usize = 4 * CLIENT_BUDGET;
 const ROUTES_BUDGET: usize = 2 * DOOR_BUDGET;
+const FLUSH: Duration = Duration::from_millis(500);
 /// What the queue groups of the doors' own subscriptions to the broker begin with.
 pub(super) const BROKER_GROUP: &str = "$JS";
 
@@ -310,6 +312,12 @@ impl Router {
             Some(it) => table.remove(&it),
             None => {}
         }
+    }
+
+    /// Waits until the other doors know this one's subscriptions, but not long for a silent one.
+    pub(super) async fn flush_routes(&self) {
+        let pings: Vec<_> = self.read().routes.values().map(|route| route.ping()).collect();
+        let _ = tokio::time::timeout(FLUSH, futures::future::join_all(pings)).await;
     }
 
     /// Returns what is notified of each subscription to a subject, and of some others.

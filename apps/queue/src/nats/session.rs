@@ -197,7 +197,7 @@ impl Session {
             return Err(Refusal::Stale);
         }
         self.unanswered_pings += 1;
-        self.send(b"PING\r\n");
+        drop(self.connection.outbox.ping());
         Ok(())
     }
 
@@ -221,7 +221,7 @@ impl Session {
                 self.takes_info.1 = true;
                 self.send(b"PONG\r\n");
             }
-            Op::Pong => {}
+            Op::Pong => self.connection.outbox.on_pong(),
             Op::Subscribe { pattern, queue, sid } => {
                 match self.router.subscribe(&self.connection, sid, (pattern, queue)) {
                     Ok(()) => self.acknowledge(),

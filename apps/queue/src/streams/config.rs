@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 
 use crate::{
     error::{Error, require},
-    subjects::{any_overlap, is_storable, overlaps},
+    subjects::{any_overlap, is_storable, matches, overlaps},
 };
 
 /// The maximum subjects of a stream, and filters of a consumer.
@@ -225,5 +225,5 @@ impl ConsumerConfig {
 
 /// Whether a subject passes some filters.
 pub(crate) fn passes(filters: &[String], subject: &str) -> bool {
-    filters.is_empty() || filters.iter().any(|filter| overlaps(filter, subject))
+    filters.is_empty() || filters.iter().any(|filter| matches(filter, subject))
 }

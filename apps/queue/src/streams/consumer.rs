@@ -65,7 +65,10 @@ impl Consumer {
         let name = self.name.clone();
         let prepare = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
             let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
-            let start = old.map_or(config.start, |it| Start::Sequence(it.last + 1));
+            let first = if let Start::Sequence(first) = config.start { first } else { 0 };
+            let start = old.map_or(config.start, |it| Start::Sequence(first.max(it.last + 1)));
+            // This place is wrong for a new consumer, should the old one go meanwhile.
+            let mode = if old.is_some() && mode == Mode::Either { Mode::Update } else { mode };
             let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);
             Ok(ConsumerOp::Put(Box::new((config, cursor)), stream.id, mode))
         };

@@ -22,7 +22,7 @@ pub enum Rollup {
 #[non_exhaustive]
 #[rustfmt::skip]
 pub struct NewMessage {
-    /// Its subject, without wildcards.
+    /// Its subject. As in JetStream, `*` and `>` are plain words here, except to a rollup.
     #[n(0)] pub subject: String,
     /// Its content: with the headers, at most 1 MiB.
     #[cbor(n(1), with = "minicbor::bytes")] pub payload: Vec<u8>,

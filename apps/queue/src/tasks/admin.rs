@@ -154,20 +154,20 @@ impl Broker {
 
     /// Redrives the tasks of a queue that are dead now, in steps. Returns how many.
     pub async fn redrive_all(&self, queue: &str) -> Result<u64, Error> {
-        self.act_on(Some(queue), TaskState::Dead, (|_| true, usize::MAX), Action::Redrive).await
+        self.act_on(Some(queue), TaskState::Dead, |_| true, Action::Redrive).await
     }
 
     /// Deletes the tasks of a queue that are in a state now, in steps. Returns how many.
     pub async fn discard_all(&self, queue: &str, state: TaskState) -> Result<u64, Error> {
-        self.act_on(Some(queue), state, (|_| true, usize::MAX), Action::Discard).await
+        self.act_on(Some(queue), state, |_| true, Action::Discard).await
     }
 
-    /// Does something to the first tasks in a state that are chosen, of one queue or of all.
+    /// Does something to the tasks in a state that are chosen, of one queue or of all.
     pub(crate) async fn act_on(
         &self,
         queue: Option<&str>,
         state: TaskState,
-        (is_chosen, most): (impl Fn(&Task) -> bool + Send + 'static, usize),
+        is_chosen: impl Fn(&Task) -> bool + Send + 'static,
         action: Action,
     ) -> Result<u64, Error> {
         let queue = queue.map(str::to_owned);
@@ -177,12 +177,22 @@ impl Broker {
                 None => rows.all(b'q').collect(),
             };
             let all = queues.into_iter().flat_map(|queue| listed(rows, queue, state));
-            Ok(all.filter(|it| is_chosen(&it.task)).take(most).map(|it| it.task.id).collect())
+            Ok(all.filter(|it| is_chosen(&it.task)).map(|it| it.task.id).collect())
         };
-        let (ids, mut count): (Vec<u64>, _) = (self.scan(choose).await?, 0);
+        // One that waits for its key becomes ready when the one before it is gone.
+        let only_if = Some(state).filter(|state| *state != TaskState::Waiting);
+        self.act_on_each(self.scan(choose).await?, only_if, action).await
+    }
+
+    /// Does something to those of some tasks that allow it, and returns how many did.
+    pub(crate) async fn act_on_each(
+        &self,
+        ids: Vec<u64>,
+        only_if: Option<TaskState>,
+        action: Action,
+    ) -> Result<u64, Error> {
+        let mut count = 0;
         for some in ids.chunks(1024) {
-            // One that waits for its key becomes ready when the one before it is gone.
-            let only_if = Some(state).filter(|state| *state != TaskState::Waiting);
             let acts = some.iter().map(|id| self.run(TaskOp::Act(*id, only_if, action.clone())));
             for done in join_all(acts).await {
                 match done {

@@ -2,6 +2,7 @@
 
 use std::{fmt, pin::pin, time::Duration};
 
+use aether_mesh::Clock;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{Fuse, FusedFuture as _},
@@ -15,7 +16,10 @@ use tokio::{
 };
 
 use super::{Lease, Retry, Signal, Task, Tasks};
-use crate::{Error, MAX_PAYLOAD, door::random_name};
+use crate::{
+    Error, MAX_PAYLOAD,
+    door::{format_time, random_name},
+};
 
 /// The pause before a call that got no answer is repeated.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
@@ -125,7 +129,7 @@ impl Worker {
         let (runtime, _threads) = (built.handle().clone(), Threads(Some(built)));
         let (signal, late) = (watch::Sender::new(Signal::Run), watch::Sender::new(false));
         let (mut working, mut reporting) = (FuturesUnordered::new(), FuturesUnordered::new());
-        let (mut stop, mut beats) = (pin!(stop.fuse()), pin!(self.beat(&signal).fuse()));
+        let (mut stop, mut beats) = (pin!(stop.fuse()), Box::pin(self.beat(&signal).fuse()));
         let (mut leasing, mut grace) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
         let (mut is_stopping, mut told) = (false, signal.subscribe());
         while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
@@ -133,7 +137,7 @@ impl Worker {
             let room = self.concurrency.saturating_sub(working.len() + late_reports);
             let may_lease = !is_stopping && *signal.borrow() == Signal::Run && room > 0;
             if may_lease && leasing.is_terminated() {
-                leasing.set(self.lease(room as u32).fuse());
+                leasing.set(Box::pin(self.lease(room as u32)).fuse());
             }
             let mut ends = false;
             tokio::select! {
@@ -164,7 +168,8 @@ impl Worker {
     }
 
     async fn beat(&self, signal: &watch::Sender<Signal>) {
-        let about = format!("process {}, {} at a time", std::process::id(), self.concurrency);
+        let (process, since) = (std::process::id(), format_time(Clock::wall_millis()));
+        let about = format!("process {process} since {since}, {} at a time", self.concurrency);
         loop {
             if let Ok(told) = self.tasks.beat(&self.name, &self.queues, &about).await {
                 signal.send_replace(told);

@@ -1,9 +1,12 @@
-//! Doors on real nodes, with clients that write the protocol by hand.
+//! Brokers and doors on real nodes, with clients that write the protocol by hand.
 
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
+mod broker;
 mod cluster;
 mod door;
+mod jetstream;
+mod jobs;
 
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The routes for the key-value store named `default`.
+//! The routes for the key-value store named `default`, which the broker has too.
 
 use anyhow::{Context as _, Result};
 use reqwest::StatusCode;
@@ -7,7 +7,11 @@ use serde_json::{Value, json};
 
 use super::{Api, CALL_TIMEOUT, check};
 
-const STORE: &str = "/v1/stores/default";
+/// The paths under which a Raft group is created, and then found.
+pub(crate) type Paths = (&'static str, &'static str);
+
+pub(crate) const STORE: Paths = ("/v1/stores", "/v1/stores/default");
+pub(crate) const BROKER: Paths = ("/v1/broker", "/v1/broker");
 
 /// One node's view of the store.
 #[derive(Clone, Debug, Deserialize)]
@@ -36,29 +40,29 @@ impl StoreStatus {
 
 impl Api {
     /// Creates the store, which is to have this many voters.
-    pub(crate) async fn create_store(&self, voters: usize) -> Result<()> {
-        self.post("/v1/stores", &json!({ "name": "default", "members": voters })).await.map(drop)
+    pub(crate) async fn create_store(&self, paths: Paths, voters: usize) -> Result<()> {
+        self.post(paths.0, &json!({ "name": "default", "members": voters })).await.map(drop)
     }
 
     /// Starts to join the store of which `member` is a member.
-    pub(crate) async fn join_store(&self, member: &Self) -> Result<()> {
-        let ticket: Value = member.get(&format!("{STORE}/ticket")).await?;
+    pub(crate) async fn join_store(&self, (all, own): Paths, member: &Self) -> Result<()> {
+        let ticket: Value = member.get(&format!("{own}/ticket")).await?;
         let ticket = ticket["ticket"].as_str().context("a store has a ticket")?;
-        self.post("/v1/stores/join", &json!({ "ticket": ticket })).await.map(drop)
+        self.post(&format!("{all}/join"), &json!({ "ticket": ticket })).await.map(drop)
     }
 
-    pub(crate) async fn store_status(&self) -> Result<StoreStatus> {
-        self.get(STORE).await
+    pub(crate) async fn store_status(&self, paths: Paths) -> Result<StoreStatus> {
+        self.get(paths.1).await
     }
 
     /// Removes a peer from the store, if it is a member.
-    pub(crate) async fn remove_store_member(&self, peer: &str) -> Result<()> {
-        self.ensure_absent(&format!("{STORE}/members/{peer}")).await
+    pub(crate) async fn remove_store_member(&self, (_, own): Paths, peer: &str) -> Result<()> {
+        self.ensure_absent(&format!("{own}/members/{peer}")).await
     }
 
     /// Deletes the node's copy of the store, if it has one, without telling the others.
-    pub(crate) async fn forget_store(&self) -> Result<()> {
-        self.ensure_absent(&format!("{STORE}?force=true")).await
+    pub(crate) async fn forget_store(&self, (_, own): Paths) -> Result<()> {
+        self.ensure_absent(&format!("{own}?force=true")).await
     }
 
     pub(super) async fn ensure_absent(&self, path: &str) -> Result<()> {

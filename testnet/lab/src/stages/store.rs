@@ -2,6 +2,8 @@
 //! Meanwhile one voter after another, mostly the leader, is killed with SIGKILL, suspended,
 //! replaced, or cut off from other nodes. What the clients see is linearizable, and no lease ends
 //! early. A lab with fewer nodes has fewer members.
+//!
+//! A broker is put through the same. It loses nothing, and no task has two results.
 
 use std::time::Duration;
 
@@ -13,8 +15,6 @@ use crate::{
     report::float,
     store::{HISTORY, Load, Members, Partition, Subject, trial},
 };
-
-const STAGE: &str = "store";
 
 /// The minimum number of histories, unless [`super::HISTORIES_VARIABLE`] overrides it.
 const HISTORIES: usize = 2;
@@ -65,7 +65,7 @@ struct Tally {
     recoveries: Vec<Duration>,
 }
 
-pub(super) async fn run(lab: &mut Lab) -> Result<()> {
+pub(super) async fn run(lab: &mut Lab, stage: &str, subject: Subject) -> Result<()> {
     // Clients work on two histories at a time.
     let histories = super::setting(super::HISTORIES_VARIABLE, HISTORIES)?.next_multiple_of(2);
     let kinds = if Firewall::find().is_some() {
@@ -76,8 +76,8 @@ pub(super) async fn run(lab: &mut Lab) -> Result<()> {
         );
         &FAULTS[..WITHOUT_FIREWALL]
     };
-    trial(lab, (STAGE, Subject::Store), async |members, load| {
-        inject_faults(members, load, kinds, histories).await?.report(members.lab, kinds);
+    trial(lab, (stage, subject), async |members, load| {
+        inject_faults(members, load, kinds, histories).await?.report(members.lab, stage, kinds);
         Ok(())
     })
     .await
@@ -100,7 +100,7 @@ async fn inject_faults(
         let count = tally.faults.len();
         let max_between = if count < FAULTS.len() { MAX_BETWEEN } else { HISTORY };
         load.advance(1 + members.lab.draw(max_between)).await;
-        let recorded = load.answered() / HISTORY;
+        let recorded = load.recorded();
         if count >= ALWAYS.min(kinds.len()) && recorded >= histories {
             return Ok(tally);
         }
@@ -157,16 +157,16 @@ async fn inject(
 }
 
 impl Tally {
-    fn report(&self, lab: &mut Lab, kinds: &[(Fault, &str)]) {
+    fn report(&self, lab: &mut Lab, stage: &str, kinds: &[(Fault, &str)]) {
         let report = &mut lab.report;
         for (fault, name) in kinds {
             let count = self.faults.iter().filter(|it| *it == fault).count();
-            report.measure(STAGE, name, float(count), "");
+            report.measure(stage, name, float(count), "");
         }
-        report.measure(STAGE, "of these, of the leader", float(self.of_leader), "");
-        report.measure(STAGE, "clock jumps", float(self.jumps), "");
+        report.measure(stage, "of these, of the leader", float(self.of_leader), "");
+        report.measure(stage, "clock jumps", float(self.jumps), "");
         if let Some(longest) = self.recoveries.iter().max() {
-            report.time(STAGE, "longest until all answer, healed", *longest);
+            report.time(stage, "longest until all answer, healed", *longest);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A client for etcd's JSON API that tries random members until one answers.
+//! A client for etcd's JSON API, or a broker's, that tries random members until one answers.
 
 use std::{
     cell::RefCell,
@@ -11,7 +11,7 @@ use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng as _, SeedableRng as _},
 };
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::Subject;
@@ -80,7 +80,9 @@ impl Doors {
     ) -> Result<Reply> {
         // A map takes transactions only, so any other request is sent as a transaction's step.
         let step = match (self.subject, path) {
-            (Subject::Store, _) => return self.send(node, (&format!("v3/{path}"), body), id).await,
+            (Subject::Store | Subject::Broker, _) => {
+                return self.send(node, (&format!("v3/{path}"), body), id).await;
+            }
             (Subject::Map, "kv/range") => "range",
             (Subject::Map, "kv/put") => "put",
             (Subject::Map, "kv/deleterange") => "delete_range",
@@ -98,20 +100,58 @@ impl Doors {
         (path, body): (&str, Value),
         id: Option<usize>,
     ) -> Result<Reply> {
+        let once = async |url: &str| {
+            let call = self.http.post(format!("{url}/{path}")).body(body.to_string());
+            attempt(id.iter().fold(call, |call, id| call.header("idempotency-key", *id))).await
+        };
+        let (body, sent, is_retried) = self.repeat(node, once).await?;
+        Ok(Reply { body: body.context("a door reports a conflict")?, sent, is_retried })
+    }
+
+    /// Calls the API of a broker's member until it answers. Returns `None` for a conflict.
+    pub(super) async fn call_api(
+        &self,
+        node: Option<usize>,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Option<Value>> {
+        let once = async |door: &str| {
+            let url = format!("{}/v1/{path}", door.split(' ').next().unwrap_or_default());
+            attempt(self.http.request(method.clone(), url).body(body.to_string())).await
+        };
+        Ok(self.repeat(node, once).await?.0)
+    }
+
+    /// Waits until a node answers a linearizable read.
+    pub(super) async fn read(&self, node: usize) -> Result<()> {
+        match self.subject {
+            Subject::Broker => {
+                self.call_api(Some(node), Method::GET, "schedules", &Value::Null).await.map(drop)
+            }
+            _ => {
+                self.call(Some(node), ("kv/range", json!({ "key": "AA==" })), None).await.map(drop)
+            }
+        }
+    }
+
+    /// Tries doors until one answers. Returns also when that attempt began, and whether another
+    /// came before it.
+    pub(super) async fn repeat<T>(
+        &self,
+        node: Option<usize>,
+        attempt: impl AsyncFn(&str) -> Result<Result<T, String>>,
+    ) -> Result<(T, Instant, bool)> {
         let mut timeout = TIMEOUT;
         loop {
             let nodes = self.nodes();
             let node = node.or_else(|| nodes.get(self.draw(nodes.len())).copied());
             let url = node.and_then(|node| self.urls.borrow().get(&node).cloned());
             if let Some(url) = url {
-                let mut call = self.http.post(format!("{url}/{path}")).timeout(timeout);
-                if let Some(id) = id {
-                    call = call.header("idempotency-key", id);
-                }
-                let sent = now();
-                match attempt(call.body(body.to_string())).await? {
-                    Ok(body) => return Ok(Reply { body, sent, is_retried: timeout > TIMEOUT }),
-                    Err(why) => *self.last_failure.borrow_mut() = format!("{url}, {path}: {why}"),
+                let (sent, late) = (now(), |_| Ok(Err(format!("no answer in {timeout:?}"))));
+                match tokio::time::timeout(timeout, attempt(&url)).await.unwrap_or_else(late)? {
+                    Ok(answer) => return Ok((answer, sent, timeout > TIMEOUT)),
+                    Err(why) => *self.last_failure.borrow_mut() = format!("{url}: {why}"),
                 }
                 timeout = MAX_TIMEOUT.min(timeout + TIMEOUT);
             }
@@ -121,7 +161,7 @@ impl Doors {
 }
 
 /// Sends a request once. The inner error is a reason to try again.
-async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Value, String>> {
+async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Option<Value>, String>> {
     let answer = async {
         let response = call.header("content-type", "application/json").send().await?;
         anyhow::Ok((response.status(), response.text().await?))
@@ -132,6 +172,8 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Value, String>>
     };
     match status {
         StatusCode::OK => {}
+        StatusCode::NO_CONTENT => return Ok(Ok(Some(Value::Null))),
+        StatusCode::CONFLICT => return Ok(Ok(None)),
         // A node that a map has drained knows it no more.
         StatusCode::NOT_FOUND
         | StatusCode::TOO_MANY_REQUESTS
@@ -141,8 +183,12 @@ async fn attempt(call: reqwest::RequestBuilder) -> Result<Result<Value, String>>
     }
     let body: Value =
         serde_json::from_str(&text).with_context(|| format!("a door answers {text:?}"))?;
-    // A stream reports its errors in the body.
-    Ok(if body.get("error").is_some() { Err(text) } else { Ok(body) })
+    // A stream reports its errors in the body. A task's is that of an attempt.
+    Ok(if body.get("error").is_some() && body.get("task").is_none() {
+        Err(text)
+    } else {
+        Ok(Some(body))
+    })
 }
 
 /// Parses a 64-bit field, which is a string, and absent if it is 0.

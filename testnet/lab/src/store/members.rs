@@ -4,7 +4,6 @@ use std::{ops::Range, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::try_join_all;
-use serde_json::json;
 
 use super::{
     Subject,
@@ -13,7 +12,7 @@ use super::{
     partition::Partition,
 };
 use crate::{
-    api::{Api, StoreStatus},
+    api::{Api, BROKER, Paths, STORE, StoreStatus},
     firewall::Firewall,
     lab::{Lab, now},
 };
@@ -53,9 +52,9 @@ impl<'a> Members<'a> {
             members.found_map().await?;
             return Ok(members);
         }
-        members.api(all[0])?.create_store(members.voters()).await?;
+        members.api(all[0])?.create_store(members.paths(), members.voters()).await?;
         for &node in &all[1..] {
-            members.api(node)?.join_store(members.api(all[0])?).await?;
+            members.api(node)?.join_store(members.paths(), members.api(all[0])?).await?;
         }
         members.settle().await?;
         Ok(members)
@@ -65,7 +64,9 @@ impl<'a> Members<'a> {
     pub(super) async fn dissolve(self) -> Result<()> {
         for node in self.nodes() {
             match self.doors.subject {
-                Subject::Store => self.api(node)?.forget_store().await?,
+                Subject::Store | Subject::Broker => {
+                    self.api(node)?.forget_store(self.paths()).await?
+                }
                 Subject::Map => self.api(node)?.forget_shardmap().await?,
             }
             self.lab.cluster.configure(node, &[]);
@@ -91,7 +92,7 @@ impl<'a> Members<'a> {
     }
 
     pub(super) async fn status(&self, node: usize) -> Result<StoreStatus> {
-        let status = self.api(node)?.store_status().await?;
+        let status = self.api(node)?.store_status(self.paths()).await?;
         match &status.error {
             Some(error) => bail!("the store has stopped on node{node}: {error}"),
             None => Ok(status),
@@ -103,7 +104,9 @@ impl<'a> Members<'a> {
         let mut lines = vec![self.last_fault.clone()];
         for node in self.nodes() {
             let status = match self.doors.subject {
-                Subject::Store => self.status(node).await.map(|it| format!("{it:?}")),
+                Subject::Store | Subject::Broker => {
+                    self.status(node).await.map(|it| format!("{it:?}"))
+                }
                 Subject::Map => self.map_status(node).await.map(|it| format!("{it:?}")),
             };
             lines.push(match status {
@@ -124,7 +127,7 @@ impl<'a> Members<'a> {
             for node in self.nodes() {
                 let status = self.status(node).await?;
                 if let Some(me) = status.me() {
-                    self.doors.open(node, door(&status)?);
+                    self.doors.open(node, self.door(node, &status)?);
                     leaders.extend(me.is_leader.then_some(node));
                     followers.extend((me.is_voter && !me.is_leader).then_some(node));
                 }
@@ -155,7 +158,7 @@ impl<'a> Members<'a> {
         self.launch(nodes).await?;
         for &node in nodes {
             let url = match self.doors.subject {
-                Subject::Store => door(&self.status(node).await?)?,
+                Subject::Store | Subject::Broker => self.door(node, &self.status(node).await?)?,
                 Subject::Map => self.api(node)?.shardmap_url(),
             };
             self.doors.open(node, url);
@@ -167,7 +170,9 @@ impl<'a> Members<'a> {
     async fn launch(&mut self, nodes: &[usize]) -> Result<()> {
         for &node in nodes {
             let all = self.lab.cluster.nodes();
-            let mut settings = vec![("AETHER_KV__ETCD", "127.0.0.1:0".to_owned())];
+            let is_broker = self.doors.subject == Subject::Broker;
+            let door = if is_broker { "AETHER_NATS__LISTEN" } else { "AETHER_KV__ETCD" };
+            let mut settings = vec![(door, "127.0.0.1:0".to_owned())];
             settings.extend(self.clocks.iter().flat_map(|clocks| clocks.settings(&all[node])));
             if node == 0 {
                 // The seed of the others has none itself, and nobody knows its new address.
@@ -220,7 +225,7 @@ impl<'a> Members<'a> {
         }
         firewall.heal()?;
         let healed = now();
-        let read = |node| self.doors.call(Some(node), ("kv/range", json!({ "key": "AA==" })), None);
+        let read = |node| self.doors.read(node);
         let reads = tokio::time::timeout(self.lab.timeout(), try_join_all(self.nodes().map(read)));
         reads.await.with_context(|| {
             format!("a member is still cut off after healing: {}", self.doors.last_failure())
@@ -232,7 +237,7 @@ impl<'a> Members<'a> {
     pub(crate) async fn remove(&self, node: usize, by: usize) -> Result<()> {
         let (started, peer) = (now(), &self.lab.cluster.nodes()[node].peer);
         loop {
-            match self.api(by)?.remove_store_member(peer).await {
+            match self.api(by)?.remove_store_member(self.paths(), peer).await {
                 Err(_) if started.elapsed() < self.lab.timeout() => tokio::time::sleep(POLL).await,
                 removed => return removed,
             }
@@ -245,8 +250,8 @@ impl<'a> Members<'a> {
         if self.lab.cluster.nodes()[node].pid().is_none() {
             self.launch(&[node]).await?;
         }
-        self.api(node)?.forget_store().await?;
-        self.api(node)?.join_store(self.api(by)?).await
+        self.api(node)?.forget_store(self.paths()).await?;
+        self.api(node)?.join_store(self.paths(), self.api(by)?).await
     }
 
     /// Makes a member's clock jump, if the environment asks for that. Returns whether it did.
@@ -262,8 +267,14 @@ impl<'a> Members<'a> {
         let mut faked = self.nodes().filter(|_| self.clocks.is_some());
         faked.try_for_each(|node| clocks::set(&self.lab.cluster.nodes()[node], 0))
     }
-}
 
-fn door(status: &StoreStatus) -> Result<String> {
-    status.doors.first().cloned().context("a member has a door")
+    const fn paths(&self) -> Paths {
+        if matches!(self.doors.subject, Subject::Broker) { BROKER } else { STORE }
+    }
+
+    /// Returns a member's door. For a broker that is the API's URL, a space, and the NATS address.
+    fn door(&self, node: usize, status: &StoreStatus) -> Result<String> {
+        let door = status.doors.first().context("a member has a door")?;
+        Ok(door.replace("nats nats://", &format!("{} ", self.api(node)?.url())))
+    }
 }

@@ -156,7 +156,7 @@ fn invalid_options_are_reported() {
     };
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
     assert!(error(&["--nodes", "1"]).contains("from 2 to 200"));
-    let stages = "maps, type, kills, agree, pay, store, edge, flood, churn, outage, shards";
+    let stages = "maps, type, kills, agree, pay, store, edge, flood, churn, outage, shards, queue";
     assert!(error(&["--stages", "dance"]).contains(stages));
     assert!(error(&["--input", "/nowhere"]).contains("name a text file with --input"));
     assert!(error(&["--aether", "/nowhere", "--input", manifest]).contains("build it first"));

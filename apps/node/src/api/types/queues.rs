@@ -19,6 +19,8 @@ pub struct Broker {
     pub wanted_voters: u8,
     /// The voters, then the learners. Empty until this node has caught up for the first time.
     pub members: Vec<KvMember>,
+    /// The current Raft term.
+    pub term: u64,
     /// The bytes of all messages and tasks.
     pub size: u64,
     /// The size at which new ones are refused.

@@ -17,7 +17,7 @@ use crate::{
     door::{format_time, random_name},
     error::require,
     machine::op::Mode,
-    streams::{AckPolicy, ConsumerConfig, ConsumerStatus, Retention, Start, check_name},
+    streams::{AckPolicy, ConsumerConfig, ConsumerStatus, Retention, Start, check_name, passes},
     subjects::{is_literal, is_storable},
 };
 
@@ -223,6 +223,8 @@ impl JetStream {
         check(names().all(|it| it == name), 10017, text)?;
         let text = "consumer create request did not match filtered subject from create subject";
         check(rest.get(1).is_none_or(|it| config.filters == [*it]), 10131, text)?;
+        let is_cycle = notes.deliver_subject.iter().any(|it| passes(&of.config.subjects, it));
+        check(!is_cycle, 10081, "consumer deliver subject forms a cycle")?;
         // An ordered consumer or a watch, which its client makes anew when it is lost.
         let is_reader = (durable, config.ack, config.paused_until) == (None, AckPolicy::None, None)
             && (notes.mem_storage || notes.num_replicas == 1)

@@ -96,15 +96,19 @@ async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
         asked: None,
     };
     loop {
-        let is_idle = match driver.round().await {
+        let resolved = driver.resolve().await;
+        let round =
+            if let Err(error) = &resolved { Err(error.clone()) } else { driver.round().await };
+        let is_idle = match round {
             Ok(is_idle) => is_idle,
+            Err(Error::NotFound(..)) if resolved.is_err() => true,
             Err(Error::NotFound(..)) => {
                 let gone =
                     driver.pulls.drain(..).filter(|_| driver.notes.deliver_subject.is_none());
                 gone.for_each(|pull| door.client.status(&pull.inbox, "409 Consumer Deleted"));
+                // Another consumer may have its name by now.
                 driver.id = None;
-                lock(&feed.state).reader = None;
-                true
+                false
             }
             Err(_) => {
                 tokio::time::sleep(PAUSE.0).await;
@@ -122,10 +126,10 @@ impl Driver<'_> {
     async fn resolve(&mut self) -> Result<(), Error> {
         let earlier = {
             let mut state = lock(&self.feed.state);
+            state.is_wanted = false;
             if state.reader.is_some() || self.id.is_some() {
                 return Ok(());
             }
-            state.is_wanted = false;
             state.arrivals.len()
         };
         let found = self.door.broker.read(|rows| self.feed.consumer.find(rows)).await;
@@ -150,8 +154,9 @@ impl Driver<'_> {
             )
         } else {
             let mut state = lock(&self.feed.state);
-            let (reader, status) = state.reader.as_mut().ok_or_else(gone)?;
+            let (mut reader, status) = state.reader.take().ok_or_else(gone)?;
             let has_more = reader.step(rows, &mut Batch::new(0, 0, 0))?;
+            let (reader, status) = state.reader.insert((reader, status));
             let available = if has_more { reader.cursor.pending.max(1) } else { 0 };
             (
                 status.config.clone(),
@@ -166,7 +171,6 @@ impl Driver<'_> {
 
     /// Does what is due, and waits until more is. Returns whether the feed has no use any more.
     async fn round(&mut self) -> Result<bool, Error> {
-        self.resolve().await?;
         let (door, feed) = (self.door, self.feed);
         let (view, index) = door.broker.look(|rows| self.view(rows))?;
         let (view, subject) = (view?, self.notes.deliver_subject.clone());
@@ -204,7 +208,6 @@ impl Driver<'_> {
         let (client, now) = (&self.door.client, self.door.clock.now());
         let (arrivals, is_confirmed) = {
             let mut state = lock(&self.feed.state);
-            state.is_wanted = false;
             (std::mem::take(&mut state.arrivals), std::mem::take(&mut state.is_confirmed))
         };
         if let Some(bytes) = self.asked.take_if(|_| is_confirmed) {
@@ -350,7 +353,7 @@ impl Driver<'_> {
         self.pulls.retain_mut(|pull| {
             let is_dry = view.available == 0 && pull.ends_when_dry();
             let status = match pull.expires {
-                None if is_dry && !pull.has_had_any => "404 No Messages".to_owned(),
+                None if is_dry => "404 No Messages".to_owned(),
                 time if is_dry || time.is_some_and(|it| it <= now) => {
                     pull.unfinished("408 Request Timeout")
                 }

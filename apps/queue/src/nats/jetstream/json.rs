@@ -80,7 +80,7 @@ fn invalid(error: impl std::fmt::Display) -> ApiError {
 impl Fields {
     pub(super) fn parse(body: &[u8]) -> Result<Self, ApiError> {
         match body.trim_ascii() {
-            b"" => Ok(Self::default()),
+            b"" | b"[]" => Ok(Self::default()),
             body => Ok(Self(compact(
                 serde_json::from_slice::<Option<Map<_, _>>>(body).map_err(invalid)?,
             ))),

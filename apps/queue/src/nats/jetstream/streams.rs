@@ -22,7 +22,9 @@ use crate::{
         streams::{StreamRow, overlapping},
     },
     nats::protocol,
-    streams::{Discard, Keep, Message, Retention, StreamConfig, StreamStatus, find, passes},
+    streams::{
+        ConsumerConfig, Discard, Keep, Message, Retention, StreamConfig, StreamStatus, find, passes,
+    },
     subjects::is_storable,
 };
 
@@ -55,6 +57,13 @@ pub(super) struct ConsumerLimits {
     pub(super) inactive_threshold: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_ack_pending: Option<i64>,
+}
+
+impl ConsumerLimits {
+    fn allow(self, config: &ConsumerConfig) -> bool {
+        self.inactive_threshold.is_none_or(|max| nanos(config.inactive_threshold) <= max)
+            && self.max_ack_pending.is_none_or(|max| limit(Some(config.max_ack_pending)) <= max)
+    }
 }
 
 impl Notes {
@@ -187,9 +196,17 @@ impl JetStream {
             (self.broker.stream(name), self.broker.status()?.group.membership.target);
         fields.take::<bool>("pedantic")?;
         let config = read_config(name, fields, voters).map_err(|it| it.in_settings(10052))?;
+        if let (Some(limits), Mode::Update) = (Notes::of(&config).consumer_limits, mode)
+            && let Some(it) = stream.consumers().await?.iter().find(|it| !limits.allow(&it.config))
+        {
+            let text = format!("change to limits violates consumers: {}", it.name);
+            return Err(ApiError::new(500, 10069, text));
+        }
         let put = stream.submit(StreamOp::Put(Box::new(config), mode)).await;
         put.map_err(|error| ApiError::from(error).in_settings(10052))?;
         self.update_catalog()?;
+        // The client may publish at another door next, which must know where that goes.
+        self.client.router.flush_routes().await;
         let status =
             |rows: &dyn Rows| find(rows, &stream.name).map(|it| StreamStatus::of(rows, it.0));
         let status = self.broker.local(status)??;
@@ -237,7 +254,8 @@ impl JetStream {
         let cluster = self.cluster()?;
         let list = move |rows: &dyn Rows| {
             let pattern = filter.as_deref().unwrap_or(">");
-            let names: std::collections::BTreeSet<String> = overlapping(rows, pattern).collect();
+            let names: std::collections::BTreeSet<String> =
+                overlapping(rows, pattern).flatten().collect();
             let (total, rest) = (names.len(), names.into_iter().skip(offset));
             if !is_detailed {
                 return Ok(page("streams", (total, offset, 1024), rest.map(Value::from)));
@@ -272,7 +290,7 @@ impl JetStream {
         let sequence = body.take("seq")?;
         match self.broker.stream(name).remove(sequence).await {
             Err(Error::NotFound(Kind::Message, _)) => {
-                Err(ApiError::new(500, 10057, "no message found"))
+                Err(ApiError::new(400, 10043, format!("sequence {sequence} not found")))
             }
             removed => Ok(removed.map(|()| json!({"success": true}))?),
         }
@@ -280,7 +298,7 @@ impl JetStream {
 
     async fn find_message(&self, name: &str, mut body: Fields) -> Result<Message, ApiError> {
         let (last, next) =
-            (pattern(&mut body, "last_by_subj")?, pattern(&mut body, "next_by_subj")?);
+            (body.take::<Option<String>>("last_by_subj")?, pattern(&mut body, "next_by_subj")?);
         let (sequence, since) = (body.take::<Option<u64>>("seq")?, body.time("start_time")?);
         body.finish()?;
         let stream = self.broker.stream(name);

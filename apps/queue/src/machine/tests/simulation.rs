@@ -1,0 +1,318 @@
+//! Random commands from seeds. After each all invariants hold; in the end all work gets done, and
+//! no row is left behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::{DAY, World, ms, streams::on_consumer};
+use crate::{
+    machine::{
+        op::{
+            Ack, Action, ConsumerOp, Demand, Mode, Op, Order, Reply, Report, StreamOp, TaskOp,
+            TaskReply,
+        },
+        queues::QueueRow,
+        streams::StreamRow,
+    },
+    streams::{
+        AckPolicy, ConsumerConfig, DEAD_LETTERS, Delivery, Discard, NewMessage, Retention, Rollup,
+        Start, StreamConfig,
+    },
+    tasks::{Limits, QueueConfig, Retry, Task, TaskSpec, TaskState, Unique},
+};
+
+const NAMES: [&str; 2] = ["a", "b"];
+/// A consumer of all messages of a stream, which nothing changes.
+const STEADY: &str = "steady";
+
+struct Simulation {
+    world: World,
+    rng: ChaCha8Rng,
+    leases: Vec<Task>,
+    /// The token whose result was accepted, for each task.
+    results: BTreeMap<u64, u64>,
+    deliveries: Vec<(String, String, Delivery)>,
+    /// The sequence numbers that the steady consumer has delivered, with their last count.
+    seen: BTreeMap<(String, u64), u64>,
+}
+
+impl Simulation {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.rng.random_range(0..bound)
+    }
+
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.rng.random_range(0..all.len())].clone()
+    }
+
+    fn maybe(&mut self, bound: u64) -> Option<u64> {
+        (self.below(3) == 0).then(|| 1 + self.below(bound))
+    }
+
+    fn limits(&mut self) -> Limits {
+        Limits { concurrency: self.maybe(2).map(|it| it as u32), interval: self.maybe(300).map(ms) }
+    }
+
+    fn task_op(&mut self) -> Option<TaskOp> {
+        let (queue, last) = (self.pick(&NAMES).to_owned(), self.world.view().meta().last_task);
+        Some(match self.below(20) {
+            0..7 => TaskOp::Push(TaskSpec {
+                priority: self.below(3) as i8,
+                key: self.pick(&[None, Some("x"), Some("y")]).map(Into::into),
+                id: self.maybe(20).map(|it| it.to_string()),
+                unique: self.maybe(3).map(|it| Unique {
+                    key: it.to_string(),
+                    until_start: it == 1,
+                    ttl: None,
+                }),
+                delay: self.maybe(500).map(ms),
+                deadline: self.maybe(900).map(|it| self.world.now() + it),
+                ..TaskSpec::new(queue, vec![0; self.pick(&[1, 600])])
+            }),
+            7..11 => TaskOp::Lease(demand(
+                1 + self.below(3) as u32,
+                self.pick(&[Order::Listed, Order::Urgent]),
+            )),
+            11..17 => {
+                let back = self.below(6) as usize;
+                let Task { id, token, .. } = *self.leases.iter().nth_back(back)?;
+                let reports = [
+                    Report::Complete(token.to_string().into()),
+                    Report::Complete(token.to_string().into()),
+                    Report::Renew,
+                    Report::Fail(
+                        "no".into(),
+                        self.pick(&[Retry::Backoff, Retry::Never, Retry::After(ms(0))]),
+                    ),
+                    Report::Release(ms(self.maybe(99).unwrap_or(0))),
+                    Report::Amend(9, "notes".into()),
+                ];
+                TaskOp::Report(id, token, self.pick(&reports))
+            }
+            17 => {
+                let actions = [
+                    Action::Cancel,
+                    Action::Redrive,
+                    Action::Kill,
+                    Action::Discard,
+                    Action::Claim("v".into()),
+                ];
+                TaskOp::Act(last.saturating_sub(self.below(12)), None, self.pick(&actions))
+            }
+            18 => TaskOp::Pause(queue, ms(self.below(200))),
+            _ => {
+                let (limits, key_limits, retention) =
+                    (self.limits(), self.limits(), ms(self.below(2) * 900));
+                let (lease, backoff, max_attempts) = (ms(300), ms(20), 1 + self.below(3) as u32);
+                let usual = QueueConfig::default();
+                TaskOp::Configure(
+                    queue,
+                    QueueConfig {
+                        lease,
+                        backoff,
+                        max_attempts,
+                        retention,
+                        limits,
+                        key_limits,
+                        ..usual
+                    },
+                )
+            }
+        })
+    }
+
+    fn stream_config(&mut self, name: &str) -> StreamConfig {
+        StreamConfig {
+            retention: self.pick(&[Retention::Limits, Retention::Interest, Retention::WorkQueue]),
+            discard: self.pick(&[Discard::Old, Discard::Old, Discard::New, Discard::NewPerSubject]),
+            max_messages: self.maybe(20),
+            max_bytes: self.maybe(900),
+            max_per_subject: self.maybe(3),
+            max_age: self.maybe(2000).map(ms),
+            allow_rollup: true,
+            allow_ttl: true,
+            ..StreamConfig::new([format!("{name}.>")])
+        }
+    }
+
+    fn stream_op(&mut self) -> Option<Op> {
+        let (stream, name) = (self.pick(&NAMES), self.pick(&["c", "d", STEADY]));
+        let subject = format!("{stream}.{}", self.below(4));
+        let filters =
+            self.pick(&[vec![], vec![subject.clone()], vec![subject.clone(), "*.1.>".into()]]);
+        let last = self.world.messages(stream).last().map_or(0, |it| it.sequence);
+        let op = match self.below(60) {
+            0..24 => StreamOp::Publish(NewMessage {
+                id: self.maybe(30).map(|it| it.to_string()),
+                rollup: self.maybe(20).and_then(|it| {
+                    [Rollup::All, Rollup::Subject, Rollup::Subject].get(it as usize - 1).copied()
+                }),
+                ttl: self.maybe(900).map(ms),
+                ..NewMessage::new(subject, "m")
+            }),
+            24..36 => {
+                let fetch = ConsumerOp::Fetch {
+                    most: self.below(5) as u32,
+                    max_bytes: self.maybe(200).unwrap_or(!0),
+                };
+                return Some(on_consumer(stream, name, fetch));
+            }
+            36..50 => {
+                let back = self.below(8) as usize;
+                let (stream, name, delivery) = self.deliveries.iter().nth_back(back)?.clone();
+                let acks = [
+                    Ack::Fenced,
+                    Ack::Done,
+                    Ack::Nak(ms(0)),
+                    Ack::Nak(ms(90)),
+                    Ack::Progress,
+                    Ack::Term,
+                ];
+                return Some(on_consumer(
+                    &stream,
+                    &name,
+                    ConsumerOp::Ack(delivery.receipt(), self.pick(&acks)),
+                ));
+            }
+            50..54 if name == STEADY => {
+                return self.world.prepare(stream, name, ConsumerConfig::default());
+            }
+            50..54 => {
+                let config = ConsumerConfig {
+                    filters,
+                    start: self.pick(&[
+                        Start::All,
+                        Start::All,
+                        Start::New,
+                        Start::LastPerSubject,
+                        Start::Sequence(last + 3),
+                    ]),
+                    ack: self.pick(&[
+                        AckPolicy::Explicit,
+                        AckPolicy::Explicit,
+                        AckPolicy::All,
+                        AckPolicy::None,
+                    ]),
+                    ack_wait: ms(100),
+                    max_deliver: self.maybe(2),
+                    max_ack_pending: self.maybe(3).unwrap_or(9),
+                    inactive_threshold: self.maybe(2000).map(ms),
+                    paused_until: self.maybe(200).map(|it| self.world.now() + it),
+                    ..ConsumerConfig::default()
+                };
+                return self.world.prepare(stream, name, config);
+            }
+            54 if name != STEADY => return Some(on_consumer(stream, name, ConsumerOp::Delete)),
+            55 => StreamOp::Purge { filters, from: 0, below: self.pick(&[last, !0]) },
+            56 => StreamOp::Remove(last.saturating_sub(self.below(4))),
+            _ => StreamOp::Put(Box::new(self.stream_config(stream)), Mode::Either),
+        };
+        Some(Op::Stream(stream.into(), op))
+    }
+
+    /// Applies a command, and checks its replies. Returns whether it handed anything out.
+    fn apply(&mut self, ops: Vec<Op>) -> bool {
+        let before = self.leases.len() + self.deliveries.len();
+        for (op, reply) in ops.clone().into_iter().zip(self.world.apply(ops)) {
+            match (op, reply) {
+                (_, Ok(Reply::Task(TaskReply::Tasks(tasks)))) => {
+                    for task in tasks {
+                        assert!(self.leases.last().is_none_or(|it| it.token < task.token));
+                        assert!(!self.results.contains_key(&task.id), "it ran after its result");
+                        assert!([1, 600].contains(&task.payload().len()));
+                        self.leases.push(task);
+                    }
+                }
+                (Op::Task(TaskOp::Report(id, token, Report::Complete(_))), Ok(_)) => {
+                    assert_eq!(self.leases.iter().rfind(|it| it.id == id).unwrap().token, token);
+                    assert_eq!(*self.results.entry(id).or_insert(token), token);
+                }
+                (Op::Stream(stream, StreamOp::Consumer(name, _)), Ok(Reply::Fetched(all, _))) => {
+                    for it in all {
+                        if name == STEADY {
+                            let earlier = self
+                                .seen
+                                .insert((stream.clone(), it.message.sequence), it.deliveries);
+                            assert_eq!(earlier.unwrap_or(0) + 1, it.deliveries);
+                        }
+                        self.deliveries.push((stream.clone(), name.clone(), it));
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.world.check();
+        self.leases.len() + self.deliveries.len() > before
+    }
+
+    /// Has diligent workers take all that there is.
+    fn drain(&mut self) {
+        let fetch = |it| on_consumer(it, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });
+        loop {
+            self.world.pass(40_000);
+            let (leases, ops) = (self.leases.len(), NAMES.map(fetch));
+            let deliveries = self.deliveries.len();
+            let depth = |world: &World| {
+                world.view().all::<QueueRow>(b'q').map(|it| it.depth()).sum::<u64>()
+            };
+            let before = depth(&self.world);
+            if !self
+                .apply([&ops[..], &[Op::Task(TaskOp::Lease(demand(99, Order::Listed)))]].concat())
+                && depth(&self.world) == before
+            {
+                return assert_eq!(before, 0, "tasks are stuck");
+            }
+            let complete =
+                |it: &Task| Op::Task(TaskOp::Report(it.id, it.token, Report::Complete(vec![])));
+            let acks = self.deliveries[deliveries..].iter().map(|(stream, name, it)| {
+                on_consumer(stream, name, ConsumerOp::Ack(it.receipt(), Ack::Fenced))
+            });
+            self.apply(self.leases[leases..].iter().map(complete).chain(acks).collect());
+        }
+    }
+
+    fn end(mut self) {
+        self.world.pass(40_000);
+        self.drain();
+        for stream in
+            self.world.view().all::<StreamRow>(b's').filter(|it| it.consumers.contains_key(STEADY))
+        {
+            let is_seen = |sequence| self.seen.contains_key(&(stream.name.clone(), sequence));
+            assert!(self.world.messages(&stream.name).iter().all(|it| is_seen(it.sequence)));
+        }
+        let dead = self.world.tasks().into_iter().filter(|it| it.task.state == TaskState::Dead);
+        let discard = dead.map(|it| TaskOp::Act(it.task.id, None, Action::Discard));
+        let reset = NAMES.map(|it| TaskOp::Configure(it.into(), QueueConfig::default()));
+        let delete = ["a", "b", DEAD_LETTERS].map(|it| Op::Stream(it.into(), StreamOp::Delete));
+        self.apply(discard.chain(reset).map(Op::Task).chain(delete).collect());
+        (0..3).for_each(|_| self.world.pass(DAY));
+        let left: BTreeSet<char> = self.world.rows.keys().map(|key| key[0].into()).collect();
+        assert_eq!(left, ['M', 'e'].into());
+    }
+}
+
+fn demand(most: u32, order: Order) -> Demand {
+    Demand { worker: "w".into(), queues: NAMES.map(Into::into).into(), most, order }
+}
+
+#[test]
+fn random_histories_keep_the_invariants() {
+    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |it| it.parse().unwrap());
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let (world, rng) = (World::default(), ChaCha8Rng::seed_from_u64(seed));
+        let (leases, results, deliveries, seen) = Default::default();
+        let mut it = Simulation { world, rng, leases, results, deliveries, seen };
+        for _ in 0..200 {
+            let count = 1 + it.below(8);
+            let draw =
+                |_| if it.below(2) == 0 { it.task_op().map(Op::Task) } else { it.stream_op() };
+            let ops = (0..count).filter_map(draw).collect();
+            it.apply(ops);
+            it.world.elapsed += it.below(60);
+        }
+        it.end();
+    }
+}

@@ -1,0 +1,104 @@
+//! The doors for Faktory and beanstalkd, and how their jobs meet other tasks.
+
+use std::{convert::Infallible, time::Duration};
+
+use aether_queue::{
+    beanstalkd, faktory,
+    tasks::{TaskSpec, TaskState},
+};
+use tokio::{
+    io::BufReader,
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
+
+use crate::{Client, broker::members};
+
+/// Serves a door, and returns two connections to it.
+async fn open<F>(run: impl FnOnce(TcpListener) -> F) -> (JoinSet<Infallible>, Client, Client)
+where
+    F: Future<Output = Infallible> + Send + 'static,
+{
+    let (listener, mut door) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    let address = listener.local_addr().unwrap();
+    door.spawn(run(listener));
+    let connect = async || Client(BufReader::new(TcpStream::connect(address).await.unwrap()));
+    (door, connect().await, connect().await)
+}
+
+impl Client {
+    async fn ask(&mut self, command: &str) -> String {
+        self.send(&format!("{command}\n")).await;
+        let line = self.line().await;
+        let has_body = line.starts_with("RESERVED") || (line.starts_with('$') && line != "$-1\n");
+        (if has_body { self.line().await } else { line }).trim().to_owned()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
+    let [(_node, broker)] = members().await;
+    let (_door, mut one, mut other) = open(|it| faktory::Door::new(broker.clone()).run(it)).await;
+    for (client, name) in [(&mut one, "one"), (&mut other, "other")] {
+        assert_eq!(client.line().await, "+HI {\"v\":2}\n");
+        assert_eq!(client.ask(&format!(r#"HELLO {{"wid":"{name}","v":2}}"#)).await, "+OK");
+    }
+    let job = |jid| {
+        format!(
+            r#"PUSH {{"jid":"{jid}","jobtype":"T","args":[3.9746691147960798],"custom":{{"unique_for":9}}}}"#
+        )
+    };
+    assert_eq!([one.ask(&job("a")).await, one.ask(&job("a")).await], ["+OK"; 2]);
+    assert!(one.ask(&job("b")).await.starts_with("-NOTUNIQUE"));
+    assert!(one.ask("PUSH {").await.starts_with("-ERR that is no job"));
+    assert!(one.ask("FETCH default").await.contains("[3.9746691147960798]"));
+    assert_eq!(other.ask(r#"FAIL {"jid":"a"}"#).await, "+OK");
+    assert_eq!(broker.tasks().get(1).await.unwrap().state, TaskState::Leased);
+    assert_eq!(other.ask(r#"ACK {"jid":"a"}"#).await, "+OK");
+    assert_eq!(broker.tasks().get(1).await.unwrap().state, TaskState::Completed);
+
+    let id = broker.tasks().push(TaskSpec::new("mail", "hello")).await.unwrap().id;
+    assert_eq!(one.ask("FLUSH").await, "+OK");
+    assert!(broker.tasks().get(1).await.is_err());
+    assert!(one.ask("FETCH mail").await.contains(r#""args":["hello"]"#));
+    one.ask(&format!(r#"FAIL {{"jid":"aether-task-{id}","errtype":"E","message":"m"}}"#)).await;
+    assert_eq!(broker.tasks().get(id).await.unwrap().error.unwrap(), "E: m");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn faktory_asks_for_its_password_first() {
+    let [(_node, broker)] = members().await;
+    let (_door, mut one, mut other) =
+        open(|it| faktory::Door::new(broker).password("p").run(it)).await;
+    for (client, greeting) in [(&mut one, r#"HELLO {"pwdhash":"00"}"#), (&mut other, "FLUSH")] {
+        client.line().await;
+        assert!(client.ask(greeting).await.starts_with("-ERR"));
+        assert_eq!(client.line().await, "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_of_beanstalkd_is_freed_when_its_holder_hangs_up() {
+    let [(_node, broker)] = members().await;
+    let (_door, mut one, mut other) =
+        open(|it| beanstalkd::Door::new(broker.clone()).run(it)).await;
+    let large = format!("put 0 0 0 2000000\n{}", "x".repeat(2_000_000));
+    assert_eq!(
+        [one.ask(&large).await, one.ask(&"y".repeat(999)).await],
+        ["JOB_TOO_BIG", "BAD_FORMAT"]
+    );
+    assert_eq!(one.ask("put 5 0 3600 2\nhi").await, "INSERTED 1");
+    assert_eq!(
+        (one.ask("reserve").await, other.ask("delete 1").await),
+        ("hi".into(), "NOT_FOUND".into())
+    );
+    one.send("reserve\n").await;
+    drop(one);
+    assert_eq!(
+        (other.ask("reserve").await, other.ask("bury 1 0").await),
+        ("hi".into(), "BURIED".into())
+    );
+    assert_eq!(broker.redrive_all("default").await, Ok(1));
+    let leased = broker.tasks().lease("w", &["default".into()], 1, Duration::ZERO).await.unwrap();
+    assert_eq!(leased[0].payload(), b"hi");
+}

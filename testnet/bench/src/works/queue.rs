@@ -1,0 +1,74 @@
+//! A broker of three durable members in a process each, beside the servers whose clients it serves.
+//! All that is sent has 256 bytes, and the clients share the servers' cores.
+//!
+//! - **Publishes** that are acknowledged, one and 64 at a time, through each member in turn. Beside
+//!   a stream of nats-server with three replicas and `sync_interval: always`.
+//! - **Core messages** from one client to another at the same member.
+//! - **Tasks** from push to stored result, 1,024 at a time, with producers and workers embedded in
+//!   all members. Beside a quorum queue of three RabbitMQ nodes, from confirmed publish to delivery.
+//! - **Jobs** that 256 connections put, reserve and delete. Beside one beanstalkd, without a log.
+//!
+//! The peers are found on the path, or by `AETHER_NATS_SERVER`, `AETHER_BEANSTALKD` and
+//! `AETHER_RABBITMQ`. Without nats-server, its goals have no row.
+
+mod amqp;
+pub mod backlog;
+mod beanstalkd;
+pub mod member;
+mod nats;
+mod peers;
+pub mod trial;
+
+use trial::{Sample, Subject, Trial};
+
+use super::{
+    Effort,
+    runs::{self, Figure, Runs, compare, interleave},
+};
+use crate::{
+    process::fresh,
+    report::{Report, Row},
+};
+
+const WORK: &str = "queue";
+/// The size of a message, task or job.
+const SIZE: usize = 256;
+/// The tasks that are under way at a time.
+const TASKS_AT_A_TIME: usize = 1024;
+
+const BY_1: Figure<Sample> = ("by 1", "publishes/s", |sample| sample.by_1);
+const BY_64: Figure<Sample> = ("by 64", "publishes/s", |sample| sample.by_64);
+const CORE: Figure<Sample> = ("core", "messages/s", |sample| sample.core);
+const TASKS: Figure<Sample> = ("tasks", "tasks/s", |sample| sample.tasks);
+const JOBS: Figure<Sample> = ("jobs", "jobs/s", |sample| sample.jobs);
+
+/// Runs all benchmarks of the broker.
+pub async fn measure(effort: Effort, report: &mut Report) {
+    use Subject::{Aether, Beanstalkd, NatsServer, RabbitMq};
+    let runs = |subject| Runs::new(WORK, Trial { subject, seconds: effort.seconds(), seed: 0 });
+    let mut all = [Aether, NatsServer, Beanstalkd, RabbitMq].map(runs);
+    interleave(effort.runs, &mut all).await;
+    let [aether, nats, beanstalkd, rabbitmq] = &all;
+    let durable = format!("3 members, durable, {SIZE} B, {}", effort.describe());
+    let volatile = format!("1 server, no log, {SIZE} B, {}", effort.describe());
+    for (metric, figure, (name, peer), conditions) in [
+        ("publishes-by-64", BY_64, ("nats-server", nats), &durable),
+        ("publishes-by-1", BY_1, ("nats-server", nats), &durable),
+        ("core-messages", CORE, ("nats-server", nats), &durable),
+        ("tasks-beside-rabbitmq", TASKS, ("rabbitmq", rabbitmq), &durable),
+        ("jobs-by-256", JOBS, ("beanstalkd", beanstalkd), &volatile),
+    ] {
+        let base = peer.row(name, metric, conditions, figure);
+        compare(report, base, [aether.row("aether", metric, &durable, figure)]);
+    }
+    let wanted = Row::new(WORK, "wanted", "tasks", TASKS.1, Some(10_000.0));
+    compare(report, Some(wanted), [aether.row("aether", "tasks", &durable, TASKS)]);
+}
+
+impl runs::Trial for Trial {
+    type Sample = Sample;
+
+    async fn run(&self, seed: u64) -> anyhow::Result<Sample> {
+        fresh(WORK, &Self { seed, ..self.clone() }).await
+    }
+}

@@ -1,0 +1,97 @@
+//! Ten million messages in a work queue and ten million tasks, a million of each delayed, in a
+//! broker of one member: what taking one costs, its memory, and its start after `SIGKILL`.
+
+use std::time::Duration;
+
+use aether_queue::{
+    Broker,
+    streams::{ConsumerConfig, NewMessage, Retention, StreamConfig},
+    tasks::TaskSpec,
+};
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use peer_sample::{Latencies, now};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    member::Ask,
+    trial::{Payloads, ask, start},
+};
+use crate::process::memory;
+
+const NAME: &str = "backlog";
+const SIZE: usize = 64;
+const DELAY: Duration = Duration::from_secs(24 * 3600);
+/// The messages and the tasks that are taken for a median.
+const PROBES: u32 = 500;
+/// The most that a start may take, that taking one may slow down, and that memory may reach.
+const LIMITS: (Duration, f64, u64) = (Duration::from_secs(10), 1.5, 1 << 30);
+
+/// The median times of taking a message and a task, in milliseconds, and the peak of memory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Probe(f64, f64, u64);
+
+pub(super) async fn fill(broker: &Broker, count: u64) -> anyhow::Result<()> {
+    let (mut config, mut payloads) = (StreamConfig::new([NAME]), Payloads::new(count, 0));
+    config.retention = Retention::WorkQueue;
+    let (log, tasks) = (broker.create_stream(NAME, config).await?, broker.tasks());
+    let consumer = log.create_consumer(NAME, ConsumerConfig::default()).await?;
+    let publish = |_| log.publish(NewMessage::new(NAME, &payloads.next()[..SIZE]));
+    stream::iter(0..count).map(publish).buffered(4096).try_for_each(async |_| Ok(())).await?;
+    let mut left = count / 10;
+    while left > 0 {
+        let some = consumer.fetch(left.min(1000) as u32, Duration::ZERO).await?;
+        try_join_all(some.iter().map(|it| consumer.nak(it, DELAY))).await?;
+        left -= some.len() as u64;
+    }
+    let push = |number: u64| {
+        let delay = if number.is_multiple_of(10) { DELAY } else { Duration::ZERO };
+        tasks.push(TaskSpec::new(NAME, &payloads.next()[..SIZE]).with_delay(delay))
+    };
+    Ok(stream::iter(0..count).map(push).buffered(4096).try_for_each(async |_| Ok(())).await?)
+}
+
+pub(super) async fn probe(broker: &Broker, count: u32) -> anyhow::Result<Probe> {
+    let (consumer, tasks) = (broker.stream(NAME).consumer(NAME), broker.tasks());
+    let (mut fetches, mut leases) = (Latencies::new()?, Latencies::new()?);
+    for _ in 0..count {
+        let asked = now();
+        let delivery = consumer.fetch(1, Duration::ZERO).await?.pop().context("no message")?;
+        fetches.record(asked.elapsed())?;
+        consumer.ack(&delivery).await?;
+        let asked = now();
+        let task = tasks.lease(NAME, &[NAME.into()], 1, DELAY).await?.pop().context("no task")?;
+        leases.record(asked.elapsed())?;
+        tasks.complete(task.lease(), "").await?;
+    }
+    Ok(Probe(fetches.millis(0.5), leases.millis(0.5), memory()?.peak))
+}
+
+/// Runs it, with a hundredth if it is to be quick. Returns whether it kept within its limits.
+pub async fn measure(is_quick: bool) -> anyhow::Result<bool> {
+    let (folder, count) = (tempfile::tempdir_in(".")?, if is_quick { 100_000 } else { 10_000_000 });
+    let show = |when: &str, Probe(fetch, lease, peak): &Probe| {
+        println!("{when:<24} fetch {fetch:.2} ms, lease {lease:.2} ms, at most {} MiB", peak >> 20);
+    };
+    let mut member = start(folder.path())?;
+    ask::<String>(&mut member, Ask::Create(1)).await?;
+    ask::<()>(&mut member, Ask::Fill(1000)).await?;
+    let few: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    show("1000 of each", &few);
+    let began = now();
+    ask::<()>(&mut member, Ask::Fill(count)).await?;
+    println!("filled in {:.0?}", began.elapsed());
+    let many: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    show(&format!("{count} of each"), &many);
+    member.kill().await?;
+
+    let (began, mut member) = (now(), start(folder.path())?);
+    ask::<String>(&mut member, Ask::Create(1)).await?;
+    ask::<Probe>(&mut member, Ask::Probe(1)).await?;
+    let started = began.elapsed();
+    let after: Probe = ask(&mut member, Ask::Probe(PROBES)).await?;
+    show(&format!("started in {started:.2?}"), &after);
+    ensure!(few.0 > 0.0 && few.1 > 0.0, "nothing was measured");
+    let slowdown = (after.0 / few.0).max(after.1 / few.1);
+    Ok(started < LIMITS.0 && slowdown < LIMITS.1 && many.2 < LIMITS.2)
+}
