@@ -1,0 +1,84 @@
+"""Takes the command line of nats-server, and starts nodes: three with a broker for JetStream.
+
+This process becomes the node with the door, so that a suite's signals reach it. A child starts the
+others, and then answers at the monitoring port, by which the suites know that all is ready.
+"""
+
+import argparse
+import http.server
+import os
+import re
+import tempfile
+from pathlib import Path
+
+from nodes import Node, die_with_parent, form_broker
+
+# What a configuration file may say instead of a flag. All else in it is ignored.
+SETTINGS = {
+    "user": r"\buser",
+    "pass": r"\bpass(?:word)?",
+    "auth": r"\btoken",
+    "tlscert": "cert_file",
+    "tlskey": "key_file",
+}
+
+
+def parse() -> dict:
+    parser = argparse.ArgumentParser(allow_abbrev=False)
+    for flag in ["-p", "-m", "-sd", "--config", "--cluster_listen", "--routes"]:
+        parser.add_argument(flag)
+    for name in SETTINGS:
+        parser.add_argument(f"--{name}")
+    parser.add_argument("-js", action="store_true")
+    flags = vars(parser.parse_known_args()[0])
+    text = Path(flags["config"]).read_text() if flags["config"] else ""
+    flags["js"] |= bool(re.search(r"(?m)^\s*jetstream\b", text))
+    for name, key in SETTINGS.items():
+        found = re.search(key + r"""\s*[:=]\s*["']?([^\s"',}]+)""", text)
+        if found and "no_auth_user" not in text:
+            flags[name] = flags[name] or found[1]
+    return flags
+
+
+def door(flags: dict, folder: str) -> Node:
+    settings = {"CERTIFICATE": flags["tlscert"], "KEY": flags["tlskey"]}
+    settings["CREDENTIALS"] = f"{flags['user']}:{flags['pass']}" if flags["user"] else flags["auth"]
+    mesh = []
+    if listen := flags["cluster_listen"]:
+        settings["ADVERTISE"] = f"127.0.0.1:{flags['p']}"
+        for url in {listen, *flags["routes"].split(",")}:
+            address = "/ip4/127.0.0.1/tcp/" + url.rpartition(":")[2]
+            mesh += ["--listen" if url == listen else "--seed", address]
+    env = {f"AETHER_NATS__{key}": value for key, value in settings.items() if value}
+    node = Node(f"{folder}/door", *mesh, **env)
+    node.ports["nats"] = int(flags["p"])
+    return node
+
+
+class Ready(http.server.BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200 if self.path == "/varz" else 404)
+        self.end_headers()
+
+
+def main() -> None:
+    flags = parse()
+    folder = flags["sd"] or tempfile.mkdtemp()
+    node = door(flags, folder)
+    is_new = not Path(node.data).exists()
+    with node.log.open("w") as log:
+        os.dup2(log.fileno(), 1)
+        os.dup2(log.fileno(), 2)
+    if os.fork():
+        os.execve(node.command()[0], node.command(), os.environ | node.env)
+    die_with_parent()
+    node.ready()
+    if flags["js"]:
+        others = [Node(f"{folder}/{name}", "--seed", node.address).start() for name in "ab"]
+        others = [other.ready() for other in others]
+        if is_new:
+            form_broker(node, *others)
+    http.server.HTTPServer(("127.0.0.1", int(flags["m"])), Ready).serve_forever()
+
+
+main()
