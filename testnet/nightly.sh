@@ -80,7 +80,7 @@ queue() {
     AETHER_HISTORIES=${AETHER_HISTORIES:-200} ./testnet/run.sh --stages queue || status=1
     ./apps/queue/tests/judges/run.sh all || status=1
     cargo run --release --locked -p aether-bench -- backlog || status=1
-    return $status
+    return "$status"
 }
 
 web() {

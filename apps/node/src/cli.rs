@@ -134,7 +134,7 @@ enum Command {
     /// Create and use key-value stores with one current truth, which etcd's clients can use too
     #[command(subcommand)]
     Kv(Box<Kv>),
-    /// Create and use task queues and streams, which clients of NATS, Faktory and beanstalkd can too
+    /// Create and use task queues and streams, which clients of NATS and others can use too
     Queue(Box<Queue>),
     /// Create and use ledgers: accounts with signed payments, and tokens that anyone can issue
     #[command(subcommand)]

@@ -1,7 +1,7 @@
 //! The door for beanstalkd's clients, by the protocol of its release 1.12.
 //!
-//! A tube is a queue, a job is a task of the same number, and a buried job is a dead task. `command`
-//! parses, `session` serves a connection, and `stats` describes.
+//! A tube is a queue, a job is a task of the same number, and a buried job is a dead task.
+//! `command` parses, `session` serves a connection, and `stats` describes.
 
 mod command;
 mod session;

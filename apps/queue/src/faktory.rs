@@ -1,7 +1,7 @@
 //! The door for Faktory's clients and workers, by version 2 of its protocol.
 //!
 //! A job is a task: `jid` is its id, `jobtype` its kind, and `args`, in JSON, its payload. `job`
-//! converts between them, `session` serves a connection, and `admin` has the commands for operators.
+//! converts between them, `session` serves a connection, and `admin` serves operators.
 
 mod admin;
 mod job;

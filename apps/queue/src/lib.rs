@@ -17,7 +17,8 @@
 //!
 //! // Another node needs only the ticket.
 //! let other = Node::spawn(Preset::Local).await?;
-//! let tasks = Broker::join(&other, &broker.ticket(&node).await?, Options::default()).await?.tasks();
+//! let ticket = broker.ticket(&node).await?;
+//! let tasks = Broker::join(&other, &ticket, Options::default()).await?.tasks();
 //! let leased = tasks.lease("postman", &["mail".into()], 1, Duration::from_secs(30)).await?;
 //! tasks.complete(leased[0].lease(), "sent").await?;
 //!

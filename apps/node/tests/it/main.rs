@@ -12,6 +12,7 @@ mod http_compat;
 mod ledgers;
 mod pmaps;
 mod presence;
+mod queues;
 mod released;
 mod repair;
 mod run;

@@ -167,7 +167,8 @@ pub(super) async fn server(door: &Door, broker: &Broker) -> Result<String, Error
     let (os, platform) = (std::env::consts::OS, std::env::consts::ARCH);
     let id = &counts.id;
     let texts = format!(
-        "version: \"1.12\"\ndraining: false\nid: {id}\nhostname: aether\nos: {os}\nplatform: {platform}"
+        "version: \"1.12\"\ndraining: false\nid: {id}\nhostname: aether\n\
+         os: {os}\nplatform: {platform}"
     );
     let all = jobs(&queues).chain(commands).chain(numbers(names, values));
     Ok(yaml(all.chain(numbers(unknown, [0; 8])).chain([texts])))

@@ -127,7 +127,8 @@ pub(super) fn from_task(task: &Task) -> String {
         job["failure"] = json!({
             "retry_count": task.attempts - 2, "errtype": errtype, "message": message,
             "remaining": spec.max_attempts.unwrap_or(0).saturating_sub(task.attempts),
-            "backtrace": backtrace.lines().collect::<Vec<_>>(), "failed_at": format_time(task.since),
+            "backtrace": backtrace.lines().collect::<Vec<_>>(),
+            "failed_at": format_time(task.since),
         });
     }
     let mut fields: Fields = serde_json::from_str(&job.to_string()).unwrap_or_default();

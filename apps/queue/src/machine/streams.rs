@@ -48,7 +48,7 @@ fn pattern_key(pattern: &str) -> Key {
     Key::new(b'j').bytes(pattern.as_bytes())
 }
 
-/// Iterates over the subjects that may overlap a pattern, with the stream's name for each that does.
+/// Iterates over the subjects that may overlap a pattern, with the stream of each that does.
 pub(crate) fn overlapping<'a>(
     rows: &'a dyn Rows,
     pattern: &'a str,

@@ -96,7 +96,7 @@ impl Consumer {
     }
 
     /// Returns up to `most` messages, and waits up to `wait` for the first. Their delivery is
-    /// counted before they are returned: if the call is cancelled, they come again after `ack_wait`.
+    /// counted before they are returned: after a cancelled call, they come again in `ack_wait`.
     pub async fn fetch(&self, most: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let mut over = pin!(sleep(wait));
         let may_deliver = |rows: &dyn Rows| {

@@ -211,7 +211,7 @@ impl Worker {
         let mut late = late.subscribe();
         let outcome = tokio::select! {
             biased;
-            Some(ended) = run.join_next() => Outcome::Ended(ended.unwrap_or_else(|it| Err(it.into()))),
+            Some(ended) = run.join_next() => Outcome::Ended(ended.map_err(Failure::new).flatten()),
             () = renew => Outcome::Lost,
             _ = late.wait_for(|is_late| *is_late) => Outcome::Interrupted,
         };

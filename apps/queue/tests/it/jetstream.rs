@@ -92,6 +92,25 @@ async fn a_push_consumer_and_an_advisory_are_sent_by_one_of_the_doors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pulls_that_wait_together_get_the_messages_in_order() {
+    let [member] = members().await;
+    let server = door(member).await;
+    let mut client = server.client("SUB inbox 1\n").await;
+    client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
+    client
+        .request(
+            "$JS.API.CONSUMER.CREATE.s.c",
+            r#"{"stream_name":"s","config":{"durable_name":"c"}}"#,
+        )
+        .await;
+    let publishes: String = (0..9).map(|it| format!("PUB s 1\n{it}\n")).collect();
+    client.send(&("PUB $JS.API.CONSUMER.MSG.NEXT.s.c inbox 1\n3\n".repeat(3) + &publishes)).await;
+    for number in 0..9 {
+        assert_eq!(client.message().await.1.trim(), number.to_string());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_finds_and_calls_a_service_of_the_mesh() {
     let divide = |call: Call<(u64, u64)>| async move {
         call.value.0.checked_div(call.value.1).ok_or_else(|| Failure::new(422, "by zero"))

@@ -5,7 +5,7 @@
 //!   a stream of nats-server with three replicas and `sync_interval: always`.
 //! - **Core messages** from one client to another at the same member.
 //! - **Tasks** from push to stored result, 1,024 at a time, with producers and workers embedded in
-//!   all members. Beside a quorum queue of three RabbitMQ nodes, from confirmed publish to delivery.
+//!   all members. Beside a quorum queue of three RabbitMQ nodes, from publish to delivery.
 //! - **Jobs** that 256 connections put, reserve and delete. Beside one beanstalkd, without a log.
 //!
 //! The peers are found on the path, or by `AETHER_NATS_SERVER`, `AETHER_BEANSTALKD` and

@@ -145,7 +145,7 @@ impl History<'_> {
 
         let (mut tasks, messages) = (self.tasks.take(), self.messages.take());
         for id in tasks.accepted.iter().map(|it| it.0).collect::<Vec<_>>() {
-            let result = self.get(&format!("tasks/{id}")).await?["result"]["text"].take();
+            let result = self.get(&format!("tasks/{id}")).await?["result"]["text"].clone();
             tasks.results.insert(id, result.as_str().and_then(|it| it.parse().ok()));
         }
         let queue = self.get(&format!("queues/{name}")).await?;
@@ -183,7 +183,7 @@ impl History<'_> {
         while self.tasks.borrow().done() < ITEMS {
             let asked = now();
             let task =
-                self.post("tasks/lease", demand.clone()).await?.unwrap_or_default()[0].take();
+                self.post("tasks/lease", demand.clone()).await?.unwrap_or_default()[0].clone();
             let Some(text) = task["payload"]["text"].as_str() else { continue };
             let (item, id, token) =
                 (text.parse()?, number(&task["task"])?, number(&task["token"])?);

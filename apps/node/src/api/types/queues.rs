@@ -61,7 +61,7 @@ pub struct Queue {
     pub stall: Option<String>,
 }
 
-/// A queue's settings. What is left out has its default, and a limit that is left out doesn't apply.
+/// A queue's settings. What is left out has its default, which for a limit is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueSettings {

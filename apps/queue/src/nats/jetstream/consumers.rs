@@ -152,8 +152,9 @@ fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
         start => (start, 0, None),
     };
     let always = json!({
-        "name": name, "deliver_policy": word(&STARTS, &start), "ack_policy": word(&ACKS, &config.ack),
-        "max_deliver": limit(config.max_deliver), "replay_policy": "instant", "num_replicas": 0,
+        "name": name, "deliver_policy": word(&STARTS, &start),
+        "ack_policy": word(&ACKS, &config.ack), "max_deliver": limit(config.max_deliver),
+        "replay_policy": "instant", "num_replicas": 0,
     });
     let (has_acks, is_list) =
         (config.ack != AckPolicy::None, notes.has_filter_subjects || config.filters.len() > 1);

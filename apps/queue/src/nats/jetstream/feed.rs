@@ -250,8 +250,8 @@ impl Driver<'_> {
         }
         let fetched = self.fetch(&shares).await;
         let (mut served, mut outcome) = (Vec::new(), Ok(!shares.is_empty()));
-        for ((at, ..), fetched) in shares.into_iter().zip(fetched).rev() {
-            let Some(mut pull) = self.pulls.remove(at) else { continue };
+        for (taken, ((at, ..), fetched)) in shares.into_iter().zip(fetched).enumerate() {
+            let Some(mut pull) = self.pulls.remove(at - taken) else { continue };
             match fetched {
                 Ok((deliveries, is_too_large)) => {
                     let is_limited = pull.bytes.is_some_and(|it| it <= MAX_FETCH.1);
@@ -271,7 +271,7 @@ impl Driver<'_> {
             }
             served.push(pull);
         }
-        self.pulls.extend(served.into_iter().rev());
+        self.pulls.extend(served);
         if outcome.is_err() {
             self.pulls.retain(|it| it.expires.is_none_or(|it| it > self.door.clock.now()));
         }

@@ -21,7 +21,7 @@ pub(super) struct Pull {
     heartbeat: Option<Duration>,
     /// The time at which it was last sent something.
     pub(super) last_sent: Time,
-    /// Whether it ends when nothing more is there: at once, or with a time, after its first message.
+    /// Whether it ends when nothing more is there: at once, or if it expires, after a message.
     is_impatient: bool,
     pub(super) has_had_any: bool,
     /// Whether this member has caught up with the leader since it came.

@@ -141,7 +141,8 @@ fn describe(it: &StreamStatus, readers: usize, (voters, cluster): &(usize, Value
     let per_subject = config.discard == Discard::NewPerSubject;
     let rare = json!({"discard_new_per_subject": per_subject, "first_seq": config.first_sequence});
     let state = json!({
-        "messages": it.messages, "bytes": it.bytes, "first_seq": if it.last > 0 { it.first } else { 0 },
+        "messages": it.messages, "bytes": it.bytes,
+        "first_seq": if it.last > 0 { it.first } else { 0 },
         "first_ts": time(it.first_time), "last_seq": it.last, "last_ts": time(it.last_time),
         "consumer_count": it.consumers.len() + readers,
     });
