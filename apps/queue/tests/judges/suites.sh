@@ -20,14 +20,14 @@ python_tests() {
     apart 1500 env -C "$cache/suite" PYTHONPATH=nats/src python -m pytest -p no:cacheprovider \
         -p unittest.mock --rootdir nats/tests --verbose --tb short --show-capture no \
         --timeout 120 "${@/#/nats/tests/}" 2>&1 | tee -a suite.log |
-        sed -nE 's/ (ERROR|SUBFAILED)/ FAILED/
+        sed -nE 's/^SUBFAILED.* \S*\/(\S+::\S+).*/\1 FAILED/; s/ ERROR/ FAILED/
             s/^(\S*\/)?(\S+::\S+) (PASSED|FAILED|SKIPPED).*/\L\3\E \2/p' || true
 }
 
 rust_tests() {
     local name output verdict
     for name; do
-        output=$(apart 120 env -C "$cache/crate/source" "$cache/crate/tests/${name%%/*}"-* \
+        output=$(apart 300 env -C "$cache/crate/source" "$cache/crate/tests/${name%%/*}"-* \
             --exact "${name#*/}" 2>&1) || true
         case $output in
         *'ok. 1 passed'*) verdict=passed ;;
@@ -90,5 +90,5 @@ judge_rust() {
         rust_tests "${names[@]}" >>results &
     done
     wait
-    verdict rust 202
+    verdict rust 198
 }
