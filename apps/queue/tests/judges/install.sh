@@ -29,12 +29,12 @@ install_beanstalkd() {
 # Only the repository has the tests, and they need the client of the same commit.
 install_suite() {
     if [[ -n ${NATS_PY_SOURCE:-} ]]; then
-        cp -r "$NATS_PY_SOURCE/nats" .
+        cp -r "$NATS_PY_SOURCE"/{nats,README.md,pyproject.toml} .
     else
         git init --quiet .
         timeout 300 git fetch --quiet --depth 1 https://github.com/nats-io/nats.py \
             06b677808029274b64e06af9eee7170d3b80a09b
-        git checkout --quiet FETCH_HEAD -- nats
+        git checkout --quiet FETCH_HEAD -- nats README.md pyproject.toml
     fi
 }
 

@@ -20,7 +20,7 @@ python_tests() {
     apart 1500 env -C "$cache/suite" PYTHONPATH=nats/src python -m pytest -p no:cacheprovider \
         -p unittest.mock --rootdir nats/tests --verbose --tb short --show-capture no \
         --timeout 120 "${@/#/nats/tests/}" 2>&1 | tee -a suite.log |
-        sed -nE 's/^SUBFAILED.* \S*\/(\S+::\S+).*/\1 FAILED/; s/ ERROR/ FAILED/
+        sed -unE 's/^SUBFAILED.* \S*\/(\S+::\S+).*/\1 FAILED/; s/ ERROR/ FAILED/
             s/^(\S*\/)?(\S+::\S+) (PASSED|FAILED|SKIPPED).*/\L\3\E \2/p' || true
 }
 
