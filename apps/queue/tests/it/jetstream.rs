@@ -103,6 +103,7 @@ async fn pulls_that_wait_together_get_the_messages_in_order() {
             r#"{"stream_name":"s","config":{"durable_name":"c"}}"#,
         )
         .await;
+    client.send("PUB $JS.API.CONSUMER.MSG.NEXT.s.c nobody 0\n\n").await;
     let publishes: String = (0..9).map(|it| format!("PUB s 1\n{it}\n")).collect();
     client.send(&("PUB $JS.API.CONSUMER.MSG.NEXT.s.c inbox 1\n3\n".repeat(3) + &publishes)).await;
     for number in 0..9 {

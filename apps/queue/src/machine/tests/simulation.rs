@@ -137,6 +137,23 @@ impl Simulation {
         }
     }
 
+    fn consumer_config(&mut self, filters: Vec<String>, last: u64) -> ConsumerConfig {
+        use AckPolicy::{All, Explicit};
+        let starts =
+            [Start::All, Start::All, Start::New, Start::LastPerSubject, Start::Sequence(last + 3)];
+        ConsumerConfig {
+            filters,
+            start: self.pick(&starts),
+            ack: self.pick(&[Explicit, Explicit, All, AckPolicy::None]),
+            ack_wait: ms(100),
+            max_deliver: self.maybe(2),
+            max_ack_pending: self.maybe(3).unwrap_or(9),
+            inactive_threshold: self.maybe(2000).map(ms),
+            paused_until: self.maybe(200).map(|it| self.world.now() + it),
+            ..ConsumerConfig::default()
+        }
+    }
+
     fn stream_op(&mut self) -> Option<Op> {
         let (stream, name) = (self.pick(&NAMES), self.pick(&["c", "d", STEADY]));
         let subject = format!("{stream}.{}", self.below(4));
@@ -180,28 +197,7 @@ impl Simulation {
                 return self.world.prepare(stream, name, ConsumerConfig::default());
             }
             50..54 => {
-                let config = ConsumerConfig {
-                    filters,
-                    start: self.pick(&[
-                        Start::All,
-                        Start::All,
-                        Start::New,
-                        Start::LastPerSubject,
-                        Start::Sequence(last + 3),
-                    ]),
-                    ack: self.pick(&[
-                        AckPolicy::Explicit,
-                        AckPolicy::Explicit,
-                        AckPolicy::All,
-                        AckPolicy::None,
-                    ]),
-                    ack_wait: ms(100),
-                    max_deliver: self.maybe(2),
-                    max_ack_pending: self.maybe(3).unwrap_or(9),
-                    inactive_threshold: self.maybe(2000).map(ms),
-                    paused_until: self.maybe(200).map(|it| self.world.now() + it),
-                    ..ConsumerConfig::default()
-                };
+                let config = self.consumer_config(filters, last);
                 return self.world.prepare(stream, name, config);
             }
             54 if name != STEADY => return Some(on_consumer(stream, name, ConsumerOp::Delete)),

@@ -228,7 +228,7 @@ impl Driver<'_> {
         } else {
             self.pulls.retain(|pull| client.router.has_interest(&pull.inbox));
         }
-        for pull in arrivals {
+        for pull in arrivals.into_iter().filter(|it| client.router.has_interest(&it.inbox)) {
             match pull.refusal(&self.notes, self.pulls.len()) {
                 Some(status) => client.status(&pull.inbox, &status),
                 None => self.pulls.push_back(pull),

@@ -167,7 +167,8 @@ impl JetStream {
         let group = self.broker.status()?.group;
         let leader = group.leader.map(|it| aether_mesh::identity::peer_id(&it.node).to_string());
         let cluster = with(json!({"name": self.broker.name()}), json!({ "leader": leader }));
-        Ok((group.membership.voters.len(), cluster))
+        let is_alone = group.membership.members().count() == 1;
+        Ok((group.membership.voters.len(), if is_alone { Value::Null } else { cluster }))
     }
 
     pub(super) async fn account(&self) -> Result<Value, ApiError> {
