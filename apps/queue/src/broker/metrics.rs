@@ -54,10 +54,8 @@ pub(super) fn register(node: &Node, broker: &Broker) {
 
 fn sample(broker: &str, rows: &dyn Rows, samples: &mut Vec<(&'static str, Labels, u64)>) {
     let mut add = |family, labels: &[(&'static str, &str)], value| {
-        // The encoder doesn't escape.
-        let escape = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"");
         let labels = [("broker", broker)].into_iter().chain(labels.iter().copied());
-        samples.push((family, labels.map(|(name, text)| (name, escape(text))).collect(), value));
+        samples.push((family, labels.map(|(name, text)| (name, text.to_owned())).collect(), value));
     };
     let (meta, mut room) = (rows.meta(), MAX_SHOWN);
     add("bytes", &[], meta.size);
