@@ -75,7 +75,7 @@ judge_python() {
     python_tests test_js.py >>results &
     python_tests test_{client{,_async_await,_nkeys,_v2,_websocket},micro_service}.py >>results
     wait
-    verdict python 237
+    verdict python 239
 }
 
 # Left out: the tests that turn to the internet.
