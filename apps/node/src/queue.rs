@@ -6,8 +6,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use aether_mesh::{Node, ServiceHandle};
-use aether_queue::{Broker, BrokerSlot, OpenError, Options, beanstalkd, faktory, nats};
+use aether_mesh::Node;
+use aether_queue::{
+    Broker, BrokerSlot, OpenError, Options, beanstalkd, faktory, nats, tasks::Gateway,
+};
 use anyhow::Context as _;
 use tokio::{net::TcpListener, task::JoinSet};
 
@@ -31,7 +33,7 @@ pub(crate) struct Member {
 struct Held {
     /// The broker's name, and why it couldn't be opened.
     failure: Option<(String, String)>,
-    _gateway: Option<ServiceHandle>,
+    _gateway: Option<Gateway>,
 }
 
 /// The doors, which are served until this is dropped.

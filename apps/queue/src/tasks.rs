@@ -47,6 +47,7 @@ pub(crate) use self::{
     task::{brief, check_name},
 };
 pub use self::{
+    gateway::Gateway,
     queue::{Limits, QueueConfig, QueueStatus, Signal, Stall, WorkerStatus},
     schedule::{Schedule, ScheduleStatus},
     task::{History, Lease, Pushed, Retry, Task, TaskSpec, TaskState, Unique},

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use aether_mesh::{Call, Client, Node, ServeError, Service, ServiceHandle};
+use aether_mesh::{Call, Client, Node, ServeError, Service};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
+use tokio::task::JoinSet;
 
 use super::{Link, Tasks};
 use crate::{
@@ -31,6 +32,13 @@ pub(super) enum Request {
     #[n(2)] Get(#[n(0)] u64, #[n(1)] Duration),
 }
 
+/// A member's service for nodes outside the broker. Dropping it ends that.
+#[derive(Debug)]
+#[must_use]
+pub struct Gateway {
+    _task: JoinSet<()>,
+}
+
 fn service(broker: &str) -> String {
     format!("aether.queue.{broker}")
 }
@@ -41,11 +49,11 @@ pub(super) fn garbled() -> Error {
 
 impl Broker {
     /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, by
-    /// [`Tasks::connect`], until the handle is dropped.
+    /// [`Tasks::connect`], until the gateway is dropped or this member stops.
     ///
     /// # Errors
     /// The node has stopped, or serves too many services.
-    pub async fn serve_gateway(&self, node: &Node) -> Result<ServiceHandle, ServeError> {
+    pub async fn serve_gateway(&self, node: &Node) -> Result<Gateway, ServeError> {
         let broker = self.clone();
         let handle = move |call: Call<Bytes>| {
             let (broker, request) = (broker.clone(), minicbor::decode(&call.value));
@@ -55,7 +63,12 @@ impl Broker {
             }
         };
         let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
-        node.serve(&service(self.name()), gateway).await
+        let (served, broker) = (node.serve(&service(self.name()), gateway).await?, self.clone());
+        let mut _task = JoinSet::new();
+        // A member that has stopped refuses at once, and would draw the calls for being quickest.
+        let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
+        _task.spawn_on(withdraw, node.runtime());
+        Ok(Gateway { _task })
     }
 }
 

@@ -182,7 +182,7 @@ impl Worker {
         match self.tasks.lease(&self.name, &self.queues, most, POLL).await {
             Err(error) if error.is_transient() => {
                 tracing::warn!(%error, "a worker gets no tasks, and keeps trying");
-                sleep(RETRY).await;
+                sleep(POLL).await;
                 Ok(Vec::new())
             }
             leased => leased,

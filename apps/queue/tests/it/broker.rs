@@ -125,6 +125,13 @@ async fn a_node_outside_works_through_the_gateway() {
     assert!(task.result == Some(large));
     assert!(matches!(tasks.cancel(id).await, Err(Error::Stale(_))));
     assert!(matches!(tasks.push(TaskSpec::new("a b", "")).await, Err(Error::Invalid(_))));
+    broker.shutdown().await;
+    let withdrawn = async {
+        while outsider.services().await.unwrap().iter().any(|it| it.health == "serving") {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    soon(withdrawn).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
