@@ -112,6 +112,24 @@ async fn pulls_that_wait_together_get_the_messages_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_is_told_when_its_consumer_or_reader_is_deleted() {
+    let [member] = members().await;
+    let server = door(member).await;
+    let (mut admin, mut client) =
+        (server.client("SUB inbox 1\n").await, server.client("SUB pulled 1\n").await);
+    admin.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
+    admin.request("s", "first").await;
+    for config in [r#"{"durable_name":"c"}"#, r#"{"mem_storage":true}"#] {
+        let body = format!(r#"{{"stream_name":"s","config":{config}}}"#);
+        admin.request("$JS.API.CONSUMER.CREATE.s.c", &body).await;
+        client.send("PUB $JS.API.CONSUMER.MSG.NEXT.s.c pulled 1\n2\n").await;
+        client.message().await;
+        admin.request("$JS.API.CONSUMER.DELETE.s.c", "").await;
+        assert!(client.message().await.1.contains("409 Consumer Deleted"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_finds_and_calls_a_service_of_the_mesh() {
     let divide = |call: Call<(u64, u64)>| async move {
         call.value.0.checked_div(call.value.1).ok_or_else(|| Failure::new(422, "by zero"))

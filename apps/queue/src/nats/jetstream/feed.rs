@@ -101,14 +101,13 @@ async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
             if let Err(error) = &resolved { Err(error.clone()) } else { driver.round().await };
         let is_idle = match round {
             Ok(is_idle) => is_idle,
-            Err(Error::NotFound(..)) if resolved.is_err() => true,
             Err(Error::NotFound(..)) => {
                 let gone =
                     driver.pulls.drain(..).filter(|_| driver.notes.deliver_subject.is_none());
                 gone.for_each(|pull| door.client.status(&pull.inbox, "409 Consumer Deleted"));
                 // Another consumer may have its name by now.
                 driver.id = None;
-                false
+                resolved.is_err()
             }
             Err(_) => {
                 tokio::time::sleep(PAUSE.0).await;
