@@ -34,7 +34,7 @@ const PREFIX: &str = "queue/";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
-    /// The options of its Raft group. By default a write fails after 7 seconds without a majority.
+    /// The options of its Raft group. By default a call without a majority fails in 7 to 14 s.
     pub group: raft::Options,
 }
 

@@ -83,7 +83,8 @@ async fn deliveries_leases_and_schedules_outlast_the_leader() {
     assert_eq!([times[1] - times[0], times[2] - times[1]], [1000; 2]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+// One thread, so that a handler which ran on the caller's runtime would stop the renewals.
+#[tokio::test]
 async fn a_handler_that_blocks_keeps_its_lease_and_one_that_panics_has_failed() {
     let ([(_node, broker)], mut config) = (members().await, QueueConfig::default());
     (config.lease, config.backoff) = (Duration::from_secs(3), Duration::ZERO);

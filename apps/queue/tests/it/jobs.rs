@@ -44,7 +44,7 @@ async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
         assert_eq!(client.ask(&format!(r#"HELLO {{"wid":"{name}","v":2}}"#)).await, "+OK");
     }
     let job = |jid| {
-        let rest = r#""jobtype":"T","args":[3.9746691147960798],"custom":{"unique_for":9}"#;
+        let rest = r#""jobtype":"T","args":[3.9746691147960798],"custom":{"unique_for":9999}"#;
         format!(r#"PUSH {{"jid":"{jid}",{rest}}}"#)
     };
     assert_eq!([one.ask(&job("a")).await, one.ask(&job("a")).await], ["+OK"; 2]);

@@ -119,7 +119,7 @@ impl Worker<'_> {
                 Err(error) if status(&error).is_some_and(|it| it < 500) => return Err(error.into()),
                 Err(error) => {
                     if !std::mem::replace(&mut is_down, true) {
-                        output::note(&format!("no tasks for now: {error}"));
+                        output::note(&format!("can't get tasks, and keeps trying: {error}"));
                     }
                     sleep(RETRY).await;
                 }
@@ -155,12 +155,10 @@ impl Worker<'_> {
         };
         let renew = async {
             let pause = Duration::from_millis(task.due.saturating_sub(task.since) / 3);
-            while async {
+            sleep(pause).await;
+            while self.report(&task, &says(TaskOutcome::Renew)).await {
                 sleep(pause).await;
-                self.report(&task, &says(TaskOutcome::Renew)).await
             }
-            .await
-            {}
         };
         let ended = tokio::select! {
             ended = self.execute(&task) => ended.map(Some),
