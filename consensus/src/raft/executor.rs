@@ -235,6 +235,11 @@ impl Executor {
         }
     }
 
+    /// Whether so many layers are unwritten that reads would soon slow down.
+    pub(super) fn has_piled_up(&self) -> bool {
+        self.layers.len() - self.committing >= MAX_LAYERS / 2
+    }
+
     /// Adds the changes since the last commit to the next one.
     pub(super) fn write(&mut self, storage: &Storage, slot: Slot, batch: &mut Batch) {
         if !mem::take(&mut self.is_unwritten) {

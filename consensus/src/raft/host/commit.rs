@@ -28,15 +28,23 @@ pub(super) struct Commit {
 }
 
 impl Host {
-    /// Commits the pending writes. State waits for a sync or a tick, as it can be rebuilt.
+    /// Commits the pending writes.
+    ///
+    /// State can be rebuilt from the log, and would make each sync longer, so it waits for a tick
+    /// or until it has piled up. Whatever removes entries or tables comes with a tick, deferred
+    /// work or garbage, and takes all state along.
     pub(super) fn start_commit(&mut self, now: Time) {
         let io = &mut self.io;
         let needs_sync = !io.syncs.is_empty() || !self.deferred.is_empty();
-        if !mem::take(&mut self.is_write_due) && !needs_sync {
+        let is_due = mem::take(&mut self.is_write_due);
+        if !is_due && !needs_sync {
             return;
         }
+        let takes_all = is_due || !self.deferred.is_empty() || !io.garbage.is_empty();
         for (slot, replica) in &mut self.replicas {
-            replica.executor.write(&io.storage, *slot, &mut io.batch);
+            if takes_all || replica.executor.has_piled_up() {
+                replica.executor.write(&io.storage, *slot, &mut io.batch);
+            }
         }
         let mark = self.witness.write(needs_sync, &io.storage, &mut io.batch);
         if io.batch.is_empty() && io.garbage.is_empty() {
