@@ -98,15 +98,26 @@ impl Batch {
 
     /// Appends a record of at most [`MAX_RECORD`] bytes to a log.
     pub fn append(&mut self, log: &Log, record: &[u8]) -> &mut Self {
-        self.log(log, record.len(), record.len(), LogWrite::Append(record.to_vec()))
+        self.append_owned(log, record.to_vec())
+    }
+
+    /// Like [`append`](Self::append), without a copy.
+    pub fn append_owned(&mut self, log: &Log, record: Vec<u8>) -> &mut Self {
+        self.log(log, LogWrite::Append(record))
     }
 
     /// Atomically replaces all records of a log, before the keyspaces are written. Syncs even if
     /// the commit is [`Durability::Buffered`].
     pub fn rewrite(&mut self, log: &Log, records: Vec<Vec<u8>>) -> &mut Self {
-        let longest = records.iter().map(Vec::len).max().unwrap_or_default();
-        let total = records.iter().map(Vec::len).sum();
-        self.log(log, longest, total, LogWrite::Rewrite(records))
+        self.log(log, LogWrite::Rewrite(records))
+    }
+
+    /// Like [`rewrite`](Self::rewrite), and makes the log's new file a [segment](crate::Segments):
+    /// these records and those appended to them can still be read after the next rewrite. The
+    /// number must be higher than any that exists. On a file system without hard links this is
+    /// only a rewrite, which [`Segments::contains`](crate::Segments::contains) shows.
+    pub fn roll(&mut self, log: &Log, records: Vec<Vec<u8>>, segment: u64) -> &mut Self {
+        self.log(log, LogWrite::Roll(records, segment))
     }
 
     /// Makes the commit wait for free space if the disk is full, instead of failing with
@@ -142,8 +153,14 @@ impl Batch {
         self
     }
 
-    fn log(&mut self, log: &Log, longest: usize, total: usize, write: LogWrite) -> &mut Self {
+    fn log(&mut self, log: &Log, write: LogWrite) -> &mut Self {
         self.bind_store(log.store_id());
+        let records = match &write {
+            LogWrite::Append(record) => std::slice::from_ref(record),
+            LogWrite::Rewrite(records) | LogWrite::Roll(records, _) => records,
+        };
+        let longest = records.iter().map(Vec::len).max().unwrap_or_default();
+        let total: usize = records.iter().map(Vec::len).sum();
         if longest > MAX_RECORD {
             return self.refuse(CommitError::Length { len: longest, max: MAX_RECORD });
         }

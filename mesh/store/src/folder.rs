@@ -7,6 +7,7 @@
 //! | `engine/` | the engine's files |
 //! | `logs/NAME.log` | the logs |
 //! | `logs/NAME.kept` | empty: shows that the log has existed, in case it is deleted |
+//! | `logs/NAME.segments/NUMBER` | the log's [segments](crate::Segments) |
 //! | `strays/` | foreign files found among the engine's |
 //! | `CLOSED` | the [inventory](crate::inventory), from a clean shutdown until the next open |
 

@@ -12,6 +12,7 @@
 //! - [`Keyspace`]: a named, ordered map; [`Snapshot`] and [`Scan`] for consistent reads.
 //! - [`Batch`], [`Durability`] and [`Ticket`]: writes and their acknowledgement.
 //! - [`Log`]: a small append-only file, for actions that must never be repeated or forgotten.
+//! - [`Segments`]: a log's earlier files, for large records that rows refer to.
 //! - [`DamagedStore`]: recovery of data from a corrupted data folder.
 //! - [`Faults`]: failed syncs, torn writes, lost tails, full disks and flipped bits, for tests.
 //! - [`files`]: portable private files and atomic writes, for use outside a store.
@@ -85,6 +86,7 @@ mod queue;
 mod read;
 mod recovery;
 mod salvage;
+mod segments;
 mod store;
 mod throttle;
 mod ticket;
@@ -100,6 +102,7 @@ pub use log::{Log, LogError, MAX_RECORD, Opened};
 pub use read::{Keyspace, ReadError, Scan, Slice, Snapshot};
 pub use recovery::{CopyError, CopyStats, DamagedStore};
 pub use salvage::Salvage;
+pub use segments::{Position, Segments};
 pub use store::{KeyspaceError, Options, Store};
 pub use ticket::Ticket;
 pub use writer::{CommitError, Stats, WriteError};

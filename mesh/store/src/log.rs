@@ -45,23 +45,28 @@
 use std::{
     fs::File,
     io::{self, Write},
+    mem,
+    num::NonZeroU64,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use aether_core::{Domain, Hash, wire::Reader};
 
-use crate::{Faults, folder, store::Inner, writer::WriteError};
+use crate::{Faults, files, folder, segments, store::Inner, writer::WriteError};
 
 const NAME: Domain = Domain::new("aether 2026-11 store log name v1");
 const RECORD: Domain = Domain::new("aether 2026-11 store log record v1");
 const MAGIC: &[u8; 7] = b"aethlog";
 const VERSION: u8 = 1;
 /// Length of the file header, and of a record header.
-const HEADER_LEN: usize = 24;
+pub(crate) const HEADER_LEN: usize = 24;
 
 /// The unit of file system writes, in bytes.
 const PAGE: usize = 4096;
+
+/// The unit in which synced bytes are dropped from the system's cache.
+const UNCACHE: u64 = 1 << 20;
 
 /// Maximum length of a log record, in bytes.
 pub const MAX_RECORD: usize = 1 << 20;
@@ -144,6 +149,8 @@ pub enum LogError {
 pub(crate) enum LogWrite {
     Append(Vec<u8>),
     Rewrite(Vec<Vec<u8>>),
+    /// A rewrite whose file becomes the segment of this number.
+    Roll(Vec<Vec<u8>>, u64),
 }
 
 /// The last link, to which the next record is chained.
@@ -292,6 +299,8 @@ pub(crate) struct LogFile {
     chain: Chain,
     /// Number of bytes written to the file.
     len: u64,
+    /// Number of those that were dropped from the system's cache.
+    uncached: u64,
     /// Records that aren't written yet.
     pending: Vec<u8>,
     /// Whether there are unsynced writes.
@@ -367,7 +376,8 @@ impl LogFile {
             faults.synced_log(&path, len);
         }
         let (pending, dirty) = (Vec::new(), false);
-        let log = Self { name: name.to_owned(), path, file, chain, len, pending, dirty };
+        let log =
+            Self { name: name.to_owned(), path, file, chain, len, uncached: 0, pending, dirty };
         Ok((log, records, truncated))
     }
 
@@ -387,6 +397,10 @@ impl LogFile {
                 Ok(())
             }
             LogWrite::Rewrite(records) => self.rewrite(records, faults),
+            LogWrite::Roll(records, segment) => {
+                self.rewrite(records, faults)?;
+                segments::link(&self.path, *segment).map_err(|error| self.write_error(error))
+            }
         }
     }
 
@@ -412,6 +426,13 @@ impl LogFile {
             .and_then(|()| self.file.sync_data())
             .map_err(|error| self.write_error(error))?;
         self.dirty = false;
+        // A log is read only when it is opened. It shouldn't push other files out of the cache.
+        let whole = self.len / UNCACHE * UNCACHE;
+        if mem::replace(&mut self.uncached, whole) < whole
+            && let Some(whole) = NonZeroU64::new(whole)
+        {
+            files::uncache(&self.file, whole);
+        }
         if let Some(faults) = faults {
             faults.synced_log(&self.path, self.len);
         }

@@ -11,7 +11,7 @@ use crate::{
     engine::{CURRENT, KEYSPACES},
     files,
     folder::{self, ENGINE, FORMAT, Folder, LOCK, LOGS, is_name},
-    journal, log,
+    journal, log, segments,
 };
 
 /// Number of bytes copied per commit.
@@ -146,6 +146,7 @@ impl DamagedStore {
             to.commit(batch, Durability::Buffered).wait()?;
             all.push(CopyStats { name, copied, lost });
         }
+        segments::copy_all(&path, &to.inner.shared.folder.logs()).map_err(unread)?;
         for log in log::deleted(&path).map_err(unread)? {
             let name = log.file_stem().unwrap_or_default().to_string_lossy().into_owned();
             all.push(CopyStats { name, copied: 0, lost: 1 });

@@ -4,6 +4,7 @@ pub use std::os::unix::fs::FileExt;
 use std::{
     fs::{DirBuilder, File},
     io,
+    num::NonZeroU64,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::Path,
 };
@@ -72,4 +73,12 @@ pub fn is_file_name(name: &str) -> bool {
 /// Returns the offset of a file's first hole, if the file system reports holes.
 pub(crate) fn first_hole(file: &File) -> Option<u64> {
     seek(file, SeekFrom::Hole(0)).ok()
+}
+
+/// Advises the system that the first `len` bytes of a synced file need not stay cached.
+pub(crate) fn uncache(file: &File, len: NonZeroU64) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, Some(len), rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (file, len);
 }

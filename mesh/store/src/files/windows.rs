@@ -147,3 +147,6 @@ pub fn is_file_name(name: &str) -> bool {
 pub(crate) fn first_hole(_: &File) -> Option<u64> {
     None
 }
+
+/// Does nothing: Windows takes no advice on the cached pages of an open file.
+pub(crate) fn uncache(_: &File, _: std::num::NonZeroU64) {}

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use aether_store::{Batch, Durability, Log, LogError, Store};
+use aether_store::{Batch, DamagedStore, Durability, Log, LogError, Options, Position, Store};
 
 use crate::open;
 
@@ -144,4 +144,50 @@ fn what_is_for_a_log_apart_is_a_batch_of_its_own() {
     let (store, _) = open(folder.path());
     let (votes, tips) = (store.log_apart("votes").unwrap().log, store.log("tips").unwrap().log);
     Batch::new().append(&votes, b"a").append(&tips, b"b");
+}
+
+#[test]
+fn a_segment_outlasts_rewrites_a_power_loss_and_a_repair() {
+    let folder = tempfile::tempdir().unwrap();
+    let (old, new) = (folder.path().join("old"), folder.path().join("new"));
+    let (store, faults) = open(&old);
+    let log = store.log_apart("votes").unwrap().log;
+    for segment in [1, 2] {
+        let mut batch = Batch::new();
+        batch.roll(&log, vec![b"first".to_vec()], segment);
+        store.commit(batch, Durability::Buffered).wait().unwrap();
+        append(&store, &log, &[segment as u8; 9]);
+    }
+    assert!(rewrite(&store, &log, &[b"other"]));
+    faults.crash(0);
+    drop((store, log));
+    let (store, _) = open(&new);
+    let damaged = DamagedStore::open(&old, &Options::default()).unwrap();
+    damaged.copy(&store, &[]).unwrap();
+    assert_eq!(store.log("votes").unwrap().records, [b"other"]);
+
+    let segments = store.segments("votes").unwrap();
+    assert_eq!(segments.list().unwrap(), [1, 2]);
+    let second = |segment| Position::start(segment).next(b"first").next(&[0; 9]);
+    let read = |segment| segments.read(second(segment), |record| Some(record.to_vec()));
+    assert_eq!([read(1).unwrap(), read(2).unwrap()], [[1; 9], [2; 9]]);
+    assert!(matches!(segments.read(second(1), |_| None::<()>), Err(LogError::Corrupt { .. })));
+    segments.remove_below(9).unwrap();
+    assert!(matches!(read(1), Err(LogError::Io { .. })) && !segments.contains(1));
+    assert!(segments.contains(2), "the newest stays");
+}
+
+#[test]
+fn a_segment_is_never_overwritten() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, _) = open(folder.path());
+    let log = store.log("votes").unwrap().log;
+    let roll = |record: &[u8]| {
+        let mut batch = Batch::new();
+        batch.roll(&log, vec![record.to_vec()], 1);
+        store.commit(batch, Durability::Synced).wait()
+    };
+    assert!(roll(b"one").is_ok() && roll(b"two").is_err());
+    let (segments, first) = (store.segments("votes").unwrap(), Position::start(1).next(b"one"));
+    assert!(segments.read(first, |record| Some(record == b"one")).unwrap());
 }
