@@ -269,7 +269,8 @@ impl<S: StateMachine> Instance<S> {
         drop(applied.expect("a temporary folder is read"));
         self.chain.push(block.clone(), None);
         drop(self.chain.take());
-        self.chain.write(&stored, self.execution.state().1, &mut batch);
+        self.chain.on_applied(stored.clone(), self.execution.state().1);
+        self.chain.write(&mut batch, |_| None);
         self.execution.write(&mut batch);
         self.commit(batch);
         self.chain.on_written(stored.height());

@@ -45,6 +45,16 @@ pub enum OpenError {
         /// The kind of row.
         row: &'static str,
     },
+    /// A finalized block is missing or damaged in a segment of the vote log. The member goes on,
+    /// but can't serve or prove that block.
+    #[error("block {height} is lost on this member: ask another, or restore a backup")]
+    Block {
+        /// The block's height.
+        height: u64,
+        /// The error that names the file.
+        #[source]
+        source: LogError,
+    },
     /// The driver thread can't be spawned.
     #[error("the group's thread can't be started")]
     Thread(#[source] std::io::Error),

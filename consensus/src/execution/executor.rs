@@ -30,7 +30,7 @@ use crate::{
     error::{OpenError, SubmitError},
     light::{proto::TreeError, state_tree::StateTree},
     simplex::proto::{
-        block::{Block, Payload},
+        block::{Block, MAX_PAYLOAD, Payload},
         item::{CommandBatchId, Item, MAX_COMMAND, Session},
         replica::{Draft, MAX_BACKLOG},
     },
@@ -136,8 +136,6 @@ pub(crate) struct Execution<S: StateMachine> {
     last_nonempty: u64,
     /// The height of the state that the latest finalized block commits to.
     agreed: u64,
-    /// The batch ids in each unfinalized block.
-    commands: BTreeMap<Hash, Vec<CommandBatchId>>,
 }
 
 impl<S: StateMachine> Execution<S> {
@@ -167,7 +165,6 @@ impl<S: StateMachine> Execution<S> {
             applied: 0,
             last_nonempty: 0,
             agreed: 0,
-            commands: BTreeMap::new(),
         };
         execution.load(chain)?;
         Ok(execution)
@@ -220,11 +217,10 @@ impl<S: StateMachine> Execution<S> {
         self.roots = BTreeMap::from([(self.height, self.root)]);
         (self.checkpoints, self.sessions, self.offenders) = (checkpoints, sessions, offenders);
         self.agreed = chain.newest().0.applied;
-        let recent = chain.read(self.agreed, MAX_ROOTS)?;
-        let full = recent.iter().rev().find(|block| block.header().items > 0);
-        self.last_nonempty = full.map_or(0, |block| block.header().height);
+        let recent = chain.headers(self.agreed, MAX_ROOTS)?;
+        let full = recent.iter().rev().find(|header| header.items > 0);
+        self.last_nonempty = full.map_or(0, |header| header.height);
         self.unverified.clear();
-        self.commands.clear();
         Ok(())
     }
 
@@ -346,7 +342,7 @@ impl<S: StateMachine> Execution<S> {
 
     /// Builds a block to propose at `time`, or at its parent's time if that is later.
     pub(crate) fn draft(
-        &mut self,
+        &self,
         time: u64,
         ancestors: &[Arc<Block>],
         even_empty: bool,
@@ -375,20 +371,27 @@ impl<S: StateMachine> Execution<S> {
         newest.unwrap_or(*self.checkpoints.newest())
     }
 
-    fn fill(&mut self, payload: &mut Payload, ancestors: &[Arc<Block>], pool: &Pool<S>, time: u64) {
-        for block in ancestors {
-            self.commands.entry(*block.hash()).or_insert_with(|| ids(block));
-        }
-        let taken = ancestors.iter().filter_map(|block| self.commands.get(block.hash()));
-        let taken: BTreeSet<&CommandBatchId> = taken.flatten().collect();
+    fn fill(&self, payload: &mut Payload, ancestors: &[Arc<Block>], pool: &Pool<S>, time: u64) {
         for evidence in self.evidence.values() {
             if !payload.push(&Item::Evidence(*evidence).encode()) {
                 return;
             }
         }
+        let taken = ancestors.iter().flat_map(|block| block.items());
+        let taken: BTreeSet<CommandBatchId> = taken.filter_map(Item::peek_id).collect();
+        let (mut due, mut len) = (Vec::new(), 0);
         for (id, expires, bytes, leaf) in pool.iter() {
-            let is_due = self.sessions.check(id, expires, time).is_ok();
-            if is_due && !taken.contains(id) && !payload.push_hashed(bytes, leaf) {
+            if !taken.contains(id) && self.sessions.check(id, expires, time).is_ok() {
+                len += bytes.len();
+                if len > MAX_PAYLOAD {
+                    break;
+                }
+                due.push((bytes, leaf));
+            }
+        }
+        payload.reserve(due.iter().map(|(bytes, _)| *bytes));
+        for (bytes, leaf) in due {
+            if !payload.push_hashed(bytes, leaf) {
                 return;
             }
         }
@@ -656,7 +659,6 @@ impl<S: StateMachine> Execution<S> {
         }
         self.changes.record(header.height, &changes);
         self.rows.push(header.height, changes);
-        self.commands.clear();
         self.agreed = header.applied.height;
         self.tree.prune(self.agreed);
         if header.items > 0 {
@@ -712,9 +714,4 @@ impl<S: StateMachine> Execution<S> {
             }
         }
     }
-}
-
-fn ids(block: &Block) -> Vec<CommandBatchId> {
-    let items = block.items().filter_map(|item| Item::decode(item).ok());
-    items.filter_map(|item| item.id().map(|(id, _)| id)).collect()
 }

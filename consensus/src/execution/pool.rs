@@ -37,6 +37,10 @@ const MAX_RESEND: usize = 1 << 20;
 /// The target size of a command frame, in bytes.
 const FRAME_BYTES: usize = 256 << 10;
 
+/// The bytes by which a peer may exceed its share. It frees room as soon as it has applied a block,
+/// which this member may do a few blocks later.
+const MAX_SLACK: usize = 4 << 20;
+
 /// The source of a command: this member, another validator, or any follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
@@ -62,7 +66,9 @@ impl Quota {
 
     fn fits(&self, source: Source, len: usize, validators: usize) -> bool {
         let taken = self.used.get(&source).copied().unwrap_or_default();
-        taken.saturating_add(len) <= self.share(validators)
+        let share = self.share(validators);
+        let slack = if source == Source::Local { 0 } else { MAX_SLACK.min(share / 4) };
+        taken.saturating_add(len) <= share.saturating_add(slack)
     }
 
     fn reserve(&mut self, source: Source, len: usize) {
@@ -85,6 +91,13 @@ struct Entry {
     order: u64,
 }
 
+/// Local commands that will be one item.
+struct OpenBatch<S: StateMachine> {
+    /// The encoding of [`Commands`].
+    commands: Vec<u8>,
+    replies: Vec<(Reply<S>, Instant)>,
+}
+
 pub(crate) struct Pool<S: StateMachine> {
     session: Session,
     next: u64,
@@ -94,8 +107,8 @@ pub(crate) struct Pool<S: StateMachine> {
     order: BTreeMap<u64, CommandBatchId>,
     short_ids: BTreeMap<ShortId, CommandBatchId>,
     count: u64,
-    /// Local commands that are not batched yet.
-    submitted: Vec<(Vec<u8>, Reply<S>, Instant)>,
+    /// Local commands that are not sent yet, in batches of which the last may still grow.
+    submitted: Vec<OpenBatch<S>>,
     /// Local items that have not been sent to any peer.
     unsent: VecDeque<CommandBatchId>,
     /// The reply channel and submission time of each command in a batch, in order.
@@ -162,29 +175,38 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Adds a local command.
-    pub(crate) fn submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
-        self.quota.reserve(Source::Local, bytes.len());
-        self.submitted.push((bytes, reply, now()));
+    pub(crate) fn submit(&mut self, bytes: &[u8], reply: Reply<S>) {
+        if self.submitted.last().is_none_or(|open| open.commands.len() > MAX_LOT / 2) {
+            self.submitted.push(OpenBatch { commands: Vec::new(), replies: Vec::new() });
+        }
+        let OpenBatch { commands, replies } = self.submitted.last_mut().expect("there is one");
+        let before = commands.len();
+        Commands::push(commands, bytes);
+        self.quota.reserve(Source::Local, commands.len() - before);
+        replies.push((reply, now()));
     }
 
-    /// Packs the commands submitted since the last call into batches.
+    /// Whether local commands or queries wait to be sent.
+    pub(crate) fn has_unsent(&self) -> bool {
+        !self.submitted.is_empty() || !self.unsent.is_empty()
+    }
+
+    /// Whether those should wait for company: earlier commands are still under way, and there isn't
+    /// a frame's worth yet.
+    pub(crate) fn is_gathering(&self) -> bool {
+        let unsent: usize = self.submitted.iter().map(|open| open.commands.len()).sum();
+        !self.replies.is_empty() && unsent < FRAME_BYTES
+    }
+
+    /// Makes items of the commands submitted since the last call.
     fn seal_batches(&mut self, expires: u64) {
-        let (mut batch, mut replies) = (Vec::new(), Vec::new());
-        let submitted = std::mem::take(&mut self.submitted);
-        let last = submitted.len().saturating_sub(1);
-        for (at, (bytes, reply, since)) in submitted.into_iter().enumerate() {
-            self.quota.release(Source::Local, bytes.len());
-            Commands::push(&mut batch, &bytes);
-            replies.push((reply, since));
-            if at == last || batch.len() > MAX_LOT / 2 {
-                let id = self.next_id();
-                let commands = Commands::read(&batch).expect("it was just written");
-                let item = Item::Lot { id, expires, commands }.encode();
-                self.insert(Source::Local, id, expires, item);
-                self.replies.insert(id, std::mem::take(&mut replies));
-                self.unsent.push_back(id);
-                batch.clear();
-            }
+        for OpenBatch { commands, replies } in std::mem::take(&mut self.submitted) {
+            self.quota.release(Source::Local, commands.len());
+            let id = self.next_id();
+            let commands = Commands::read(&commands).expect("it was just written");
+            self.insert(Source::Local, id, expires, Item::Lot { id, expires, commands }.encode());
+            self.replies.insert(id, replies);
+            self.unsent.push_back(id);
         }
     }
 
@@ -410,7 +432,7 @@ mod tests {
         let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
         let submit = |pool: &mut Pool<Silent>| {
             let (reply, answer) = oneshot::channel();
-            pool.submit(vec![1], reply);
+            pool.submit(&[1], reply);
             assert_eq!(pool.take_unsent(10).len(), 1);
             answer
         };
@@ -425,6 +447,27 @@ mod tests {
     }
 
     #[test]
+    fn commands_gather_only_behind_others_and_up_to_a_frame() {
+        let mut pool: Pool<Silent> = Pool::new([1; 16], 8 << 20, Histogram::new([1.0]));
+        let submit =
+            |pool: &mut Pool<Silent>, len| pool.submit(&vec![0; len], oneshot::channel().0);
+        submit(&mut pool, 1);
+        assert!(pool.has_unsent() && !pool.is_gathering(), "a lone command doesn't wait");
+        pool.take_unsent(10);
+        for _ in 0..FRAME_BYTES / MAX_LOT {
+            assert!(pool.is_gathering());
+            submit(&mut pool, MAX_LOT);
+        }
+        assert!(!pool.is_gathering());
+        pool.take_unsent(10);
+        for id in pool.order.clone().values() {
+            assert_eq!(pool.finish_batch(id).count(), 1);
+        }
+        assert!(!pool.has_unsent() && !pool.is_gathering());
+        assert_eq!(pool.quota.used[&Source::Local], 0);
+    }
+
+    #[test]
     fn nobody_takes_the_quota_of_others() {
         let mut quota = Quota { max_bytes: 500, used: BTreeMap::new() };
         // The four validators get a fifth each, and the followers share a fifth.
@@ -432,7 +475,9 @@ mod tests {
         assert!(!quota.fits(Source::Local, 101, 4) && quota.fits(Source::Local, 100, 4));
         quota.reserve(Source::Local, 100);
         assert!(!quota.fits(Source::Local, 1, 4));
-        assert!(others.into_iter().all(|other| quota.fits(other, 100, 4)));
+        for other in others {
+            assert!(quota.fits(other, 125, 4) && !quota.fits(other, 126, 4), "with some slack");
+        }
         quota.release(Source::Local, 30);
         assert!(quota.fits(Source::Local, 30, 4) && !quota.fits(Source::Local, 31, 4));
     }

@@ -160,8 +160,11 @@ impl<S: StateMachine> Group<S> {
             return Ok(Sent { exit: self.exit.clone(), answers });
         }
         let (reply, answer) = oneshot::channel();
-        let request = Request::Submit { bytes, reply };
-        self.exit.explain(self.requests.send(request).await).await?;
+        // A `send` that needn't wait still spends the task's budget, and a task that has thousands
+        // of commands under way would then poll all of them again for each hundred that it sends.
+        if let Err(full) = self.requests.try_send(Request::Submit { bytes, reply }) {
+            self.exit.explain(self.requests.send(full.into_inner()).await).await?;
+        }
         Ok(Sent { exit: self.exit.clone(), answers: vec![answer] })
     }
 

@@ -18,7 +18,8 @@ pub struct Options {
     pub expiry: Duration,
     /// The maximum bytes of pending commands. Each validator gets an equal share, and all followers
     /// together get one. Submissions beyond a member's share are [refused](crate::SubmitError).
-    /// A [large command](crate::StateMachine::max_command) must fit in one share. Default: 64 MiB.
+    /// A [large command](crate::StateMachine::max_command) must fit in one share. A member that
+    /// lags holds up to a quarter more of its peers' commands. Default: 64 MiB.
     pub max_waiting: usize,
     /// Whether to retain all blocks. Otherwise, blocks before the second-latest checkpoint, which
     /// no peer needs to catch up, are pruned. This member then cannot prove their items, and

@@ -4,6 +4,7 @@
 //! record wait until it is synced, while the protocol keeps running.
 
 mod catch_up;
+mod dissemination;
 mod frames;
 mod outputs;
 mod persistence;
@@ -52,7 +53,7 @@ use crate::{
         replica::{Config, Input, Scheme, Simplex, To},
     },
     snapshots::Snapshots,
-    storage::chain::Chain,
+    storage::{chain::Chain, log_file::LogFile},
 };
 
 /// The interval for rechecking overdue commands and blocks that arrived early.
@@ -101,6 +102,8 @@ struct Driver<S: StateMachine> {
     options: Options,
     proposals: Proposals,
     pacing: ProposalPacing,
+    /// The time at which unsent commands stop waiting.
+    gather_until: Option<Instant>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     failed: Option<CommitError>,
@@ -163,7 +166,7 @@ impl<S: StateMachine> Driver<S> {
     ) -> Result<Self, OpenError> {
         let (store, key) = (node.store().clone(), node.secret_key().clone());
         let group = genesis.id()?;
-        let (log, records) = VoteLog::open(&store, &group)?;
+        let (log, records) = LogFile::open(&store, &group)?;
         let chain = Chain::open(&store, group, &genesis)?;
         // A killed process may have left unsynced writes in OS buffers, such as an epoch's end.
         store.commit(Batch::new(), Durability::Synced).wait()?;
@@ -196,7 +199,7 @@ impl<S: StateMachine> Driver<S> {
             targets,
             snapshots: Snapshots::new(group, node.clone(), main),
             store,
-            log,
+            log: VoteLog::new(log),
             writer,
             readers: Readers::default(),
             genesis,
@@ -205,6 +208,7 @@ impl<S: StateMachine> Driver<S> {
             options,
             proposals: Proposals::new(group),
             pacing: ProposalPacing::default(),
+            gather_until: None,
             wants_block: false,
             failed: None,
             clock: Clock::start(),
@@ -271,7 +275,7 @@ impl<S: StateMachine> Driver<S> {
                             self.on_request(request);
                             next = requests.try_recv().ok();
                         }
-                        self.broadcast_commands();
+                        self.offer_commands();
                     }
                     None => break,
                 },
@@ -284,6 +288,7 @@ impl<S: StateMachine> Driver<S> {
 
     /// Syncs finalized blocks and waits for pending writes.
     async fn finish(&mut self) {
+        self.broadcast_commands();
         self.snapshots.stop();
         if let Some(Unsynced { view, .. }) = self.writer.unsynced.take() {
             self.sync(view, false);
@@ -305,7 +310,7 @@ impl<S: StateMachine> Driver<S> {
         let due = self.simplex.poll_timeout();
         let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
-        let others = [self.proposals.due(), self.pacing.due()];
+        let others = [self.proposals.due(), self.pacing.due(), self.gather_until];
         [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
     }
 
@@ -338,6 +343,9 @@ impl<S: StateMachine> Driver<S> {
         }
         if let Some(Unsynced { view, .. }) = self.writer.unsynced.take_if(|it| now() >= it.at) {
             self.sync(view, false);
+        }
+        if self.gather_until.is_some_and(|at| now() >= at) {
+            self.broadcast_commands();
         }
         for (peer, message) in self.proposals.take_requests() {
             self.send(To::Peer(peer), links::frame(links::MESSAGE, &message.encode()));

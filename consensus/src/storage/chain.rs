@@ -5,7 +5,7 @@
 //!
 //! | key, after the group id | value |
 //! |---|---|
-//! | 1, height (8) | view (8), [root](StateRoot), length of the certificate or 0 (2), certificate, block |
+//! | 1, height (8) | a [block](super::block_row) |
 //! | 2, session (16) | the deduplication state of a session |
 //! | 3, epoch (8), index (2) | empty: the validator equivocated, and the application was notified |
 //! | 4, 0, key | an application row |
@@ -29,8 +29,12 @@ use aether_core::{
     wire::{Reader, Writer},
 };
 use aether_light::{Certificate, Finality, Genesis, GroupId, Handover, Header, Proof, StateRoot};
-use aether_store::{Batch, Durability, Keyspace, ReadError, Store};
+use aether_store::{Batch, Durability, Keyspace, Position, Segments, Store};
 
+use super::{
+    block_row::{BlockRow, FinalHeader},
+    log_name,
+};
 use crate::{
     error::OpenError,
     simplex::proto::{
@@ -107,18 +111,31 @@ pub(crate) struct Chain {
     group: GroupId,
     blocks: Keyspace,
     pub(crate) rows: Keyspace,
+    segments: Segments,
+    /// The highest segment that a block referred to which was pruned since the last sync.
+    pruned_segment: Option<u64>,
     base: Tip,
-    newest: Option<StoredBlock>,
+    newest: Option<FinalHeader>,
     root: StateRoot,
     /// Finalized blocks that are not applied yet.
     unapplied: Vec<StoredBlock>,
     /// Applied blocks that are not on disk yet, each with the resulting state root.
     unwritten: VecDeque<(StoredBlock, StateRoot)>,
+    /// The height up to which they are in a commit.
+    committed: u64,
 }
 
 /// Returns the store key of one of a group's rows.
 pub(crate) fn row(group: &GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
     [group.as_hash().as_ref(), &[kind], rest].concat()
+}
+
+/// Removes the log's segments below a number. A failure only costs space.
+pub(crate) fn remove_segments(segments: &Segments, below: u64) {
+    if let Err(error) = segments.remove_below(below) {
+        let error: &(dyn std::error::Error + 'static) = &error;
+        tracing::warn!(error, "blocks that are no longer needed stay on the disk");
+    }
 }
 
 impl Chain {
@@ -132,9 +149,19 @@ impl Chain {
         let (hash, time) = (*group.as_hash(), genesis.time);
         let begin = Tip { view: 0, height: 0, hash, time, applied: 0 };
         let root = StateRoot::first(&group);
-        let (newest, unapplied, unwritten) = (None, Vec::new(), VecDeque::new());
-        let mut chain =
-            Self { group, blocks, rows, base: begin, newest, root, unapplied, unwritten };
+        let mut chain = Self {
+            group,
+            blocks,
+            rows,
+            segments: store.segments(&log_name(&group))?,
+            pruned_segment: None,
+            base: begin,
+            newest: None,
+            root,
+            unapplied: Vec::new(),
+            unwritten: VecDeque::new(),
+            committed: 0,
+        };
         let mark = row(&group, RESTORING, &[]);
         if chain.has_missed_an_election()? {
             tracing::warn!(%group, "an earlier release ran here, and couldn't read who is elected");
@@ -155,50 +182,45 @@ impl Chain {
         }
         let last = chain.blocks.prefix(&row(&group, BLOCKS, &[])).next_back().transpose()?;
         if let Some((_, value)) = last {
-            let (stored, root) = chain.decode(&value)?;
-            (chain.newest, chain.root) = (Some(stored), root);
+            let BlockRow { head, root, .. } = BlockRow::decode(value)?;
+            (chain.newest, chain.root) = (Some(head), root);
         }
         Ok(chain)
     }
 
-    fn decode(&self, value: &[u8]) -> Result<(StoredBlock, StateRoot), OpenError> {
-        let torn = OpenError::Row { row: "block" };
-        let mut reader = Reader::new(value);
-        let mut read = || {
-            let (view, root) = (reader.u64().ok()?, StateRoot::read(&mut reader).ok()?);
-            let certificate = reader.bytes16(usize::from(u16::MAX)).ok()?;
-            let finalization = match certificate {
-                [] => None,
-                bytes => Some(Certificate::decode(bytes).ok()?),
-            };
-            let block = Arc::new(Block::decode(&self.group, reader.rest()).ok()?);
-            Some((StoredBlock { view, finalization, block }, root))
-        };
-        read().ok_or(torn)
-    }
-
     pub(crate) fn height(&self) -> u64 {
-        self.newest.as_ref().map_or(self.base.height, StoredBlock::height)
+        self.newest.as_ref().map_or(self.base.height, |newest| newest.header.height)
     }
 
     /// Prunes a batch of the oldest blocks up to `through`, and advances the chain's base.
     pub(crate) fn prune(&mut self, through: u64, batch: &mut Batch) -> Result<(), OpenError> {
-        let mut last = None;
+        let (mut last, mut segment) = (None, self.pruned_segment);
         for item in self.above(self.base.height).take(PRUNE_BATCH) {
-            let (stored, root) = item?;
-            if stored.height() > through {
+            let block = item?;
+            if block.height() > through {
                 break;
             }
-            last = Some((stored, root));
+            segment = block.segment().or(segment);
+            last = Some((block.head.header, block.root));
         }
-        let Some((stored, root)) = last else { return Ok(()) };
-        for height in self.base.height + 1..=stored.height() {
+        let Some((header, root)) = last else { return Ok(()) };
+        for height in self.base.height + 1..=header.height {
             batch.remove(&self.blocks, row(&self.group, BLOCKS, &height.to_be_bytes()));
         }
-        let header = stored.block.header();
-        batch.put(&self.rows, row(&self.group, BASE, &[]), &encode_base(header, &root));
-        self.base = tip_of(header, header.view, *stored.block.hash());
+        batch.put(&self.rows, row(&self.group, BASE, &[]), &encode_base(&header, &root));
+        self.base = tip_of(&header, header.view, header.hash(&self.group));
+        self.pruned_segment = segment;
         Ok(())
+    }
+
+    /// Returns the segment below which all can be removed, once the pruning so far is synced. A
+    /// later block never refers to an earlier segment.
+    pub(crate) const fn take_pruned_segment(&mut self) -> Option<u64> {
+        self.pruned_segment.take()
+    }
+
+    pub(crate) fn segments(&self) -> Segments {
+        self.segments.clone()
     }
 
     /// Returns the height after which this member has blocks.
@@ -221,15 +243,16 @@ impl Chain {
             }
             store.commit(batch, Durability::Buffered).wait()?;
         }
+        remove_segments(&self.segments, u64::MAX);
         Ok(())
     }
 
     /// Returns the latest block that is or is about to be on disk, and its certificate.
     pub(crate) fn newest(&self) -> (Tip, Option<Certificate>) {
-        let Some(StoredBlock { view, finalization, block }) = &self.newest else {
+        let Some(FinalHeader { view, finalization, header }) = &self.newest else {
             return (self.base, None);
         };
-        (tip_of(block.header(), *view, *block.hash()), finalization.clone())
+        (tip_of(header, *view, header.hash(&self.group)), finalization.clone())
     }
 
     /// Returns the state root stored with the latest block.
@@ -239,8 +262,8 @@ impl Chain {
 
     /// Returns the finality proof of the latest block, or `None` before the first.
     pub(crate) fn newest_finality(&self) -> Option<Finality> {
-        let StoredBlock { finalization, block, .. } = self.newest.as_ref()?;
-        Some(Finality { headers: vec![*block.header()], finalization: finalization.clone()? })
+        let FinalHeader { finalization, header, .. } = self.newest.as_ref()?;
+        Some(Finality { headers: vec![*header], finalization: finalization.clone()? })
     }
 
     /// Appends a finalized block.
@@ -257,23 +280,30 @@ impl Chain {
     /// Takes the blocks finalized since the last call.
     pub(crate) fn take(&mut self) -> Vec<StoredBlock> {
         if let Some(last) = self.unapplied.last() {
-            self.newest = Some(last.clone());
+            self.newest = Some(last.into());
         }
         std::mem::take(&mut self.unapplied)
     }
 
-    /// Adds a block and its resulting state root to `batch`.
-    pub(crate) fn write(&mut self, stored: &StoredBlock, root: StateRoot, batch: &mut Batch) {
-        let mut writer = Writer::with_capacity(512 + stored.block.len());
-        let certificate = stored.finalization.as_ref().map(Certificate::encode);
-        writer.u64(stored.view);
-        root.write(&mut writer);
-        writer.bytes16(&certificate.unwrap_or_default());
-        stored.block.write(&mut writer);
-        let key = row(&self.group, BLOCKS, &stored.height().to_be_bytes());
-        batch.put(&self.blocks, key, &writer.finish());
-        self.unwritten.push_back((stored.clone(), root));
+    /// Records that a block is applied, with the resulting state root.
+    pub(crate) fn on_applied(&mut self, stored: StoredBlock, root: StateRoot) {
+        self.unwritten.push_back((stored, root));
         self.root = root;
+    }
+
+    /// Adds the blocks applied since the last write to `batch`. `logged` finds those that the vote
+    /// log has for good.
+    pub(crate) fn write(&mut self, batch: &mut Batch, logged: impl Fn(&Hash) -> Option<Position>) {
+        let done = self.committed.max(self.base.height);
+        for (stored, root) in self.unwritten.iter().filter(|(it, _)| it.height() > done) {
+            let key = row(&self.group, BLOCKS, &stored.height().to_be_bytes());
+            batch.put(
+                &self.blocks,
+                key,
+                &BlockRow::encode(stored, root, logged(stored.block.hash())),
+            );
+            self.committed = stored.height();
+        }
     }
 
     /// Records that all blocks up to `height` are on disk.
@@ -283,10 +313,7 @@ impl Chain {
         }
     }
 
-    fn above(
-        &self,
-        after: u64,
-    ) -> impl Iterator<Item = Result<(StoredBlock, StateRoot), OpenError>> + '_ {
+    fn above(&self, after: u64) -> impl Iterator<Item = Result<BlockRow, OpenError>> + '_ {
         // Pruned blocks may remain on disk briefly.
         let after = after.max(self.base.height);
         let key = |height: u64| row(&self.group, BLOCKS, &height.to_be_bytes());
@@ -295,21 +322,25 @@ impl Chain {
             Some((first, _)) => key(first.height()),
             None => row(&self.group, BLOCKS + 1, &[]),
         };
-        let written = self.blocks.range(from..to).map(|item| self.decode(&item?.1));
+        let written = self.blocks.range(from..to).map(|item| BlockRow::decode(item?.1));
         let rest = self.unwritten.iter().filter(move |(stored, _)| stored.height() > after);
-        written.chain(rest.map(|item| Ok(item.clone())))
+        written.chain(rest.map(|(stored, root)| Ok(BlockRow::new(stored, *root))))
     }
 
     /// Reads up to `most` blocks above a height.
     pub(crate) fn read(&self, after: u64, most: usize) -> Result<Vec<Arc<Block>>, OpenError> {
-        self.above(after).take(most).map(|item| Ok(item?.0.block)).collect()
+        self.above(after).take(most).map(|item| item?.block(&self.group, &self.segments)).collect()
+    }
+
+    /// Reads the headers of up to `most` blocks above a height.
+    pub(crate) fn headers(&self, after: u64, most: usize) -> Result<Vec<Header>, OpenError> {
+        self.above(after).take(most).map(|item| Ok(item?.head.header)).collect()
     }
 
     /// Returns the state root after a block.
-    pub(crate) fn root_at(&self, height: u64) -> Result<Option<StateRoot>, ReadError> {
+    pub(crate) fn root_at(&self, height: u64) -> Result<Option<StateRoot>, OpenError> {
         let key = row(&self.group, BLOCKS, &height.to_be_bytes());
-        let value = self.blocks.get(&key)?;
-        Ok(value.and_then(|value| self.decode(&value).ok()).map(|(_, root)| root))
+        self.blocks.get(&key)?.map(|value| Ok(BlockRow::decode(value)?.root)).transpose()
     }
 
     /// Returns a proof that an item is final, or `None` if there is no such item.
@@ -317,7 +348,7 @@ impl Chain {
         let Some(first) = self.above(height.saturating_sub(1)).next().transpose()? else {
             return Ok(None);
         };
-        let block = first.0.block;
+        let block = first.block(&self.group, &self.segments)?;
         let at = usize::try_from(index).unwrap_or(usize::MAX);
         let item = block.items().nth(at).map(<[u8]>::to_vec);
         let (Some(inclusion), Some(item)) = (block.inclusion(index), item) else {
@@ -331,11 +362,11 @@ impl Chain {
     pub(crate) fn finality(&self, height: u64) -> Result<Option<Finality>, OpenError> {
         let mut headers = Vec::new();
         for item in self.above(height.saturating_sub(1)).take(Finality::MAX_HEADERS) {
-            let (StoredBlock { block, finalization, .. }, _) = item?;
-            if headers.is_empty() && block.header().height != height {
+            let FinalHeader { header, finalization, .. } = item?.head;
+            if headers.is_empty() && header.height != height {
                 return Ok(None);
             }
-            headers.push(*block.header());
+            headers.push(header);
             if let Some(finalization) = finalization {
                 return Ok(Some(Finality { headers, finalization }));
             }
@@ -373,14 +404,15 @@ impl Chain {
         }
         let (mut blocks, mut bytes, mut whole) = (Vec::new(), 0, None);
         for item in self.above(after) {
-            let (stored, _) = item?;
-            bytes += stored.block.len() + 4;
+            let stored = item?;
+            let block = stored.block(&self.group, &self.segments)?;
+            bytes += block.len() + 4;
             if bytes > MAX_MESSAGE / 2 || blocks.len() == MAX_CHUNK {
                 break;
             }
-            let is_last = stored.block.header().next.is_some();
-            blocks.push(stored.block);
-            if let Some(finalization) = stored.finalization {
+            let is_last = block.header().next.is_some();
+            blocks.push(block);
+            if let Some(finalization) = stored.head.finalization {
                 whole = Some((blocks.len(), finalization));
                 if is_last || blocks.len() >= CHUNK_BLOCKS || bytes >= CHUNK_BYTES {
                     break;

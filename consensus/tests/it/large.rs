@@ -131,3 +131,43 @@ async fn a_large_command_that_does_not_fit_now_is_not_accepted() {
     let _validator = open(&mesh, 0, &genesis).await;
     assert_eq!(soon("a command", sent.wait()).await.unwrap().reply, 2);
 }
+
+/// Returns the numbers of the vote log's segments on a node.
+fn segments(mesh: &Mesh, index: usize, genesis: &Genesis) -> Vec<u64> {
+    let log = format!("group-{}", &genesis.id().unwrap().to_string()[..32]);
+    mesh.node(index).store().segments(&log).unwrap().list().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
+    let mut mesh = Mesh::new("busy", 1).await;
+    let genesis = mesh.genesis(1);
+    let group = open(&mesh, 0, &genesis).await;
+    let command = text("row", 60_000);
+    let busy = async {
+        while segments(&mesh, 0, &genesis).is_empty() {
+            let all = (0..16).map(|_| group.submit(&command));
+            futures::future::try_join_all(all).await.unwrap();
+        }
+    };
+    soon("a segment", busy).await;
+    let applied = soon("a command", group.submit(&command)).await.unwrap();
+    group.shutdown().await;
+    mesh.stop(0).await;
+    mesh.start(0).await;
+    let group = open(&mesh, 0, &genesis).await;
+    assert!(group.prove(applied.height, applied.index).await.unwrap().is_some());
+
+    // Without the segment the member goes on, and says what is missing.
+    group.shutdown().await;
+    for entry in std::fs::read_dir(mesh.node(0).store().path().join("logs")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            std::fs::remove_dir_all(path).unwrap();
+        }
+    }
+    let group = open(&mesh, 0, &genesis).await;
+    let lost = group.prove(applied.height, applied.index).await.unwrap_err();
+    assert!(lost.to_string().contains("is lost on this member"), "{lost}");
+    assert_eq!(submit(&group, "row", 1).await.unwrap(), applied.reply + 1);
+}

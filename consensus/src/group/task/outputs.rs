@@ -26,7 +26,7 @@ impl<S: StateMachine> Driver<S> {
                     if !sends.is_empty() {
                         self.commit_records(std::mem::take(&mut sends));
                     }
-                    self.log.push(&record);
+                    self.log.push(record);
                 }
                 Output::Send { to, message: Message::Proposal { vote, block } }
                     if to == To::Validators =>
@@ -79,6 +79,7 @@ impl<S: StateMachine> Driver<S> {
     /// Builds the block that the protocol requested, if it is due.
     fn build(&mut self) {
         if let Some(BuildRequest { view, ancestors, even_empty }) = self.pacing.take(now()) {
+            self.broadcast_commands();
             let draft = self.execution.draft(self.time(), &ancestors, even_empty, &self.pool);
             self.step(Input::Draft { view, draft });
         }
@@ -108,7 +109,7 @@ impl<S: StateMachine> Driver<S> {
                 Err(error) => return self.fail("a final block can't be applied", &error),
             }
             let (_, root) = self.execution.state();
-            self.chain.write(stored, root, &mut self.writer.batch);
+            self.chain.on_applied(stored.clone(), root);
         }
         self.pacing.on_applied(now(), blocks.len(), started.elapsed());
         self.metrics.commands.inc_by(self.execution.applied() - applied);
@@ -133,6 +134,7 @@ impl<S: StateMachine> Driver<S> {
         self.readers.serve_blocks(&self.chain);
         self.readers.serve_proofs(&self.chain, &self.execution);
         self.verify_pending();
+        self.offer_commands();
         self.update_work();
     }
 

@@ -15,7 +15,10 @@ use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::Driver;
-use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica::Input};
+use crate::{
+    env::now, execution::machine::StateMachine, simplex::proto::replica::Input,
+    storage::chain::remove_segments,
+};
 
 /// The maximum number of pending commits before a member ignores incoming frames. Each holds a few
 /// seconds of changes, or the rows of 8 MiB of blocks.
@@ -35,8 +38,9 @@ const MAX_UNSYNCED: usize = 8 << 20;
 pub(super) enum OnCommit {
     /// Everything up to this height is written.
     Written { height: u64 },
-    /// Everything up to this view is synced. `ends` is set if that ends the epoch.
-    Stored { epoch: u64, view: u64, ends: bool },
+    /// Everything up to this view is synced. `ends` is set if that ends the epoch. No row refers
+    /// to a segment of the log below `segment` any more.
+    Stored { epoch: u64, view: u64, ends: bool, segment: Option<u64> },
 }
 
 /// Finalized blocks that are not synced yet.
@@ -52,7 +56,7 @@ pub(super) struct Unsynced {
 
 /// The progress of applied blocks from memory to disk.
 pub(super) struct ChainWriter {
-    /// Block changes other than rows that have not been committed to the store yet.
+    /// The changes that are not committed yet, apart from the blocks and the state's rows.
     pub(super) batch: Batch,
     pub(super) commits: VecDeque<(Ticket, OnCommit)>,
     /// The height up to which the state is in the store.
@@ -79,13 +83,15 @@ impl ChainWriter {
 impl<S: StateMachine> Driver<S> {
     /// Syncs everything up to `view`. `ends` is set if that ends the epoch.
     pub(super) fn sync(&mut self, view: u64, ends: bool) {
-        let after = OnCommit::Stored { epoch: self.config.epoch, view, ends };
+        let (epoch, segment) = (self.config.epoch, self.chain.take_pruned_segment());
+        let after = OnCommit::Stored { epoch, view, ends, segment };
         self.commit(Batch::new(), Durability::Synced, after);
     }
 
     /// Commits the changes of applied blocks.
     pub(super) fn write(&mut self) {
         let mut batch = std::mem::take(&mut self.writer.batch);
+        self.chain.write(&mut batch, |block| self.log.file.position(block));
         self.execution.write(&mut batch);
         if !batch.is_empty() {
             let (height, _) = self.execution.state();
@@ -152,7 +158,12 @@ impl<S: StateMachine> Driver<S> {
                 self.build_snapshot();
                 self.readers.serve_blocks(&self.chain);
             }
-            Ok(OnCommit::Stored { epoch, view, ends }) => {
+            Ok(OnCommit::Stored { epoch, view, ends, segment }) => {
+                if let Some(segment) = segment {
+                    let segments = self.chain.segments();
+                    // Deleting a large file takes longer than a view.
+                    tokio::task::spawn_blocking(move || remove_segments(&segments, segment));
+                }
                 self.step(Input::Stored { epoch, view });
                 if ends {
                     self.resume();

@@ -17,7 +17,7 @@ use crate::{
         subscriber::Subscriber,
     },
     group::status::Status,
-    simplex::proto::{block::Block, replica::To},
+    simplex::proto::block::Block,
 };
 
 /// The answer to each part of a large command, or the reason that none was accepted.
@@ -57,7 +57,7 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
 impl<S: StateMachine> Driver<S> {
     pub(super) fn on_request(&mut self, request: Request<S>) {
         match request {
-            Request::Submit { bytes, reply } => self.on_submit(bytes, reply),
+            Request::Submit { bytes, reply } => self.on_submit(&bytes, reply),
             Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),
             Request::Query { is_local: true, run } => self.execution.query(run),
             Request::Query { is_local: false, run } => match &self.failed {
@@ -116,16 +116,16 @@ impl<S: StateMachine> Driver<S> {
         self.check(bytes)?;
         let parts = split(bytes, random_nonce());
         self.pool.check_parts(&parts, self.config.validators.len())?;
-        let submit = |part| {
+        let submit = |part: &Vec<u8>| {
             let (reply, answer) = oneshot::channel();
             self.pool.submit(part, reply);
             answer
         };
-        Ok(parts.into_iter().map(submit).collect())
+        Ok(parts.iter().map(submit).collect())
     }
 
-    pub(super) fn on_submit(&mut self, bytes: Vec<u8>, reply: Reply<S>) {
-        let refused = self.check(&bytes);
+    fn on_submit(&mut self, bytes: &[u8], reply: Reply<S>) {
+        let refused = self.check(bytes);
         let validators = self.config.validators.len();
         let taken = refused.and_then(|()| self.pool.check_quota(bytes.len(), validators));
         match taken {
@@ -139,13 +139,6 @@ impl<S: StateMachine> Driver<S> {
         let most = Duration::from_millis(LASTING - 60_000);
         let expiry = self.options.expiry.min(most);
         self.time().saturating_add(u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX))
-    }
-
-    /// Sends newly submitted commands to the validators.
-    pub(super) fn broadcast_commands(&mut self) {
-        let unsent = self.pool.take_unsent(self.expiry());
-        self.send_commands(To::Validators, unsent);
-        self.update_work();
     }
 
     pub(super) fn status(&self) -> Status {

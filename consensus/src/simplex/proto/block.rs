@@ -51,6 +51,12 @@ impl Payload {
         fits
     }
 
+    /// Makes room for these items at once, as far as they fit.
+    pub fn reserve<'a>(&mut self, items: impl Iterator<Item = &'a [u8]>) {
+        let len: usize = items.map(|item| 3 + item.len()).sum();
+        self.bytes.reserve_exact(len.min(MAX_PAYLOAD - self.bytes.len()));
+    }
+
     /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.leaves.len()

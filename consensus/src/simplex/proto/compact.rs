@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use aether_core::{
-    Hash,
+    Hash, merkle,
     wire::{Reader, WireError, Writer},
 };
 use aether_light::{GroupId, Header, SignedVote};
@@ -56,9 +56,9 @@ enum CompactItem {
 impl Compact {
     /// Creates the compact form of a proposal.
     pub fn new(vote: SignedVote, block: &Block) -> Self {
-        let part = |(item, leaf): (&[u8], &Hash)| match Item::decode(item) {
-            Ok(Item::Lot { .. } | Item::Barrier { .. }) => CompactItem::Id(name(leaf)),
-            _ => CompactItem::Inline(item.to_vec()),
+        let part = |(item, leaf): (&[u8], &Hash)| match Item::peek_id(item) {
+            Some(_) => CompactItem::Id(name(leaf)),
+            None => CompactItem::Inline(item.to_vec()),
         };
         let items = block.items().zip(block.leaves()).map(part).collect();
         Self { vote, header: *block.header(), items }
@@ -71,18 +71,16 @@ impl Compact {
         group: &GroupId,
         find: impl Fn(&ShortId) -> Option<(&'a [u8], Hash)>,
     ) -> Option<Arc<Block>> {
+        let lookup = |part: &'a CompactItem| match part {
+            CompactItem::Id(name) => find(name),
+            CompactItem::Inline(item) => Some((&item[..], merkle::leaf_hash(item))),
+        };
+        // Nothing is copied until all are there.
+        let items: Vec<(&[u8], Hash)> = self.items.iter().map(lookup).collect::<Option<_>>()?;
         let mut payload = Payload::default();
-        for part in &self.items {
-            let fits = match part {
-                CompactItem::Id(name) => {
-                    let (item, leaf) = find(name)?;
-                    payload.push_hashed(item, leaf)
-                }
-                CompactItem::Inline(item) => payload.push(item),
-            };
-            if !fits {
-                return None;
-            }
+        payload.reserve(items.iter().map(|(item, _)| *item));
+        if !items.into_iter().all(|(item, leaf)| payload.push_hashed(item, leaf)) {
+            return None;
         }
         let block = Block::new(group, self.header, payload);
         (*block.header() == self.header).then(|| Arc::new(block))
@@ -142,7 +140,7 @@ pub type Name = ShortId;
 
 #[cfg(test)]
 mod tests {
-    use aether_core::{Signature, merkle};
+    use aether_core::Signature;
     use aether_light::{Applied, Choice, Evidence, Vote};
     use proptest::prelude::*;
 

@@ -88,6 +88,12 @@ impl<'a> Item<'a> {
         }
     }
 
+    /// Returns the id of an encoded batch or barrier, without checking the rest of it.
+    pub fn peek_id(bytes: &[u8]) -> Option<CommandBatchId> {
+        let [1 | 2, rest @ ..] = bytes else { return None };
+        read_id(&mut Reader::new(rest)).ok().map(|(id, _)| id)
+    }
+
     /// Returns the id and expiry of a batch or barrier.
     pub const fn id(&self) -> Option<(CommandBatchId, u64)> {
         match self {
@@ -217,6 +223,7 @@ mod tests {
         for item in items {
             assert_eq!(Item::decode(&item.encode()), Ok(item));
             assert_eq!(item.id().map(|(id, _)| id), Some(id));
+            assert_eq!(Item::peek_id(&item.encode()), Some(id));
         }
         // A full batch cannot have further commands.
         let half = [0; MAX_LOT / 2 + 1];

@@ -1,0 +1,35 @@
+//! When submitted commands are sent to the validators.
+//!
+//! A frame costs both ends far more than a command in it. So a lone command leaves at once, but
+//! those behind it wait, as in Nagle's algorithm, and travel with this member's next vote. That
+//! hardly delays them: the next leader proposes only once the votes have come.
+
+use std::time::Duration;
+
+use super::Driver;
+use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica::To};
+
+/// The longest wait for a vote to travel with.
+const MAX_GATHER: Duration = Duration::from_millis(10);
+
+impl<S: StateMachine> Driver<S> {
+    /// Sends the unsent commands, unless they have a reason to wait.
+    pub(super) fn offer_commands(&mut self) {
+        let may_wait = self.pool.is_gathering() && self.simplex.is_voting();
+        if self.pool.has_unsent() && may_wait {
+            self.gather_until.get_or_insert_with(|| now() + MAX_GATHER);
+        } else {
+            self.broadcast_commands();
+        }
+    }
+
+    /// Sends the unsent commands.
+    pub(super) fn broadcast_commands(&mut self) {
+        self.gather_until = None;
+        if self.pool.has_unsent() {
+            let unsent = self.pool.take_unsent(self.expiry());
+            self.send_commands(To::Validators, unsent);
+            self.update_work();
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The file of the vote log: when it is replaced, and where it holds which block.
+//!
+//! A validator logs each block that it votes for. While blocks make up most of the log, its files
+//! are kept as [segments](aether_store::Segments), and the [row](super::block_row) of a finalized
+//! block refers to that record. A busy group thus writes each command once. A quiet one, whose log
+//! is mostly votes, copies its blocks to their rows instead, and keeps no old log.
+
+use std::collections::BTreeMap;
+
+use aether_core::Hash;
+use aether_light::{GroupId, Header};
+use aether_store::{Batch, Log, MAX_RECORD, Position, Segments, Store};
+
+use super::log_name;
+use crate::{
+    error::OpenError,
+    simplex::proto::{
+        block::MAX_PAYLOAD,
+        record::{LogState, Record},
+    },
+};
+
+// A validator writes the blocks that it votes for to its log.
+const _: () = assert!(1 + Header::MAX_LEN + MAX_PAYLOAD <= MAX_RECORD);
+
+/// The number of records at which the file is replaced.
+const MAX_RECORDS: usize = 8192;
+/// The size at which a file that is no segment is replaced.
+const MAX_BYTES: usize = 4 << 20;
+/// The size at which a segment is replaced. The newest is read whole when the group is opened.
+const MAX_SEGMENT: usize = 64 << 20;
+
+/// The contents of the current file, including the commits under way.
+#[derive(Debug, Default)]
+struct Contents {
+    records: usize,
+    bytes: usize,
+    /// The part of `bytes` that is blocks.
+    block_bytes: usize,
+    /// The last record, if the file is a segment.
+    last: Option<Position>,
+    /// The blocks in a segment, each with the number of the commit that writes it.
+    blocks: BTreeMap<Hash, (u64, Position)>,
+}
+
+impl Contents {
+    /// Counts a record, and returns its encoding.
+    fn push(&mut self, record: &Record, commit: u64) -> Vec<u8> {
+        let bytes = record.encode();
+        self.records += 1;
+        self.bytes += bytes.len();
+        self.last = self.last.map(|last| last.next(&bytes));
+        if let Record::Block(block) = record {
+            self.block_bytes += bytes.len();
+            self.blocks.extend(self.last.map(|position| (*block.hash(), (commit, position))));
+        }
+        bytes
+    }
+}
+
+/// The writer of a group's vote log.
+#[derive(Debug)]
+pub(crate) struct LogFile {
+    log: Log,
+    segments: Segments,
+    contents: Contents,
+    /// The number of the newest segment that was asked for, or 0.
+    newest: u64,
+    /// The commit that starts that segment, until it is synced.
+    rolling: Option<u64>,
+    /// Whether the file system can keep segments, as far as is known.
+    has_segments: bool,
+    /// The numbers of commits started and of commits synced.
+    started: u64,
+    synced: u64,
+}
+
+impl LogFile {
+    /// Opens a group's log and reads its records.
+    pub(crate) fn open(store: &Store, group: &GroupId) -> Result<(Self, Vec<Record>), OpenError> {
+        let name = log_name(group);
+        let (opened, segments) = (store.log_apart(&name)?, store.segments(&name)?);
+        let read = |bytes: &Vec<u8>| Record::decode(group, bytes);
+        let records: Vec<Record> = opened.records.iter().map(read).collect::<Result<_, _>>()?;
+        let mut contents = Contents::default();
+        records.iter().for_each(|record| drop(contents.push(record, 0)));
+        let newest = segments.list()?.pop().unwrap_or(0);
+        let (log, rolling, has_segments) = (opened.log, None, true);
+        let file =
+            Self { log, segments, contents, newest, rolling, has_segments, started: 0, synced: 0 };
+        Ok((file, records))
+    }
+
+    /// Returns the batch that appends some records, or replaces the file with `state`, which has
+    /// them. Commit it, and call [`on_synced`](Self::on_synced) afterwards.
+    pub(crate) fn write(&mut self, records: &[Record], state: &LogState) -> Batch {
+        let mut batch = Batch::new();
+        self.started += 1;
+        // Right after a floor, few blocks have to be copied to the next file.
+        let is_pruned = records.iter().any(|record| matches!(record, Record::Floor { .. }));
+        let max_bytes = if self.contents.last.is_some() { MAX_SEGMENT } else { MAX_BYTES };
+        if self.contents.records + records.len() > MAX_RECORDS
+            || (is_pruned && self.contents.bytes > max_bytes)
+        {
+            self.replace(state, &mut batch);
+        } else {
+            for record in records {
+                batch.append_owned(&self.log, self.contents.push(record, self.started));
+            }
+        }
+        batch.wait_for_room();
+        batch
+    }
+
+    fn replace(&mut self, state: &LogState, batch: &mut Batch) {
+        let Contents { bytes, block_bytes, .. } = std::mem::take(&mut self.contents);
+        let is_kept = self.has_segments && bytes > MAX_BYTES && block_bytes > bytes / 10 * 9;
+        self.rolling = is_kept.then_some(self.started);
+        if is_kept {
+            self.newest += 1;
+            self.contents.last = Some(Position::start(self.newest));
+        }
+        let push = |record| self.contents.push(record, self.started);
+        let records = state.records().iter().map(push).collect();
+        match is_kept {
+            true => batch.roll(&self.log, records, self.newest),
+            false => batch.rewrite(&self.log, records),
+        };
+    }
+
+    /// Records that the oldest commit under way is synced.
+    pub(crate) fn on_synced(&mut self) {
+        self.synced += 1;
+        let has_rolled = self.rolling.take_if(|commit| *commit == self.synced).is_some();
+        if has_rolled && !self.segments.contains(self.newest) {
+            (self.has_segments, self.contents.last) = (false, None);
+            self.contents.blocks.clear();
+        }
+    }
+
+    /// Returns the place of a block's record, if that is synced and stays.
+    pub(crate) fn position(&self, block: &Hash) -> Option<Position> {
+        let (commit, position) = self.contents.blocks.get(block)?;
+        (*commit <= self.synced).then_some(*position)
+    }
+}
+
+#[cfg(test)]
+mod tests;
