@@ -41,12 +41,17 @@ use super::{
     Effort,
     runs::{self, Figure, compare, interleave},
 };
-use crate::{process::fresh_within, report::Report};
+use crate::{
+    process::fresh_within,
+    report::{Report, Row},
+};
 
 const WORK: &str = "consensus";
 const AETHER: &str = "aether";
 /// The number of validators in a group.
 const VALIDATORS: usize = 4;
+/// The target time to finality of a lone command, in milliseconds.
+const ALONE: f64 = 4.0;
 
 type Runs = runs::Runs<Trial>;
 
@@ -66,6 +71,9 @@ pub async fn measure(effort: Effort, report: &mut Report) {
     );
     let base = idle.row("allowed", "finality-idle", &conditions, ALLOWED);
     compare(report, base, [idle.row(AETHER, "finality-idle", &conditions, FINALITY)]);
+    let target = Row::new(WORK, "asked for", "finality-alone", FINALITY.1, Some(ALONE));
+    let alone = idle.row(AETHER, "finality-alone", &conditions, FINALITY);
+    compare(report, Some(target.under(&conditions)), [alone]);
     load::measure(effort, report).await;
     let blocks = if effort.quick { 10_000 } else { 100_000 };
     let mut late = [Runs::new(WORK, Trial { blocks, ..trial(Subject::Late) })];

@@ -13,10 +13,10 @@ use super::load::Sample;
 use crate::{process::JsonProcess, works::runs::Sample as _};
 
 /// The rates to try, in commands per second.
-const RATES: [u64; 26] = [
+const RATES: [u64; 28] = [
     1_000, 1_500, 2_000, 2_500, 3_000, 4_000, 5_000, 6_000, 8_000, 10_000, 12_500, 15_000, 17_500,
-    20_000, 25_000, 30_000, 35_000, 40_000, 50_000, 60_000, 70_000, 80_000, 100_000, 125_000,
-    150_000, 200_000,
+    20_000, 25_000, 30_000, 35_000, 40_000, 50_000, 60_000, 70_000, 80_000, 90_000, 100_000,
+    110_000, 125_000, 150_000, 200_000,
 ];
 /// The fraction of commands that must be finalized during the load for a rate to be sustained.
 const MIN_FINALIZED: f64 = 0.95;
@@ -46,13 +46,19 @@ impl Processes {
         Ok(Self(all))
     }
 
-    /// Finds the highest rate that the group sustains for a full measurement. First probes each
-    /// rate briefly, until two in a row are not sustained.
+    /// Finds the highest rate that the group sustains for a full measurement. First probes
+    /// briefly: in strides until a rate is not sustained, then each until two in a row are not.
     pub(super) async fn knee(&mut self, seconds: (f64, f64), seed: u64) -> anyhow::Result<Sample> {
         const PROBE: (f64, f64) = (0.5, 1.5);
+        const STRIDE: usize = 5;
         eprintln!();
         let mut sustained = 0;
-        for (tried, rate) in (1..).zip(RATES) {
+        while let Some(rate) = RATES.get(sustained + STRIDE - 1)
+            && self.try_rate(*rate, PROBE, seed).await?.is_some()
+        {
+            sustained += STRIDE;
+        }
+        for (tried, rate) in (1..).zip(RATES).skip(sustained) {
             if self.try_rate(rate, PROBE, seed).await?.is_some() {
                 sustained = tried;
             } else if tried > sustained + 1 {

@@ -38,6 +38,10 @@ const MALACHITE_SETTINGS: [(usize, bool); 4] =
 /// The targets for a single-process group that is neither durable nor encrypted: commands per
 /// second at the knee, a lower rate, and the median latency at that rate in milliseconds.
 const TARGETS: (f64, u64, f64) = (60_000.0, 20_000, 15.0);
+/// The target median latency at that lower rate if the group is durable and encrypted.
+const DURABLE_LATENCY: f64 = 10.0;
+/// The target CPU seconds per 1,000 commands, durable and encrypted in four processes.
+const CPU_BUDGET: f64 = 0.013;
 
 /// The parameters of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -91,8 +95,11 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
         let baseline = if is_encrypted { malachite.as_ref().ok() } else { etcd };
         all.extend(baseline.map(|subject| Trial { subject: *subject, ..aether }));
     }
-    let fastest = all.iter().rfind(|trial| trial.subject == Subject::Aether).copied();
-    all.extend(fastest.map(|trial| Trial { rate: Some(TARGETS.1), ..trial }));
+    let is_timed = |it: &&Trial| {
+        it.subject == Subject::Aether && !it.is_multiprocess && it.is_durable == it.is_encrypted
+    };
+    let timed = all.iter().filter(is_timed).map(|trial| Trial { rate: Some(TARGETS.1), ..*trial });
+    all.extend(timed.collect::<Vec<_>>());
     let mut all: Vec<Runs<Trial>> = all.into_iter().map(|it| Runs::new(WORK, it)).collect();
     interleave(effort.runs, &mut all).await;
 
@@ -103,6 +110,11 @@ pub(super) async fn measure(effort: Effort, report: &mut Report) {
         });
         rows(aether, baseline, effort, report);
     }
+    let (usual, cpu) = (&all[0], FIGURES[3]);
+    let conditions = usual.trial().conditions(effort);
+    let budget = Row::new(WORK, "asked for", "cpu-budget", cpu.1, Some(CPU_BUDGET));
+    let used = usual.row(AETHER, "cpu-budget", &conditions, cpu);
+    compare(report, Some(budget.under(&conditions)), [used]);
     for (name, why) in [(MALACHITE, malachite.err()), (ETCD, etcd.err())] {
         if let Some(why) = why {
             eprintln!("{WORK}: {name} is left out: {why}");
@@ -139,6 +151,7 @@ fn target(metric: &str) -> Option<f64> {
     match metric {
         "knee/volatile-plain-1" => Some(TARGETS.0),
         "p50-at-20k/volatile-plain-1" => Some(TARGETS.2),
+        "p50-at-20k/durable-encrypted-1" => Some(DURABLE_LATENCY),
         _ => None,
     }
 }
