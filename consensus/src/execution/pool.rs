@@ -277,7 +277,9 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Returns frames with the oldest commands that have waited at least `least`, up to a limit.
-    pub(crate) fn resend_frames(&self, least: Duration) -> Vec<Vec<u8>> {
+    pub(crate) fn resend_frames(&mut self, least: Duration) -> Vec<Vec<u8>> {
+        // A barrier that has left may be final already, so no later query may share it.
+        self.barrier = None;
         let (mut bytes, now) = (0, now());
         let oldest = self.order.values().filter_map(|id| self.entries.get(id));
         frames(oldest.take_while(|entry| {
@@ -465,6 +467,16 @@ mod tests {
         }
         assert!(!pool.has_unsent() && !pool.is_gathering());
         assert_eq!(pool.quota.used[&Source::Local], 0);
+    }
+
+    #[test]
+    fn no_query_joins_a_barrier_that_was_resent() {
+        let mut pool: Pool<Silent> = Pool::new([1; 16], 1 << 20, Histogram::new([1.0]));
+        pool.barrier(10, Box::new(|_| ()));
+        pool.barrier(10, Box::new(|_| ()));
+        assert_eq!((pool.resend_frames(Duration::ZERO).len(), pool.len()), (1, 1));
+        pool.barrier(10, Box::new(|_| ()));
+        assert_eq!(pool.len(), 2);
     }
 
     #[test]

@@ -2,7 +2,10 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering::Relaxed},
+    },
 };
 
 use aether_core::SecretKey;
@@ -59,6 +62,8 @@ pub struct Group<S: StateMachine> {
     pub(super) requests: mpsc::Sender<Request<S>>,
     pub(super) changes: ChangeReader,
     exit: Arc<Exit>,
+    /// The number of commands sent, modulo 256.
+    sent: Arc<AtomicU8>,
 }
 
 impl<S: StateMachine> Clone for Group<S> {
@@ -71,6 +76,7 @@ impl<S: StateMachine> Clone for Group<S> {
             requests: self.requests.clone(),
             changes: self.changes.clone(),
             exit: self.exit.clone(),
+            sent: self.sent.clone(),
         }
     }
 }
@@ -121,7 +127,8 @@ impl<S: StateMachine> Group<S> {
         let (exit, changes) =
             task::start(node, genesis.clone(), machine, options, receiver).await?;
         let (genesis, key) = (Arc::new(genesis.clone()), Arc::new(node.secret_key().clone()));
-        Ok(Self { node: node.running(), id, genesis, key, requests, changes, exit })
+        let sent = Arc::default();
+        Ok(Self { node: node.running(), id, genesis, key, requests, changes, exit, sent })
     }
 
     /// Returns the group's globally unique id.
@@ -164,6 +171,10 @@ impl<S: StateMachine> Group<S> {
         // of commands under way would then poll all of them again for each hundred that it sends.
         if let Err(full) = self.requests.try_send(Request::Submit { bytes, reply }) {
             self.exit.explain(self.requests.send(full.into_inner()).await).await?;
+        }
+        // A loop that only sends must still let other tasks run.
+        if self.sent.fetch_add(1, Relaxed) == u8::MAX {
+            tokio::task::yield_now().await;
         }
         Ok(Sent { exit: self.exit.clone(), answers: vec![answer] })
     }

@@ -335,7 +335,8 @@ impl<S: StateMachine> Driver<S> {
                 // The expired number leaves a gap that would soon block the session.
                 self.pool.start_session(random_nonce());
             }
-            self.send_commands(To::Validators, self.pool.resend_frames(RESEND_AFTER));
+            let overdue = self.pool.resend_frames(RESEND_AFTER);
+            self.send_commands(To::Validators, overdue);
             self.verify_pending();
             // Under load blocks come anyway.
             self.wants_block = self.execution.wants_block();

@@ -3,7 +3,7 @@
 //! A validator logs each block that it votes for. While blocks make up most of the log, its files
 //! are kept as [segments](aether_store::Segments), and the [row](super::block_row) of a finalized
 //! block refers to that record. A busy group thus writes each command once. A quiet one, whose log
-//! is mostly votes, copies its blocks to their rows instead, and keeps no old log.
+//! is mostly votes, copies its blocks to their rows instead, and starts no segment.
 
 use std::collections::BTreeMap;
 
@@ -92,8 +92,8 @@ impl LogFile {
     }
 
     /// Returns the batch that appends some records, or replaces the file with `state`, which has
-    /// them. Commit it, and call [`on_synced`](Self::on_synced) afterwards.
-    pub(crate) fn write(&mut self, records: &[Record], state: &LogState) -> Batch {
+    /// them. `height` is the chain's. Commit it, and then call [`on_synced`](Self::on_synced).
+    pub(crate) fn write(&mut self, records: &[Record], state: &LogState, height: u64) -> Batch {
         let mut batch = Batch::new();
         self.started += 1;
         // Right after a floor, few blocks have to be copied to the next file.
@@ -102,7 +102,7 @@ impl LogFile {
         if self.contents.records + records.len() > MAX_RECORDS
             || (is_pruned && self.contents.bytes > max_bytes)
         {
-            self.replace(state, &mut batch);
+            self.replace(state, height, &mut batch);
         } else {
             for record in records {
                 batch.append_owned(&self.log, self.contents.push(record, self.started));
@@ -112,12 +112,17 @@ impl LogFile {
         batch
     }
 
-    fn replace(&mut self, state: &LogState, batch: &mut Batch) {
+    fn replace(&mut self, state: &LogState, height: u64, batch: &mut Batch) {
         let Contents { bytes, block_bytes, .. } = std::mem::take(&mut self.contents);
         let is_kept = self.has_segments && bytes > MAX_BYTES && block_bytes > bytes / 10 * 9;
         self.rolling = is_kept.then_some(self.started);
         if is_kept {
-            self.newest += 1;
+            // Pruning relies on rising numbers. The height keeps them so if segments were lost.
+            self.newest = height.max(self.newest + 1);
+            // A write of the group's last opening may have waited for disk space until now.
+            while self.segments.contains(self.newest) {
+                self.newest += 1;
+            }
             self.contents.last = Some(Position::start(self.newest));
         }
         let push = |record| self.contents.push(record, self.started);

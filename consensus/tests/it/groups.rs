@@ -402,3 +402,15 @@ async fn commands_of_others_are_prepared_for() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_loop_that_only_sends_lets_other_tasks_run() {
+    let mesh = Mesh::new("yields", 1).await;
+    let group = mesh.open(0, &mesh.genesis(1)).await;
+    let sending = async {
+        for _ in 0..1000 {
+            group.send(&1).await.unwrap();
+        }
+    };
+    assert!(futures::FutureExt::now_or_never(sending).is_none());
+}

@@ -426,7 +426,7 @@ impl LogFile {
             .and_then(|()| self.file.sync_data())
             .map_err(|error| self.write_error(error))?;
         self.dirty = false;
-        // A log is read only when it is opened. It shouldn't push other files out of the cache.
+        // A log is rarely read, and shouldn't push other files out of the cache.
         let whole = self.len / UNCACHE * UNCACHE;
         if mem::replace(&mut self.uncached, whole) < whole
             && let Some(whole) = NonZeroU64::new(whole)

@@ -25,7 +25,8 @@ impl<S: StateMachine> Driver<S> {
                 let Some(key) = public_key(&peer) else { return };
                 if let Some(peer) = self.peers.on_up(key, link) {
                     self.step(Input::Connected(peer));
-                    self.send_commands(To::Peer(peer), self.pool.resend_frames(Duration::ZERO));
+                    let pending = self.pool.resend_frames(Duration::ZERO);
+                    self.send_commands(To::Peer(peer), pending);
                 }
             }
             Event::Frame { peer, number, bytes, _permit } => {

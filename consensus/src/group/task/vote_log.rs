@@ -53,8 +53,8 @@ impl<S: StateMachine> Driver<S> {
             }
             return;
         }
-        let batch =
-            self.log.file.write(&std::mem::take(&mut self.log.records), self.simplex.memory());
+        let records = std::mem::take(&mut self.log.records);
+        let batch = self.log.file.write(&records, self.simplex.memory(), self.chain.height());
         let then = Deferred { sends: then, answers: Vec::new() };
         self.log.commits.push_back((self.store.commit(batch, Durability::Synced), then));
     }

@@ -73,7 +73,7 @@ impl Member {
     /// Writes records, without telling the file that they are synced.
     fn start(&mut self, records: &[Record]) {
         records.iter().for_each(|record| self.state.apply(record));
-        let batch = self.file.write(records, &self.state);
+        let batch = self.file.write(records, &self.state, self.chain.height());
         self.store.commit(batch, Durability::Synced).wait().unwrap();
     }
 
@@ -85,6 +85,8 @@ impl Member {
     fn store(&mut self, block: &Arc<Block>) {
         let (height, mut batch) = (block.header().height, Batch::new());
         let stored = StoredBlock { view: height, finalization: None, block: block.clone() };
+        self.chain.push(block.clone(), None);
+        self.chain.take();
         self.chain.on_applied(stored, StateRoot::first(&self.group));
         self.chain.write(&mut batch, |block| self.file.position(block));
         self.store.commit(batch, Durability::Synced).wait().unwrap();
@@ -120,11 +122,11 @@ fn a_busy_member_writes_its_blocks_once_and_reads_both_kinds_of_rows() {
     let mut member = Member::new();
     assert_eq!(member.finalize(BUSY, FULL), 0);
     assert_eq!(member.finalize(BUSY, FULL), BUSY);
-    assert_eq!(member.segments(), [1]);
+    assert_eq!(member.segments(), [BUSY]);
     member.reopen();
     assert_eq!(member.finalize(1, FULL), 0, "the file may have been replaced meanwhile");
     assert_eq!(member.finalize(2, 10), 2);
-    assert_eq!(member.segments(), [1, 2]);
+    assert_eq!(member.segments().len(), 2);
     std::fs::remove_file(member.path("log")).unwrap();
     assert!(member.chain.read(0, 100).unwrap() == member.blocks);
 }
@@ -136,7 +138,7 @@ fn a_log_that_is_mostly_votes_is_not_kept() {
     let vote = Record::Vote(Vote { epoch: 0, view: 99, choice: Choice::Nullify });
     member.log(&vec![vote; MAX_RECORDS]);
     assert_eq!(member.finalize(2, FULL), 0);
-    assert_eq!(member.segments(), [1]);
+    assert_eq!(member.segments(), [BUSY]);
 }
 
 #[test]
@@ -187,10 +189,11 @@ fn a_damaged_segment_costs_only_its_payloads() {
     member.finalize(BUSY, FULL);
     member.finalize(2, 1000);
     std::fs::remove_file(member.path("log")).unwrap();
-    let mut bytes = std::fs::read(member.path("segments/1")).unwrap();
+    let segment = member.path(&format!("segments/{BUSY}"));
+    let mut bytes = std::fs::read(&segment).unwrap();
     let at = member.file.position(member.blocks.last().unwrap().hash()).unwrap().offset;
     bytes[at as usize + 500] ^= 1;
-    std::fs::write(member.path("segments/1"), bytes).unwrap();
+    std::fs::write(segment, bytes).unwrap();
     let chain = Chain::open(&member.store, member.group, &member.genesis).unwrap();
     assert_eq!(chain.height(), BUSY + 2);
     assert_eq!(chain.headers(BUSY, 9).unwrap().len(), 2);
@@ -207,9 +210,10 @@ fn pruning_frees_a_segment_once_no_row_refers_to_it() {
         member.finalize(BUSY, FULL);
         member.finalize(2, 10);
     }
-    assert_eq!(member.segments(), [1, 2, 3, 4]);
+    let all = member.segments();
+    assert_eq!(all.len(), 4);
     let second = 2 * (BUSY + 2) - 1;
-    for (through, left) in [(second - 1, &[1, 2, 3, 4][..]), (second, &[2, 3, 4])] {
+    for (through, left) in [(second - 1, &all[..]), (second, &all[1..])] {
         let mut batch = Batch::new();
         member.chain.prune(through, &mut batch).unwrap();
         member.store.commit(batch, Durability::Synced).wait().unwrap();
@@ -218,5 +222,17 @@ fn pruning_frees_a_segment_once_no_row_refers_to_it() {
         assert!(member.chain.read(through, 100).unwrap() == member.blocks[through as usize..]);
     }
     member.chain.wipe(&member.store).unwrap();
-    assert_eq!(member.segments(), [4], "the log is still writing that one");
+    assert_eq!(member.segments(), all[3..], "the log is still writing that one");
+}
+
+#[test]
+fn segments_after_a_loss_are_numbered_above_the_lost_ones() {
+    let mut member = Member::new();
+    member.finalize(BUSY, FULL);
+    member.finalize(1, FULL);
+    let lost = member.segments();
+    std::fs::remove_dir_all(member.path("segments")).unwrap();
+    member.reopen();
+    member.finalize(BUSY, FULL);
+    assert!(member.segments() > lost, "pruning the old rows would delete the new segment");
 }
