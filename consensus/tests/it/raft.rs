@@ -262,3 +262,18 @@ async fn a_group_has_metrics_while_it_is_open() {
     group.shutdown().await;
     assert!(!shows("group=\"counter\""));
 }
+
+/// The log is compacted on ticks too, and a group can't open if its log starts after its state.
+#[tokio::test]
+async fn state_is_written_on_a_tick_however_little_it_is() {
+    let mesh = Mesh::new("raft-tick", 1).await;
+    let group = form(&mesh, 1, options()).await.remove(0);
+    group.submit(&1).await.unwrap();
+    let rows = mesh.node(0).store().keyspace("raft-rows").unwrap();
+    let written = async {
+        while !rows.prefix(b"").any(|row| row.unwrap().0.ends_with(b"total")) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    soon("the row", written).await;
+}

@@ -1,13 +1,16 @@
 use std::sync::Arc;
 
-use aether_core::{MeshId, SecretKey};
+use aether_core::{MeshId, SecretKey, wire::Writer};
 use aether_light::{Applied, Choice, Genesis, StateRoot, Validator, Validators, Vote};
 use aether_store::{Durability, Options};
 
 use super::*;
 use crate::{
     simplex::proto::block::{Block, Payload},
-    storage::chain::{Chain, StoredBlock, remove_segments},
+    storage::{
+        block_row::BlockRow,
+        chain::{Chain, StoredBlock, remove_segments},
+    },
 };
 
 /// Enough full blocks to exceed [`MAX_BYTES`].
@@ -235,4 +238,20 @@ fn segments_after_a_loss_are_numbered_above_the_lost_ones() {
     member.reopen();
     member.finalize(BUSY, FULL);
     assert!(member.segments() > lost, "pruning the old rows would delete the new segment");
+}
+
+#[test]
+fn the_layouts_of_a_row_are_pinned() {
+    let mut member = Member::new();
+    let (block, root) = (member.next_block(5), StateRoot::first(&member.group));
+    let stored = StoredBlock { view: 7, finalization: None, block: block.clone() };
+    let mut writer = Writer::default();
+    root.write(writer.u64(7));
+    writer.u16(0);
+    let (common, whole) = (writer.finish(), block.encode());
+    assert_eq!(BlockRow::encode(&stored, &root, None), [&common[..], &whole].concat());
+    let position = Position { segment: 1, offset: 2, len: 3 };
+    let reference = b"\xff\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\x03";
+    let expected = [&reference[..], &common, &block.header().encode()].concat();
+    assert_eq!(BlockRow::encode(&stored, &root, Some(position)), expected);
 }
