@@ -244,7 +244,11 @@ async fn an_operator_sees_what_is_asked_and_stored_and_can_close_a_site() {
     let site = node.client.site(None).await.unwrap().url;
     let get = async |path: &str| {
         let get = http().get(format!("{site}{path}")).header("host", "a.example");
-        get.header("user-agent", "a \"b\"").send().await.unwrap().status().as_u16()
+        let response = get.header("user-agent", "a \"b\"").send().await.unwrap();
+        let status = response.status().as_u16();
+        // The log counts the bytes that were sent before the client left.
+        response.bytes().await.unwrap();
+        status
     };
     run(&["cdn", "rule", "/own/", "private", "--host", "a.example"]);
     assert_eq!((get("/a?b").await, get("/own/a?token").await), (200, 200));
