@@ -42,6 +42,8 @@ impl<'a> FinalBatch<'a> {
         state: &mut State<'_>,
     ) -> Vec<Outcome<'a, S::Reply>> {
         let Self { context, block, index, expires, commands } = *self;
+        // The decoder would zero as much for each command.
+        let mut scratch = [0; 4096];
         let apply = |(place, bytes)| {
             let bytes = match accepted_part(machine, bytes, state.before_block()) {
                 None => Cow::Borrowed(bytes),
@@ -50,9 +52,12 @@ impl<'a> FinalBatch<'a> {
                     assembler.insert(&part, context.height, expires).ok_or(SubmitError::Expired)?,
                 ),
             };
-            let command = ciborium::from_reader(&bytes[..]).map_err(|_| SubmitError::Refused {
-                reason: "the state machine can't read the command".to_owned(),
-            })?;
+            let command =
+                ciborium::from_reader_with_buffer(&bytes[..], &mut scratch).map_err(|_| {
+                    SubmitError::Refused {
+                        reason: "the state machine can't read the command".to_owned(),
+                    }
+                })?;
             let reply = machine.apply(context, command, state);
             Ok((bytes, Applied { height: context.height, block, index, place, reply }))
         };

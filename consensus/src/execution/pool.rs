@@ -82,7 +82,7 @@ impl Quota {
 
 struct Entry {
     source: Source,
-    bytes: Vec<u8>,
+    bytes: Arc<[u8]>,
     /// The item's Merkle leaf hash.
     leaf: Hash,
     expires: u64,
@@ -147,6 +147,11 @@ impl<S: StateMachine> Pool<S> {
         self.entries.is_empty()
     }
 
+    /// Returns the size of the pending commands.
+    pub(crate) fn bytes(&self) -> usize {
+        self.quota.used.values().sum()
+    }
+
     /// Checks that a local command fits this member's share of the pool.
     pub(crate) fn check_quota(&self, len: usize, validators: usize) -> Result<(), SubmitError> {
         self.quota.fits(Source::Local, len, validators).then_some(()).ok_or(SubmitError::Busy)
@@ -204,7 +209,7 @@ impl<S: StateMachine> Pool<S> {
             self.quota.release(Source::Local, commands.len());
             let id = self.next_id();
             let commands = Commands::read(&commands).expect("it was just written");
-            self.insert(Source::Local, id, expires, Item::Lot { id, expires, commands }.encode());
+            self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
             self.replies.insert(id, replies);
             self.unsent.push_back(id);
         }
@@ -218,15 +223,15 @@ impl<S: StateMachine> Pool<S> {
                 let id = self.next_id();
                 self.barrier = Some(id);
                 self.unsent.push_back(id);
-                self.insert(Source::Local, id, expires, Item::Barrier { id, expires }.encode());
+                self.insert(Source::Local, id, expires, &Item::Barrier { id, expires }.encode());
                 id
             }
         };
         self.queries.entry(id).or_default().push(query);
     }
 
-    fn insert(&mut self, source: Source, id: CommandBatchId, expires: u64, bytes: Vec<u8>) {
-        let since = now();
+    fn insert(&mut self, source: Source, id: CommandBatchId, expires: u64, bytes: &[u8]) {
+        let (since, bytes) = (now(), Arc::<[u8]>::from(bytes));
         self.quota.reserve(source, bytes.len());
         let leaf = merkle::leaf_hash(&bytes);
         self.order.insert(self.count, id);
@@ -262,14 +267,14 @@ impl<S: StateMachine> Pool<S> {
                 Item::Barrier { .. } | Item::Evidence(_) => true,
             };
             if is_taken {
-                self.insert(source, id, expires, bytes.to_vec());
+                self.insert(source, id, expires, bytes);
             }
         }
         Ok(())
     }
 
     /// Takes the local commands that have not been sent yet, as frames.
-    pub(crate) fn take_unsent(&mut self, expires: u64) -> Vec<Vec<u8>> {
+    pub(crate) fn take_unsent(&mut self, expires: u64) -> Vec<Frame> {
         self.seal_batches(expires);
         self.barrier = None;
         let ids = std::mem::take(&mut self.unsent);
@@ -277,7 +282,7 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Returns frames with the oldest commands that have waited at least `least`, up to a limit.
-    pub(crate) fn resend_frames(&mut self, least: Duration) -> Vec<Vec<u8>> {
+    pub(crate) fn resend_frames(&mut self, least: Duration) -> Vec<Frame> {
         // A barrier that has left may be final already, so no later query may share it.
         self.barrier = None;
         let (mut bytes, now) = (0, now());
@@ -289,18 +294,18 @@ impl<S: StateMachine> Pool<S> {
     }
 
     /// Iterates over the pending items in arrival order: id, expiry, bytes and leaf hash.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&CommandBatchId, u64, &[u8], Hash)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&CommandBatchId, u64, &Arc<[u8]>, Hash)> {
         self.order.values().filter_map(|id| {
             let entry = self.entries.get(id)?;
-            Some((id, entry.expires, &entry.bytes[..], entry.leaf))
+            Some((id, entry.expires, &entry.bytes, entry.leaf))
         })
     }
 
     /// Reconstructs the block of a compact proposal, if all its commands are in the pool.
     pub(crate) fn reconstruct(&self, group: &GroupId, compact: &Compact) -> Option<Arc<Block>> {
-        compact.block(group, |name| {
+        compact.shared_block(group, |name| {
             let entry = self.entries.get(self.short_ids.get(name)?)?;
-            Some((&entry.bytes[..], entry.leaf))
+            Some((Arc::clone(&entry.bytes), entry.leaf))
         })
     }
 
@@ -333,6 +338,25 @@ impl<S: StateMachine> Pool<S> {
             self.barrier = None;
         }
         self.queries.remove(id).map(Completion::Queries)
+    }
+
+    /// Removes the items that a newly installed snapshot has applied. Returns the queries that
+    /// waited for them.
+    pub(crate) fn on_snapshot(
+        &mut self,
+        execution: &Execution<S>,
+        time: u64,
+    ) -> Vec<Completion<S>> {
+        let is_applied = |(id, entry): (&CommandBatchId, &Entry)| {
+            (execution.check_id(id, entry.expires, time) == Err(Skipped::Again)).then_some(*id)
+        };
+        let applied: Vec<CommandBatchId> = self.entries.iter().filter_map(is_applied).collect();
+        let finish = |id: &CommandBatchId| {
+            let queries = self.finish_barrier(id);
+            self.reply_error(id, &SubmitError::ReplyLost);
+            queries
+        };
+        applied.iter().filter_map(finish).collect()
     }
 
     /// Removes expired items after a grace period, since block time may lag. Returns whether any
@@ -395,20 +419,35 @@ pub(crate) fn items(bytes: &[u8]) -> impl Iterator<Item = Result<(&[u8], Item<'_
     })
 }
 
-/// Packs commands into as few frame bodies as possible.
-fn frames<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Vec<u8>> {
-    let (mut frames, mut writer, mut len) = (Vec::new(), Writer::default(), 0);
-    for entry in entries {
-        if len + entry.bytes.len() > FRAME_BYTES && len > 0 {
-            frames.push(std::mem::take(&mut writer).finish());
-            len = 0;
+/// The items that travel together.
+#[derive(Default)]
+pub(crate) struct Frame {
+    items: Vec<Arc<[u8]>>,
+    len: usize,
+}
+
+impl Frame {
+    /// Returns the byte `kind`, and after it what [`items`] reads.
+    pub(crate) fn encode(&self, kind: u8) -> Vec<u8> {
+        let mut writer = Writer::with_capacity(1 + self.len);
+        writer.u8(kind);
+        for item in &self.items {
+            writer.u32(u32::try_from(item.len()).expect("a command is short")).slice(item);
         }
-        writer.u32(u32::try_from(entry.bytes.len()).expect("a command is short"));
-        writer.slice(&entry.bytes);
-        len += 4 + entry.bytes.len();
+        writer.finish()
     }
-    if len > 0 {
-        frames.push(writer.finish());
+}
+
+/// Packs commands into as few frames as possible.
+fn frames<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Frame> {
+    let mut frames: Vec<Frame> = Vec::new();
+    for entry in entries {
+        if frames.last().is_none_or(|last| last.len + entry.bytes.len() > FRAME_BYTES) {
+            frames.push(Frame::default());
+        }
+        let last = frames.last_mut().expect("there is one");
+        last.items.push(Arc::clone(&entry.bytes));
+        last.len += 4 + entry.bytes.len();
     }
     frames
 }

@@ -47,6 +47,7 @@ const MAX_REQUESTS: usize = 4096;
 /// validators can communicate; without a quorum there is no progress, but nothing is lost.
 ///
 /// **Cost.** A command is final three message delays and three syncs after it reaches the leader.
+/// Under heavy load it takes up to 10 ms longer, because votes then share their syncs.
 /// With `n` validators, a view takes about `2n²` messages of about 150 bytes, and one signature
 /// verification per message. A snapshot of the state is written to the node's blobs whenever new
 /// blocks total four times the last snapshot's size, and at least 4 MiB. A late joiner fetches that

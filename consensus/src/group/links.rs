@@ -400,6 +400,10 @@ impl Peers {
         self.links.is_empty() && self.validators.len() > usize::from(me.is_some())
     }
 
+    pub(super) fn is_linked(&self, peer: Peer) -> bool {
+        self.links.contains_key(&peer)
+    }
+
     /// Returns any linked peer.
     pub(super) fn first(&self) -> Option<Peer> {
         self.links.keys().next().copied()

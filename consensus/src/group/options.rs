@@ -23,7 +23,9 @@ pub struct Options {
     pub max_waiting: usize,
     /// Whether to retain all blocks. Otherwise, blocks before the second-latest checkpoint, which
     /// no peer needs to catch up, are pruned. This member then cannot prove their items, and
-    /// subscribers [start](crate::Status::begins_after) at the remaining blocks. Default: `true`.
+    /// subscribers [start](crate::Status::begins_after) at the remaining blocks. After an
+    /// outage, an archive fetches the blocks that it missed instead of a snapshot, if any validator
+    /// has them. Default: `true`.
     pub archives: bool,
 }
 

@@ -20,7 +20,7 @@ const MAX_UNREAD: usize = 64 << 20;
 
 impl<S: StateMachine> Group<S> {
     /// Subscribes to the finalized blocks above a height, in order: first the stored blocks, then
-    /// each new one. A subscriber that falls 256 blocks behind continues from disk.
+    /// each new one. A subscriber holds about 2 MiB of them at most, however far it is behind.
     ///
     /// A late joiner may have started from a snapshot, and has no blocks below it
     /// ([`Status::begins_after`](crate::Status::begins_after)). The first block is then higher than

@@ -3,8 +3,10 @@
 //! A single thread owns all state. Protocol outputs take effect in order: those that follow a log
 //! record wait until it is synced, while the protocol keeps running.
 
+mod absences;
 mod catch_up;
 mod dissemination;
+mod finalized;
 mod frames;
 mod outputs;
 mod persistence;
@@ -29,6 +31,8 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::{
+    absences::Absences,
+    catch_up::Declined,
     frames::preparer,
     persistence::{ChainWriter, Unsynced, next_commit},
     probe::Probe,
@@ -86,6 +90,7 @@ struct Driver<S: StateMachine> {
     chain: Chain,
     pool: Pool<S>,
     peers: Peers,
+    absences: Absences,
     probe: Probe,
     /// Publishes the peers that the link tasks should connect to.
     targets: watch::Sender<LinkTargets>,
@@ -104,6 +109,9 @@ struct Driver<S: StateMachine> {
     pacing: ProposalPacing,
     /// The time at which unsent commands stop waiting.
     gather_until: Option<Instant>,
+    /// The time at which to try again to apply the finalized blocks.
+    stalled_until: Option<Instant>,
+    declined: Option<Declined>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     failed: Option<CommitError>,
@@ -195,6 +203,7 @@ impl<S: StateMachine> Driver<S> {
             pool: Pool::new(session, options.max_waiting, metrics.finality.clone()),
             metrics,
             peers: Peers::new(&config.validators),
+            absences: Absences::default(),
             probe: Probe::new(node.clone(), group),
             targets,
             snapshots: Snapshots::new(group, node.clone(), main),
@@ -209,6 +218,8 @@ impl<S: StateMachine> Driver<S> {
             proposals: Proposals::new(group),
             pacing: ProposalPacing::default(),
             gather_until: None,
+            stalled_until: None,
+            declined: None,
             wants_block: false,
             failed: None,
             clock: Clock::start(),
@@ -259,26 +270,21 @@ impl<S: StateMachine> Driver<S> {
                     }
                     None => break,
                 },
-                request = requests.recv() => match request {
-                    Some(request) => {
-                        let mut next = Some(request);
-                        while let Some(request) = next {
-                            if let Request::Shutdown(done) = request {
-                                self.finish().await;
-                                drop((self, links));
-                                // The group can be reopened once all links have closed.
-                                while events.recv().await.is_some() {}
-                                // The caller may have dropped the receiver.
-                                let _ = done.send(());
-                                return;
-                            }
-                            self.on_request(request);
-                            next = requests.try_recv().ok();
-                        }
-                        self.offer_commands();
+                request = requests.recv() => {
+                    let Some(first) = request else { break };
+                    if let Some(done) = self.on_requests(first, &mut requests) {
+                        self.finish().await;
+                        drop((self, links));
+                        // The group can be reopened once all links have closed.
+                        while events.recv().await.is_some() {}
+                        // The caller may have dropped the receiver.
+                        let _ = done.send(());
+                        return;
                     }
-                    None => break,
-                },
+                    if events.is_empty() && self.deadline() <= now() {
+                        self.on_timeout();
+                    }
+                }
                 () = tokio::time::sleep_until(deadline) => self.on_timeout(),
             }
             self.drain_outputs();
@@ -294,6 +300,7 @@ impl<S: StateMachine> Driver<S> {
             self.sync(view, false);
             self.drain_outputs();
         }
+        self.commit_records();
         self.finish_writing().await;
     }
 
@@ -310,7 +317,8 @@ impl<S: StateMachine> Driver<S> {
         let due = self.simplex.poll_timeout();
         let due = due.map(|due| self.clock.instant(due).into());
         let sync = self.writer.unsynced.map(|unsynced| unsynced.at);
-        let others = [self.proposals.due(), self.pacing.due(), self.gather_until];
+        let others =
+            [self.proposals.due(), self.pacing.due(), self.gather_until, self.log.hold_until];
         [due, sync].into_iter().chain(others).flatten().fold(self.next_tick, Instant::min)
     }
 
@@ -325,6 +333,8 @@ impl<S: StateMachine> Driver<S> {
         if now() >= self.next_tick {
             self.next_tick = now() + TICK;
             self.poll_snapshot();
+            self.apply();
+            self.prune_backlog();
             let status = self.status();
             self.metrics.update(&status);
             let is_alone = self.peers.is_alone(self.config.me);

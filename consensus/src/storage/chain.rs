@@ -279,14 +279,21 @@ impl Chain {
 
     /// Takes the blocks finalized since the last call.
     pub(crate) fn take(&mut self) -> Vec<StoredBlock> {
-        if let Some(last) = self.unapplied.last() {
-            self.newest = Some(last.into());
-        }
         std::mem::take(&mut self.unapplied)
+    }
+
+    /// Returns those that couldn't be applied yet.
+    pub(crate) fn put_back(&mut self, blocks: Vec<StoredBlock>) {
+        self.unapplied = blocks;
+    }
+
+    pub(crate) const fn has_unapplied(&self) -> bool {
+        !self.unapplied.is_empty()
     }
 
     /// Records that a block is applied, with the resulting state root.
     pub(crate) fn on_applied(&mut self, stored: StoredBlock, root: StateRoot) {
+        self.newest = Some((&stored).into());
         self.unwritten.push_back((stored, root));
         self.root = root;
     }
@@ -327,9 +334,9 @@ impl Chain {
         written.chain(rest.map(|(stored, root)| Ok(BlockRow::new(stored, *root))))
     }
 
-    /// Reads up to `most` blocks above a height.
-    pub(crate) fn read(&self, after: u64, most: usize) -> Result<Vec<Arc<Block>>, OpenError> {
-        self.above(after).take(most).map(|item| item?.block(&self.group, &self.segments)).collect()
+    /// Reads the blocks above a height, one at a time.
+    pub(crate) fn read(&self, after: u64) -> impl Iterator<Item = Result<Arc<Block>, OpenError>> {
+        self.above(after).map(|item| item?.block(&self.group, &self.segments))
     }
 
     /// Reads the headers of up to `most` blocks above a height.

@@ -5,7 +5,7 @@
 //! block refers to that record. A busy group thus writes each command once. A quiet one, whose log
 //! is mostly votes, copies its blocks to their rows instead, and starts no segment.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use aether_core::Hash;
 use aether_light::{GroupId, Header};
@@ -45,16 +45,17 @@ struct Contents {
 
 impl Contents {
     /// Counts a record, and returns its encoding.
-    fn push(&mut self, record: &Record, commit: u64) -> Vec<u8> {
-        let bytes = record.encode();
+    fn push(&mut self, record: &Record, commit: u64) -> Vec<Arc<[u8]>> {
+        let parts = record.parts();
+        let len = parts.iter().map(|part| part.len()).sum();
         self.records += 1;
-        self.bytes += bytes.len();
-        self.last = self.last.map(|last| last.next(&bytes));
+        self.bytes += len;
+        self.last = self.last.map(|last| last.next(len));
         if let Record::Block(block) = record {
-            self.block_bytes += bytes.len();
+            self.block_bytes += len;
             self.blocks.extend(self.last.map(|position| (*block.hash(), (commit, position))));
         }
-        bytes
+        parts
     }
 }
 
@@ -105,7 +106,7 @@ impl LogFile {
             self.replace(state, height, &mut batch);
         } else {
             for record in records {
-                batch.append_owned(&self.log, self.contents.push(record, self.started));
+                batch.append_parts(&self.log, self.contents.push(record, self.started));
             }
         }
         batch.wait_for_room();
@@ -125,7 +126,7 @@ impl LogFile {
             }
             self.contents.last = Some(Position::start(self.newest));
         }
-        let push = |record| self.contents.push(record, self.started);
+        let push = |record| self.contents.push(record, self.started).concat();
         let records = state.records().iter().map(push).collect();
         match is_kept {
             true => batch.roll(&self.log, records, self.newest),

@@ -12,7 +12,7 @@ use aether_consensus::{
 };
 use aether_core::SecretKey;
 use aether_light::{LightClient, Proof};
-use aether_mesh::{Node, Preset};
+use aether_mesh::{Config, Node, Preset};
 
 /// A generous timeout, since a shared machine may be slow.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -63,12 +63,16 @@ impl Mesh {
 
     /// Starts a node.
     pub(crate) async fn start(&mut self, index: usize) {
+        self.start_with(index, |_| ()).await;
+    }
+
+    pub(crate) async fn start_with(&mut self, index: usize, change: impl FnOnce(&mut Config)) {
         let mut seeds = Vec::new();
         for node in self.nodes.iter().flatten() {
             seeds.extend(node.addresses().await.unwrap());
         }
         let builder = Node::builder(Preset::Local).mesh(self.name).data(self.data(index));
-        self.nodes[index] = Some(builder.seeds(seeds).spawn().await.unwrap());
+        self.nodes[index] = Some(builder.seeds(seeds).configure(change).spawn().await.unwrap());
     }
 
     pub(crate) async fn stop(&mut self, index: usize) {
@@ -90,6 +94,12 @@ impl Mesh {
             validators: Validators::new(set).unwrap(),
             application: Vec::new(),
         }
+    }
+
+    /// Returns the numbers of the vote log's segments on a node.
+    pub(crate) fn segments(&self, index: usize, genesis: &Genesis) -> Vec<u64> {
+        let log = format!("group-{:.32}", genesis.id().unwrap().to_string());
+        self.node(index).store().segments(&log).unwrap().list().unwrap()
     }
 
     pub(crate) async fn open(&self, index: usize, genesis: &Genesis) -> Group<Counter> {
@@ -413,4 +423,38 @@ async fn a_loop_that_only_sends_lets_other_tasks_run() {
         }
     };
     assert!(futures::FutureExt::now_or_never(sending).is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_that_never_pause_keep_no_command_from_being_final() {
+    let mesh = Mesh::new("readers", 1).await;
+    let group = mesh.open(0, &mesh.genesis(1)).await;
+    let mut readers = tokio::task::JoinSet::new();
+    for group in vec![group.clone(); 64] {
+        let slowly = |_: &Counter, _: &View<'_>| std::thread::sleep(Duration::from_millis(2));
+        readers.spawn(async move { while group.query_local(slowly).await.is_ok() {} });
+    }
+    for total in 1..=3 {
+        assert_eq!(soon("a command", group.submit(&1)).await.unwrap().reply, total);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_is_applied_in_order_and_a_subscriber_that_reads_late_misses_nothing() {
+    const BURST: u64 = 20_000;
+    let mesh = Mesh::new("burst", 4).await;
+    let genesis = mesh.genesis(4);
+    let groups = futures::future::join_all((0..4).map(|index| mesh.open(index, &genesis))).await;
+    soon("a command", groups[0].submit(&1)).await.unwrap();
+    let mut commands = groups[0].commands().await.unwrap();
+    let mut sent = Vec::new();
+    for _ in 0..BURST {
+        sent.push(groups[0].send(&1).await.unwrap());
+    }
+    for (total, sent) in (2..).zip(sent) {
+        assert_eq!(soon("a command", sent.wait()).await.unwrap().reply, total);
+    }
+    for total in 2..BURST + 2 {
+        assert_eq!(soon("an event", commands.next()).await.unwrap().unwrap().1.reply, total);
+    }
 }

@@ -132,12 +132,6 @@ async fn a_large_command_that_does_not_fit_now_is_not_accepted() {
     assert_eq!(soon("a command", sent.wait()).await.unwrap().reply, 2);
 }
 
-/// Returns the numbers of the vote log's segments on a node.
-fn segments(mesh: &Mesh, index: usize, genesis: &Genesis) -> Vec<u64> {
-    let log = format!("group-{}", &genesis.id().unwrap().to_string()[..32]);
-    mesh.node(index).store().segments(&log).unwrap().list().unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     let mut mesh = Mesh::new("busy", 1).await;
@@ -145,7 +139,7 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     let group = open(&mesh, 0, &genesis).await;
     let command = text("row", 60_000);
     let busy = async {
-        while segments(&mesh, 0, &genesis).is_empty() {
+        while mesh.segments(0, &genesis).is_empty() {
             let all = (0..16).map(|_| group.submit(&command));
             futures::future::try_join_all(all).await.unwrap();
         }

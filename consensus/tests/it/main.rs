@@ -9,6 +9,7 @@ mod founding;
 mod groups;
 mod histories;
 mod large;
+mod outages;
 mod proofs;
 mod raft;
 mod released;

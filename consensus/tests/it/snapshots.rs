@@ -5,10 +5,13 @@ use std::time::Duration;
 use aether_consensus::{Context, Genesis, Group, Options, State, StateMachine, Status, View};
 use aether_light::LightClient;
 
-use crate::groups::{Mesh, soon};
+use crate::{
+    groups::{Mesh, soon},
+    outages::pass_checkpoints,
+};
 
 /// A state machine that stores texts by name.
-struct TextStore;
+pub(crate) struct TextStore;
 
 impl StateMachine for TextStore {
     type Command = (u64, String);
@@ -23,22 +26,22 @@ impl StateMachine for TextStore {
     }
 }
 
-fn all(_: &TextStore, view: &View<'_>) -> Vec<(Vec<u8>, usize)> {
+pub(crate) fn all(_: &TextStore, view: &View<'_>) -> Vec<(Vec<u8>, usize)> {
     view.scan(b"").into_iter().map(|(key, value)| (key, value.len())).collect()
 }
 
-async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<TextStore> {
+pub(crate) async fn open(mesh: &Mesh, index: usize, genesis: &Genesis) -> Group<TextStore> {
     Group::open(mesh.node(index), genesis, TextStore, Options::default()).await.unwrap()
 }
 
-async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) {
+pub(crate) async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) {
     for name in names {
         let text = "x".repeat(60_000 + usize::try_from(name).unwrap());
         soon("a command", group.submit(&(name % 50, text))).await.unwrap();
     }
 }
 
-async fn until(group: &Group<TextStore>, what: &str, holds: impl Fn(&Status) -> bool) {
+pub(crate) async fn until(group: &Group<TextStore>, what: &str, holds: impl Fn(&Status) -> bool) {
     soon(what, async {
         while !holds(&group.status().await.unwrap()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -154,4 +157,24 @@ async fn who_keeps_no_archive_forgets_old_blocks_and_has_the_same_state() {
         .await;
         assert_eq!(member.query(all).await.unwrap(), group.query(all).await.unwrap());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_member_that_is_no_archive_any_more_frees_its_disk() {
+    let mesh = Mesh::new("unarchived", 1).await;
+    let genesis = mesh.genesis(1);
+    let group = open(&mesh, 0, &genesis).await;
+    let text = (0, "x".repeat(60_000));
+    while mesh.segments(0, &genesis).len() < 2 {
+        futures::future::try_join_all((0..64).map(|_| group.submit(&text))).await.unwrap();
+    }
+    pass_checkpoints(&group).await;
+    let oldest = mesh.segments(0, &genesis)[0];
+    group.shutdown().await;
+    let options = Options { archives: false, ..Options::default() };
+    let group = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
+    until(&group, "pruning", |_| !mesh.segments(0, &genesis).contains(&oldest)).await;
+    fill(&group, 0..1).await;
+    let first = soon("a block", group.subscribe(0).next()).await.unwrap();
+    assert!(first.header().height > oldest);
 }

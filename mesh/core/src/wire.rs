@@ -99,6 +99,13 @@ pub struct Writer {
     bytes: Vec<u8>,
 }
 
+impl From<Vec<u8>> for Writer {
+    /// Writes on after these bytes.
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { bytes }
+    }
+}
+
 impl Writer {
     /// Creates a writer with `capacity` bytes preallocated.
     pub fn with_capacity(capacity: usize) -> Self {

@@ -1,5 +1,7 @@
 //! Batches: the changes written by one commit.
 
+use std::sync::Arc;
+
 use crate::{
     CommitError, Keyspace, Log,
     log::{LogWrite, MAX_RECORD},
@@ -98,12 +100,13 @@ impl Batch {
 
     /// Appends a record of at most [`MAX_RECORD`] bytes to a log.
     pub fn append(&mut self, log: &Log, record: &[u8]) -> &mut Self {
-        self.append_owned(log, record.to_vec())
+        self.append_parts(log, vec![record.into()])
     }
 
-    /// Like [`append`](Self::append), without a copy.
-    pub fn append_owned(&mut self, log: &Log, record: Vec<u8>) -> &mut Self {
-        self.log(log, LogWrite::Append(record))
+    /// Like [`append`](Self::append), for one record in several parts. They are joined only when
+    /// it is written.
+    pub fn append_parts(&mut self, log: &Log, parts: Vec<Arc<[u8]>>) -> &mut Self {
+        self.log(log, LogWrite::Append(parts))
     }
 
     /// Atomically replaces all records of a log, before the keyspaces are written. Syncs even if
@@ -155,12 +158,14 @@ impl Batch {
 
     fn log(&mut self, log: &Log, write: LogWrite) -> &mut Self {
         self.bind_store(log.store_id());
-        let records = match &write {
-            LogWrite::Append(record) => std::slice::from_ref(record),
-            LogWrite::Rewrite(records) | LogWrite::Roll(records, _) => records,
+        let lengths: Vec<usize> = match &write {
+            LogWrite::Append(parts) => vec![parts.iter().map(|part| part.len()).sum()],
+            LogWrite::Rewrite(records) | LogWrite::Roll(records, _) => {
+                records.iter().map(Vec::len).collect()
+            }
         };
-        let longest = records.iter().map(Vec::len).max().unwrap_or_default();
-        let total: usize = records.iter().map(Vec::len).sum();
+        let longest = lengths.iter().copied().max().unwrap_or_default();
+        let total: usize = lengths.iter().sum();
         if longest > MAX_RECORD {
             return self.refuse(CommitError::Length { len: longest, max: MAX_RECORD });
         }

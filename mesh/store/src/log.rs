@@ -147,7 +147,8 @@ pub enum LogError {
 /// A batch's operation on a log.
 #[derive(Debug)]
 pub(crate) enum LogWrite {
-    Append(Vec<u8>),
+    /// One record, in parts.
+    Append(Vec<Arc<[u8]>>),
     Rewrite(Vec<Vec<u8>>),
     /// A rewrite whose file becomes the segment of this number.
     Roll(Vec<Vec<u8>>, u64),
@@ -178,14 +179,18 @@ fn put_header(chain: Chain, out: &mut Vec<u8>) {
     out.extend_from_slice(&chain.checksum());
 }
 
-fn put_record(chain: &mut Chain, payload: &[u8], out: &mut Vec<u8>) {
+fn put_record(chain: &mut Chain, parts: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend_from_slice(&[0; HEADER_LEN]);
+    // Joined, the parts hash faster too.
+    parts.iter().for_each(|part| out.extend_from_slice(part.as_ref()));
+    let (head, payload) = out[start..].split_at_mut(HEADER_LEN);
     let len = u32::try_from(payload.len()).expect("a batch bounds its records");
     let len = len.to_be_bytes();
     *chain = chain.next(len, payload);
-    out.extend_from_slice(&len);
-    out.extend_from_slice(&len.map(|byte| !byte));
-    out.extend_from_slice(&chain.checksum());
-    out.extend_from_slice(payload);
+    head[..4].copy_from_slice(&len);
+    head[4..8].copy_from_slice(&len.map(|byte| !byte));
+    head[8..].copy_from_slice(&chain.checksum());
 }
 
 /// A decoded log: the valid records, their end offset, and the last link. Any bytes after the end
@@ -388,9 +393,9 @@ impl LogFile {
         faults: Option<&Faults>,
     ) -> Result<(), WriteError> {
         match write {
-            LogWrite::Append(payload) => {
+            LogWrite::Append(parts) => {
                 let start = self.pending.len();
-                put_record(&mut self.chain, payload, &mut self.pending);
+                put_record(&mut self.chain, parts, &mut self.pending);
                 if let Some(faults) = faults {
                     faults.flip(&mut self.pending[start..]);
                 }
@@ -444,7 +449,7 @@ impl LogFile {
         let mut bytes = Vec::new();
         put_header(chain, &mut bytes);
         for record in records {
-            put_record(&mut chain, record, &mut bytes);
+            put_record(&mut chain, &[record], &mut bytes);
         }
         self.file = folder::replace(&self.path, &bytes, faults).map_err(|e| self.write_error(e))?;
         (self.chain, self.len) = (chain, bytes.len() as u64);
@@ -476,7 +481,7 @@ mod tests {
         put_header(chain, &mut bytes);
         let mut offsets = vec![bytes.len()];
         for record in records {
-            put_record(&mut chain, record, &mut bytes);
+            put_record(&mut chain, &[record], &mut bytes);
             offsets.push(bytes.len());
         }
         (bytes, offsets)

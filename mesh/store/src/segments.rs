@@ -37,11 +37,11 @@ impl Position {
         Self { segment, offset: HEADER_LEN as u64, len: 0 }
     }
 
-    /// Returns the place of a record that is written right after this one.
+    /// Returns the place of a record of `len` bytes that is written right after this one.
     #[must_use]
-    pub fn next(self, record: &[u8]) -> Self {
+    pub fn next(self, len: usize) -> Self {
         let offset = self.offset + u64::from(self.len) + HEADER_LEN as u64;
-        Self { offset, len: u32::try_from(record.len()).unwrap_or(u32::MAX), ..self }
+        Self { offset, len: u32::try_from(len).unwrap_or(u32::MAX), ..self }
     }
 }
 

@@ -241,7 +241,9 @@ pub(super) fn group_problem(error: GroupsError) -> Problem {
 
 pub(super) fn submit_problem(error: SubmitError) -> Problem {
     let status = match error {
-        SubmitError::Expired | SubmitError::UnknownGroup { .. } => StatusCode::GATEWAY_TIMEOUT,
+        SubmitError::Expired | SubmitError::UnknownGroup { .. } | SubmitError::ReplyLost => {
+            StatusCode::GATEWAY_TIMEOUT
+        }
         SubmitError::Busy => StatusCode::SERVICE_UNAVAILABLE,
         SubmitError::Closed => StatusCode::CONFLICT,
         SubmitError::Read { .. } | SubmitError::Panicked { .. } => {

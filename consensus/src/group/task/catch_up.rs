@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use aether_light::Handover;
 use aether_store::{Batch, Durability};
+use tokio::time::Instant;
 use tokio_util::bytes::Bytes;
 
-use super::{Driver, persistence::OnCommit};
+use super::{Driver, absences::Absences, persistence::OnCommit};
 use crate::{
     env::now,
     error::OpenError,
@@ -15,7 +16,7 @@ use crate::{
     group::links,
     simplex::proto::{
         message::Message,
-        replica::{Config, Epoch, Input, Peer},
+        replica::{Config, Epoch, Input, Peer, To},
     },
     snapshots::{Offer, SnapshotEvent, proto::checkpoints::SnapshotMeta},
     storage::chain::Chain,
@@ -24,10 +25,37 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
+/// The time for which an archive asks in vain for the blocks that it lacks, before it takes a
+/// snapshot instead.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(10);
+/// The longest that one tick prunes.
+const MAX_PRUNING: Duration = Duration::from_millis(50);
+
+/// The snapshot offers that an archive has declined at its current height.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Declined {
+    height: u64,
+    since: Instant,
+    offers: usize,
+}
+
 impl<S: StateMachine> Driver<S> {
-    /// Returns the catch-up frame for a peer at height `after`: the next blocks, or a snapshot
-    /// offer if the peer is behind the second-latest checkpoint.
-    pub(super) fn serve(&self, after: u64) -> Result<Option<Bytes>, OpenError> {
+    /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
+    /// behind the second-latest checkpoint. A peer without any block gets only the offer.
+    pub(super) fn serve(&mut self, to: Peer, after: u64) -> Result<(), OpenError> {
+        let offer = self.offer(after)?;
+        let chunk = if after == 0 && offer.is_some() { Ok(None) } else { self.chain.chunk(after) };
+        if let Ok(Some(chunk)) = &chunk {
+            let chunk = Message::Chunk(chunk.clone()).encode();
+            self.send_logged(To::Peer(to), links::frame(links::MESSAGE, &chunk));
+        }
+        if let Some(offer) = offer {
+            self.send_logged(To::Peer(to), offer);
+        }
+        chunk.map(drop)
+    }
+
+    fn offer(&self, after: u64) -> Result<Option<Bytes>, OpenError> {
         if let Some(agreed) = self.execution.checkpoints().agreed()
             && (after <= agreed.before || after < self.chain.base_height())
             && self.snapshots.has(&agreed.snapshot)
@@ -42,25 +70,35 @@ impl<S: StateMachine> Driver<S> {
                 return Ok(Some(links::frame(links::OFFER, &offer)));
             }
         }
-        let chunk = self.chain.chunk(after)?;
-        Ok(chunk.map(|chunk| links::frame(links::MESSAGE, &Message::Chunk(chunk).encode())))
+        Ok(None)
     }
 
-    /// Prunes blocks that are no longer served, since peers missing them get a snapshot.
-    pub(super) fn prune(&mut self) {
-        let Some(agreed) = self.execution.checkpoints().agreed() else { return };
-        let has_old = agreed.before > self.chain.base_height();
-        if self.options.archives || !has_old || !self.snapshots.has(&agreed.snapshot) {
-            return;
+    /// Prunes some blocks that are no longer served, since peers missing them get a snapshot.
+    /// Returns whether there were any.
+    pub(super) fn prune(&mut self) -> bool {
+        let Some(agreed) = self.execution.checkpoints().agreed() else { return false };
+        let base = self.chain.base_height();
+        if self.options.archives || agreed.before <= base || !self.snapshots.has(&agreed.snapshot) {
+            return false;
         }
         if let Err(error) = self.chain.prune(agreed.before, &mut self.writer.batch) {
             tracing::error!(%error, group = %self.config.group, "old blocks can't be read");
+        }
+        self.chain.base_height() > base
+    }
+
+    /// Prunes what new blocks don't get to, as in a quiet group that has been an archive.
+    pub(super) fn prune_backlog(&mut self) {
+        let until = now() + MAX_PRUNING;
+        if self.failed.is_none() && !self.is_behind() && self.prune() {
+            while now() < until && self.prune() {}
+            self.sync(self.chain.newest().0.view, false);
         }
     }
 
     /// Handles a snapshot offer, which includes proof that a quorum certified the snapshot.
     pub(super) fn on_offer(&mut self, from: Peer, offer: Offer) {
-        if self.snapshots.is_fetching() {
+        if self.snapshots.is_fetching() || self.waits_for_blocks() {
             return;
         }
         let Config { group, validators, epoch, .. } = &self.config;
@@ -74,11 +112,32 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
+    /// Whether to decline an offer. A snapshot replaces all blocks, so an archive takes one only
+    /// after it has asked each validator, and none had its next block.
+    fn waits_for_blocks(&mut self) -> bool {
+        let height = self.chain.height();
+        if !self.options.archives || height == self.chain.base_height() {
+            return false;
+        }
+        self.declined.take_if(|declined| declined.height != height);
+        let declined = self.declined.get_or_insert(Declined { height, since: now(), offers: 0 });
+        declined.offers += 1;
+        let waits = declined.offers <= 2 * self.config.validators.len()
+            || now() < declined.since + ARCHIVE_PATIENCE;
+        if !waits {
+            tracing::warn!(group = %self.config.group, height,
+                "no validator has the next block: a snapshot replaces the blocks here");
+        }
+        waits
+    }
+
     pub(super) fn on_snapshot(&mut self, done: SnapshotEvent) {
         if let SnapshotEvent::Fetched(offer, result) = done {
             self.snapshots.on_fetched();
             match result {
-                Ok(_) if self.failed.is_none() => self.install(&offer),
+                Ok(_) if self.failed.is_none() && self.stalled_until.is_none() => {
+                    self.install(&offer)
+                }
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "a snapshot didn't come"),
             }
@@ -145,6 +204,9 @@ impl<S: StateMachine> Driver<S> {
     pub(super) fn install(&mut self, offer: &Offer) {
         // A snapshot still being built belongs to the state that is being replaced.
         drop(self.snapshots.wait());
+        if let Err(error) = self.store.check_room(offer.size) {
+            return tracing::warn!(%error, group = %self.config.group, "a snapshot has to wait");
+        }
         self.write();
         let installed = self.snapshots.install(offer, &self.chain);
         let opened = match installed {
@@ -163,8 +225,9 @@ impl<S: StateMachine> Driver<S> {
         self.writer.written_through = tip.height;
         tracing::info!(group = %self.config.group, height = tip.height, "went on from a snapshot");
         let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);
-        let gaps = gaps.map(Completion::Event).collect();
-        self.complete(gaps);
+        let mut done: Vec<_> = gaps.map(Completion::Event).collect();
+        done.extend(self.pool.on_snapshot(&self.execution, self.time()));
+        self.complete(done);
         self.resume();
         // Peers have blocks above the snapshot.
         if let Some(from) = self.peers.first() {
@@ -187,6 +250,7 @@ impl<S: StateMachine> Driver<S> {
             tracing::info!(group = %self.config.group, epoch = number, "an epoch begins");
             self.peers.set_validators(&validators);
             self.proposals.clear();
+            self.absences = Absences::default();
             self.targets.send_modify(|wanted| wanted.validators.clone_from(&validators));
             self.config = Config { epoch: number, validators, me, ..self.config.clone() };
         }

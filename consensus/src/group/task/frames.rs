@@ -52,7 +52,12 @@ impl<S: StateMachine> Driver<S> {
                     let message = self.proposals.on_block(from, block);
                     self.step(Input::Message { from, message });
                 }
-                Ok(message) => self.step(Input::Message { from, message }),
+                Ok(message) => {
+                    if let Message::Vote(signed) = &message {
+                        self.note_vote(from, &signed.vote);
+                    }
+                    self.step(Input::Message { from, message });
+                }
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             Some((&links::COMMANDS, bytes)) => {
@@ -69,6 +74,7 @@ impl<S: StateMachine> Driver<S> {
             }
             Some((&links::COMPACT, bytes)) => match Compact::decode(bytes) {
                 Ok(compact) => {
+                    self.note_vote(from, &compact.vote.vote);
                     let (vote, set) = (compact.vote, &self.config.validators);
                     let is_own = from == Peer::validator(vote.signer);
                     // Only of validators proposals are held. Others lie, or are in another epoch.
@@ -103,9 +109,9 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    pub(super) fn send_commands(&mut self, to: To, bodies: Vec<Vec<u8>>) {
-        for body in bodies {
-            self.send(to, links::frame(links::COMMANDS, &body));
+    pub(super) fn send_commands(&mut self, to: To, frames: Vec<pool::Frame>) {
+        for frame in frames {
+            self.send(to, frame.encode(links::COMMANDS).into());
         }
     }
 }

@@ -115,7 +115,7 @@ impl<S: StateMachine> Driver<S> {
 
     /// Whether the disk is too far behind for more blocks.
     pub(super) fn is_behind(&self) -> bool {
-        self.writer.commits.len() > MAX_BEHIND
+        self.writer.commits.len() > MAX_BEHIND || self.stalled_until.is_some()
     }
 
     /// Waits for pending commits, unless the disk is full.

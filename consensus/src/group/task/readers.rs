@@ -13,8 +13,8 @@ use crate::{
     storage::chain::Chain,
 };
 
-/// The maximum number of blocks in one reply to a subscriber.
-const MAX_BLOCKS: usize = 256;
+/// The number of blocks, and of their bytes, at which a reply to a subscriber is full.
+const MAX_REPLY: (usize, usize) = (256, 2 << 20);
 
 /// The reply channel of a row proof request.
 pub(crate) type RowReply = oneshot::Sender<Result<RowProof, SubmitError>>;
@@ -57,7 +57,7 @@ impl Readers {
                 }
                 continue;
             }
-            match chain.read(after, MAX_BLOCKS) {
+            match one_reply(chain.read(after)) {
                 // The blocks are still being written.
                 Ok(blocks) if blocks.is_empty() => self.blocks.push((after, reply)),
                 Ok(blocks) => drop(reply.send(blocks)),
@@ -66,6 +66,20 @@ impl Readers {
             }
         }
     }
+}
+
+/// Takes as many blocks as make one reply.
+fn one_reply<E>(blocks: impl Iterator<Item = Result<Arc<Block>, E>>) -> Result<Vec<Arc<Block>>, E> {
+    let (mut reply, mut bytes) = (Vec::new(), 0);
+    for block in blocks.take(MAX_REPLY.0) {
+        let block = block?;
+        bytes += block.len();
+        reply.push(block);
+        if bytes >= MAX_REPLY.1 {
+            break;
+        }
+    }
+    Ok(reply)
 }
 
 /// Proves a row against the state that a block commits to. Returns `None` if this member lost
@@ -84,4 +98,19 @@ fn prove_row<S: StateMachine>(
     let is_whole = presence.root(key, value.as_deref()) == Some(root.rows);
     let (finality, history) = (by.clone(), root.history);
     Ok(is_whole.then_some(RowProof { finality, history, presence, value }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::simplex::proto::block::tests::block;
+
+    #[test]
+    fn a_reply_is_bounded_in_blocks_and_in_bytes() {
+        for (len, count) in [(1, 256), (500_000, 5)] {
+            let block = Arc::new(block(&[&vec![0; len]]));
+            let endless = std::iter::repeat_with(|| Ok::<_, ()>(Arc::clone(&block)));
+            assert_eq!(one_reply(endless).unwrap().len(), count);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use aether_light::{Handover, Proof};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{Driver, readers::RowReply};
 use crate::{
@@ -55,7 +55,26 @@ impl<S: StateMachine> std::fmt::Debug for Request<S> {
 }
 
 impl<S: StateMachine> Driver<S> {
-    pub(super) fn on_request(&mut self, request: Request<S>) {
+    /// Handles a request and those that are queued behind it. Later ones wait for their turn, so
+    /// that eager callers can't keep the member from voting. Stops at a request to shut down, and
+    /// returns its reply channel.
+    pub(super) fn on_requests(
+        &mut self,
+        first: Request<S>,
+        queue: &mut mpsc::Receiver<Request<S>>,
+    ) -> Option<oneshot::Sender<()>> {
+        let queued = (0..queue.len()).map_while(|_| queue.try_recv().ok());
+        for request in std::iter::once(first).chain(queued) {
+            match request {
+                Request::Shutdown(done) => return Some(done),
+                request => self.on_request(request),
+            }
+        }
+        self.offer_commands();
+        None
+    }
+
+    fn on_request(&mut self, request: Request<S>) {
         match request {
             Request::Submit { bytes, reply } => self.on_submit(&bytes, reply),
             Request::SubmitLarge { bytes, reply } => drop(reply.send(self.submit_large(&bytes))),

@@ -2,18 +2,29 @@
 //!
 //! A validator's vote, and the block that it votes for, are synced to this log before any message
 //! or reply that depends on them is sent. The protocol decides on the [`Record`]s.
+//!
+//! A view takes two votes. With many commands waiting, the next proposal is about to come, so the
+//! vote to finalize waits for the vote on it: both share one sync and one packet.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
+use aether_light::{Choice, Vote};
 use aether_store::{CommitError, Durability, Ticket};
+use tokio::time::Instant;
 use tokio_util::bytes::Bytes;
 
 use super::Driver;
 use crate::{
+    env::now,
     execution::{machine::StateMachine, replies::Completion},
     simplex::proto::{record::Record, replica::To},
     storage::log_file::LogFile,
 };
+
+/// The bytes of commands in no notarized block from which a vote to finalize waits.
+const MIN_BACKLOG: usize = 128 << 10;
+/// The longest that it waits.
+const MAX_HOLD: Duration = Duration::from_millis(10);
 
 /// Outputs deferred until a log commit completes.
 pub(super) struct Deferred<S: StateMachine> {
@@ -27,6 +38,10 @@ pub(super) struct VoteLog<S: StateMachine> {
     pub(super) file: LogFile,
     /// Records that have not been committed yet.
     records: Vec<Record>,
+    /// The messages that depend on them.
+    sends: Vec<(To, Bytes)>,
+    /// The time at which those records stop waiting for the next vote.
+    pub(super) hold_until: Option<Instant>,
     /// Pending commits, each with the messages and replies that depend on it. They do not wait for
     /// chain commits.
     pub(super) commits: VecDeque<(Ticket, Deferred<S>)>,
@@ -34,7 +49,13 @@ pub(super) struct VoteLog<S: StateMachine> {
 
 impl<S: StateMachine> VoteLog<S> {
     pub(super) const fn new(file: LogFile) -> Self {
-        Self { file, records: Vec::new(), commits: VecDeque::new() }
+        Self {
+            file,
+            records: Vec::new(),
+            sends: Vec::new(),
+            hold_until: None,
+            commits: VecDeque::new(),
+        }
     }
 
     pub(super) fn push(&mut self, record: Record) {
@@ -42,20 +63,50 @@ impl<S: StateMachine> VoteLog<S> {
     }
 }
 
+/// Whether the next proposal can be made and voted on without this record.
+const fn can_wait(record: &Record) -> bool {
+    matches!(
+        record,
+        Record::Vote(Vote { choice: Choice::Finalize(_), .. })
+            | Record::Certificate(_)
+            | Record::Floor { .. }
+    )
+}
+
 impl<S: StateMachine> Driver<S> {
-    /// Commits the pending log records, and sends the messages once they are synced. Sends
-    /// immediately if no records or log commits are pending.
-    pub(super) fn commit_records(&mut self, then: Vec<(To, Bytes)>) {
+    /// Sends a message once all records before it are synced.
+    pub(super) fn send_logged(&mut self, to: To, bytes: Bytes) {
+        match self.log.commits.back_mut() {
+            _ if !self.log.records.is_empty() => self.log.sends.push((to, bytes)),
+            Some((_, deferred)) => deferred.sends.push((to, bytes)),
+            None => self.send(to, bytes),
+        }
+    }
+
+    /// Commits the pending records, unless they have a reason to wait.
+    pub(super) fn offer_records(&mut self) {
+        let may_wait = !self.log.records.is_empty()
+            && self.log.records.iter().all(can_wait)
+            && self.backlog() >= MIN_BACKLOG;
+        if !may_wait || *self.log.hold_until.get_or_insert_with(|| now() + MAX_HOLD) <= now() {
+            self.commit_records();
+        }
+    }
+
+    /// Returns about how many bytes of commands wait for a block.
+    fn backlog(&self) -> usize {
+        self.pool.bytes().saturating_sub(self.simplex.notarized().map(|block| block.len()).sum())
+    }
+
+    /// Commits the pending records.
+    pub(super) fn commit_records(&mut self) {
+        self.log.hold_until = None;
         if self.log.records.is_empty() {
-            match self.log.commits.back_mut() {
-                Some((_, waiting)) => waiting.sends.extend(then),
-                None => then.into_iter().for_each(|(to, bytes)| self.send(to, bytes)),
-            }
             return;
         }
         let records = std::mem::take(&mut self.log.records);
         let batch = self.log.file.write(&records, self.simplex.memory(), self.chain.height());
-        let then = Deferred { sends: then, answers: Vec::new() };
+        let then = Deferred { sends: std::mem::take(&mut self.log.sends), answers: Vec::new() };
         self.log.commits.push_back((self.store.commit(batch, Durability::Synced), then));
     }
 
@@ -76,7 +127,7 @@ impl<S: StateMachine> Driver<S> {
     /// Replies to finalized requests. Finality may depend on this member's own vote, which must be
     /// on disk before anybody relies on it.
     pub(super) fn complete(&mut self, mut done: Vec<Completion<S>>) {
-        self.commit_records(Vec::new());
+        self.commit_records();
         match self.log.commits.back_mut() {
             Some((_, deferred)) => deferred.answers.append(&mut done),
             None => self.execution.complete(done),

@@ -1,5 +1,7 @@
 //! Blocks: a header and the payload it commits to.
 
+use std::sync::Arc;
+
 use aether_core::{
     Hash, merkle,
     wire::{Reader, WireError, Writer},
@@ -17,16 +19,17 @@ pub const MAX_PAYLOAD: usize = 512 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Block {
     header: Header,
-    payload: Vec<u8>,
-    leaves: Vec<Hash>,
+    payload: Payload,
     hash: Hash,
 }
 
 /// The payload of a block under construction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Payload {
-    bytes: Vec<u8>,
+    items: Vec<Arc<[u8]>>,
     leaves: Vec<Hash>,
+    /// The length of the encoding.
+    bytes: usize,
 }
 
 impl Payload {
@@ -39,22 +42,20 @@ impl Payload {
     /// Like [`push`](Self::push), with a precomputed [leaf hash](merkle::leaf_hash).
     #[must_use]
     pub fn push_hashed(&mut self, item: &[u8], leaf: Hash) -> bool {
-        let mut writer = Writer::with_capacity(10);
-        writer.varint(u64::try_from(item.len()).expect("usize has at most 64 bits"));
-        let len = writer.finish();
-        let fits = self.bytes.len() + len.len() + item.len() <= MAX_PAYLOAD;
+        self.push_shared(item.into(), leaf)
+    }
+
+    /// Like [`push_hashed`](Self::push_hashed), without a copy.
+    #[must_use]
+    pub fn push_shared(&mut self, item: Arc<[u8]>, leaf: Hash) -> bool {
+        let bytes = self.bytes + prefix(&item).len() + item.len();
+        let fits = bytes <= MAX_PAYLOAD;
         if fits {
-            self.bytes.extend_from_slice(&len);
-            self.bytes.extend_from_slice(item);
+            self.bytes = bytes;
+            self.items.push(item);
             self.leaves.push(leaf);
         }
         fits
-    }
-
-    /// Makes room for these items at once, as far as they fit.
-    pub fn reserve<'a>(&mut self, items: impl Iterator<Item = &'a [u8]>) {
-        let len: usize = items.map(|item| 3 + item.len()).sum();
-        self.bytes.reserve_exact(len.min(MAX_PAYLOAD - self.bytes.len()));
     }
 
     /// Returns the number of items.
@@ -73,8 +74,7 @@ impl Block {
     pub fn new(group: &GroupId, header: Header, payload: Payload) -> Self {
         let items = u32::try_from(payload.leaves.len()).expect("a payload bounds its items");
         let header = Header { items, payload: merkle::root(&payload.leaves), ..header };
-        let Payload { bytes: payload, leaves } = payload;
-        Self { hash: header.hash(group), header, payload, leaves }
+        Self { hash: header.hash(group), header, payload }
     }
 
     /// Returns the header.
@@ -89,25 +89,34 @@ impl Block {
 
     /// Returns the [leaf hashes](merkle::leaf_hash) of the items, in order.
     pub fn leaves(&self) -> &[Hash] {
-        &self.leaves
+        &self.payload.leaves
     }
 
     /// Iterates over the items, in order.
     pub fn items(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest = Reader::new(&self.payload);
-        std::iter::from_fn(move || next_item(&mut rest).expect("what was checked is whole"))
+        self.payload.items.iter().map(AsRef::as_ref)
     }
 
     /// Returns the inclusion proof for the item at `index`, or `None` if it is out of range.
     pub fn inclusion(&self, index: u32) -> Option<Inclusion> {
-        let proof = merkle::Proof::new(&self.leaves, usize::try_from(index).ok()?)?;
+        let proof = merkle::Proof::new(self.leaves(), usize::try_from(index).ok()?)?;
         Some(Inclusion { index, proof })
     }
 
     /// Writes the bytes that [`decode`](Self::decode) reads.
     pub fn write(&self, writer: &mut Writer) {
         self.header.write(writer);
-        writer.slice(&self.payload);
+        for item in self.items() {
+            writer.slice(&prefix(item)).slice(item);
+        }
+    }
+
+    /// Returns those bytes in parts, which share the items instead of copying them.
+    pub fn parts(&self) -> impl Iterator<Item = Arc<[u8]>> {
+        let mut header = Writer::with_capacity(Header::MAX_LEN);
+        self.header.write(&mut header);
+        let prefixed = |item: &Arc<[u8]>| [prefix(item).into(), Arc::clone(item)];
+        std::iter::once(header.finish().into()).chain(self.payload.items.iter().flat_map(prefixed))
     }
 
     /// Returns the encoding that [`decode`](Self::decode) reads.
@@ -119,7 +128,7 @@ impl Block {
 
     /// Returns an upper bound on the encoded length.
     pub fn len(&self) -> usize {
-        Header::MAX_LEN + self.payload.len()
+        Header::MAX_LEN + self.payload.bytes
     }
 
     /// Whether the payload is empty.
@@ -134,20 +143,26 @@ impl Block {
     pub fn decode(group: &GroupId, bytes: &[u8]) -> Result<Self, BlockError> {
         let mut reader = Reader::new(bytes);
         let header = Header::read(&mut reader)?;
-        let payload = reader.rest();
-        if payload.len() > MAX_PAYLOAD {
-            return Err(BlockError::Long { len: payload.len() });
+        let bytes = reader.rest();
+        if bytes.len() > MAX_PAYLOAD {
+            return Err(BlockError::Long { len: bytes.len() });
         }
-        let (mut rest, mut leaves) = (Reader::new(payload), Vec::new());
+        let mut payload = Payload { bytes: bytes.len(), ..Payload::default() };
+        let mut rest = Reader::new(bytes);
         while let Some(item) = next_item(&mut rest)? {
-            leaves.push(merkle::leaf_hash(item));
+            payload.items.push(item.into());
+            payload.leaves.push(merkle::leaf_hash(item));
         }
-        let count = u32::try_from(leaves.len()).expect("a payload bounds its items");
-        if count != header.items || merkle::root(&leaves) != header.payload {
-            return Err(BlockError::Payload);
-        }
-        Ok(Self { hash: header.hash(group), header, payload: payload.to_vec(), leaves })
+        let block = Self::new(group, header, payload);
+        if block.header == header { Ok(block) } else { Err(BlockError::Payload) }
     }
+}
+
+/// Returns an item's length prefix.
+fn prefix(item: &[u8]) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(3);
+    writer.varint(u64::try_from(item.len()).expect("usize has at most 64 bits"));
+    writer.finish()
 }
 
 fn next_item<'a>(rest: &mut Reader<'a>) -> Result<Option<&'a [u8]>, WireError> {
@@ -180,7 +195,7 @@ pub enum BlockError {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use aether_light::Applied;
 
     use super::*;
@@ -189,7 +204,7 @@ mod tests {
         GroupId::from_hash(Hash::from_bytes([1; 32]))
     }
 
-    fn block(items: &[&[u8]]) -> Block {
+    pub(crate) fn block(items: &[&[u8]]) -> Block {
         let zero = Hash::from_bytes([0; 32]);
         let header = Header {
             height: 1,
@@ -218,6 +233,7 @@ mod tests {
         let block = block(&items);
         assert_eq!(Block::decode(&group(), &block.encode()), Ok(block.clone()));
         assert_eq!(block.items().collect::<Vec<_>>(), items);
+        assert_eq!(block.parts().collect::<Vec<_>>().concat(), block.encode());
         for (index, item) in (0..).zip(items) {
             assert!(block.inclusion(index).unwrap().verify(block.header(), item));
         }

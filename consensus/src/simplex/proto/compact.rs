@@ -71,16 +71,24 @@ impl Compact {
         group: &GroupId,
         find: impl Fn(&ShortId) -> Option<(&'a [u8], Hash)>,
     ) -> Option<Arc<Block>> {
-        let lookup = |part: &'a CompactItem| match part {
-            CompactItem::Id(name) => find(name),
-            CompactItem::Inline(item) => Some((&item[..], merkle::leaf_hash(item))),
-        };
-        // Nothing is copied until all are there.
-        let items: Vec<(&[u8], Hash)> = self.items.iter().map(lookup).collect::<Option<_>>()?;
+        self.shared_block(group, |name| find(name).map(|(item, leaf)| (item.into(), leaf)))
+    }
+
+    /// Like [`block`](Self::block), without copying the items.
+    pub fn shared_block(
+        &self,
+        group: &GroupId,
+        find: impl Fn(&ShortId) -> Option<(Arc<[u8]>, Hash)>,
+    ) -> Option<Arc<Block>> {
         let mut payload = Payload::default();
-        payload.reserve(items.iter().map(|(item, _)| *item));
-        if !items.into_iter().all(|(item, leaf)| payload.push_hashed(item, leaf)) {
-            return None;
+        for part in &self.items {
+            let (item, leaf) = match part {
+                CompactItem::Id(name) => find(name)?,
+                CompactItem::Inline(item) => (item[..].into(), merkle::leaf_hash(item)),
+            };
+            if !payload.push_shared(item, leaf) {
+                return None;
+            }
         }
         let block = Block::new(group, self.header, payload);
         (*block.header() == self.header).then(|| Arc::new(block))

@@ -115,10 +115,9 @@ impl<'a> Commands<'a> {
     /// If the command is longer than [`MAX_COMMAND`].
     pub fn push(bytes: &mut Vec<u8>, command: &[u8]) {
         assert!(command.len() <= MAX_COMMAND, "a command has at most 65,536 bytes");
-        let mut writer = Writer::with_capacity(3);
-        writer.varint(u64::try_from(command.len()).expect("it is short"));
-        bytes.extend_from_slice(&writer.finish());
-        bytes.extend_from_slice(command);
+        let mut writer = Writer::from(std::mem::take(bytes));
+        writer.varint(u64::try_from(command.len()).expect("it is short")).slice(command);
+        *bytes = writer.finish();
     }
 
     /// Parses a buffer filled by [`push`](Self::push).
@@ -126,6 +125,7 @@ impl<'a> Commands<'a> {
     /// # Errors
     /// The input is malformed or empty, or a command is too long.
     pub fn read(bytes: &'a [u8]) -> Result<Self, ItemError> {
+        prefetch(bytes);
         let (mut reader, mut total) = (Reader::new(bytes), 0);
         loop {
             let len = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
@@ -158,6 +158,12 @@ impl std::fmt::Debug for Commands<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} commands of {} bytes", self.iter().count(), self.0.len())
     }
+}
+
+/// Reads a byte of each cache line. The processor overlaps these misses, but not those of a walk
+/// from one length prefix to the next.
+fn prefetch(bytes: &[u8]) {
+    std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
 }
 
 fn write_id<'a>(writer: &'a mut Writer, id: &CommandBatchId, expires: u64) -> &'a mut Writer {

@@ -101,6 +101,14 @@ impl Record {
         writer.finish()
     }
 
+    /// Returns the encoding in parts, so that a block's items needn't be copied.
+    pub fn parts(&self) -> Vec<Arc<[u8]>> {
+        match self {
+            Self::Block(block) => std::iter::once([5].into()).chain(block.parts()).collect(),
+            _ => vec![self.encode().into()],
+        }
+    }
+
     /// Decodes the output of [`encode`](Self::encode), rejecting anything else.
     ///
     /// # Errors

@@ -12,8 +12,8 @@
 //! 2. **Notarize.** A validator notarizes the leader's first proposal in its current view if it has
 //!    that notarization and those nullifications, has the parent, and its application accepts the
 //!    block, unless it has nullified the view.
-//! 3. **Nullify.** On timeout, a validator nullifies its current view, unless it has voted to
-//!    finalize in it.
+//! 3. **Nullify.** On timeout, or at once if [the leader is absent](Simplex::skip_leader), a
+//!    validator nullifies its current view, unless it has voted to finalize in it.
 //! 4. **Next.** A notarization or nullification of the current or a later view ends the view. A
 //!    leader sends the certificates that ended the preceding views with its proposal. Other members
 //!    forward the latest after a quarter of the timeout, and to any peer seen to be behind.
@@ -460,6 +460,24 @@ impl<S: Scheme> Simplex<S> {
     /// Returns the state of the log, including records about to be written.
     pub const fn memory(&self) -> &LogState {
         &self.log
+    }
+
+    /// Nullifies the current view without waiting for the timeout, unless the group is idle or the
+    /// proposal has come. For a leader that is known to be absent.
+    pub fn skip_leader(&mut self, now: Time) {
+        let has_proposal = self.rounds.get(&self.view).is_some_and(|it| it.proposal.is_some());
+        if self.since.is_some() && !has_proposal {
+            self.now = now;
+            self.nullify();
+            self.try_propose();
+            self.update_timers();
+        }
+    }
+
+    /// Returns the blocks that are notarized but not final, as far as this node has them.
+    pub fn notarized(&self) -> impl Iterator<Item = &Arc<Block>> {
+        let held = |round: &Round| Some(&self.blocks.get(round.notarized()?)?.block);
+        self.rounds.values().filter_map(held)
     }
 
     /// Returns the number of unfinalized views and blocks in memory.

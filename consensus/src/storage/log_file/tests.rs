@@ -29,6 +29,10 @@ struct Member {
 }
 
 impl Member {
+    fn read(&self, after: u64) -> Vec<Arc<Block>> {
+        self.chain.read(after).map(Result::unwrap).collect()
+    }
+
     fn new() -> Self {
         let key = SecretKey::from_bytes([1; 32]).public();
         let genesis = Genesis {
@@ -131,7 +135,7 @@ fn a_busy_member_writes_its_blocks_once_and_reads_both_kinds_of_rows() {
     assert_eq!(member.finalize(2, 10), 2);
     assert_eq!(member.segments().len(), 2);
     std::fs::remove_file(member.path("log")).unwrap();
-    assert!(member.chain.read(0, 100).unwrap() == member.blocks);
+    assert!(member.read(0) == member.blocks);
 }
 
 #[test]
@@ -171,7 +175,7 @@ fn a_block_that_is_not_final_yet_moves_to_the_new_segment() {
         assert!(member.file.position(block.hash()).is_some());
         member.store(block);
     }
-    assert!(member.chain.read(0, 100).unwrap() == blocks);
+    assert!(member.read(0) == blocks);
 }
 
 #[test]
@@ -200,8 +204,9 @@ fn a_damaged_segment_costs_only_its_payloads() {
     let chain = Chain::open(&member.store, member.group, &member.genesis).unwrap();
     assert_eq!(chain.height(), BUSY + 2);
     assert_eq!(chain.headers(BUSY, 9).unwrap().len(), 2);
-    assert_eq!(chain.read(BUSY, 1).unwrap().len(), 1);
-    let Err(OpenError::Block { height, source }) = chain.read(BUSY + 1, 1) else { panic!() };
+    let mut read = chain.read(BUSY);
+    assert!(read.next().unwrap().is_ok());
+    let Some(Err(OpenError::Block { height, source })) = read.next() else { panic!() };
     assert!(height == BUSY + 2 && source.to_string().contains("segments"), "{source}");
 }
 
@@ -222,7 +227,7 @@ fn pruning_frees_a_segment_once_no_row_refers_to_it() {
         member.store.commit(batch, Durability::Synced).wait().unwrap();
         remove_segments(&member.chain.segments(), member.chain.take_pruned_segment().unwrap());
         assert_eq!(member.segments(), left);
-        assert!(member.chain.read(through, 100).unwrap() == member.blocks[through as usize..]);
+        assert!(member.read(through) == member.blocks[through as usize..]);
     }
     member.chain.wipe(&member.store).unwrap();
     assert_eq!(member.segments(), all[3..], "the log is still writing that one");

@@ -168,7 +168,7 @@ fn a_segment_outlasts_rewrites_a_power_loss_and_a_repair() {
 
     let segments = store.segments("votes").unwrap();
     assert_eq!(segments.list().unwrap(), [1, 2]);
-    let second = |segment| Position::start(segment).next(b"first").next(&[0; 9]);
+    let second = |segment| Position::start(segment).next(b"first".len()).next(9);
     let read = |segment| segments.read(second(segment), |record| Some(record.to_vec()));
     assert_eq!([read(1).unwrap(), read(2).unwrap()], [[1; 9], [2; 9]]);
     assert!(matches!(segments.read(second(1), |_| None::<()>), Err(LogError::Corrupt { .. })));
@@ -188,6 +188,7 @@ fn a_segment_is_never_overwritten() {
         store.commit(batch, Durability::Synced).wait()
     };
     assert!(roll(b"one").is_ok() && roll(b"two").is_err());
-    let (segments, first) = (store.segments("votes").unwrap(), Position::start(1).next(b"one"));
+    let (segments, first) =
+        (store.segments("votes").unwrap(), Position::start(1).next(b"one".len()));
     assert!(segments.read(first, |record| Some(record == b"one")).unwrap());
 }

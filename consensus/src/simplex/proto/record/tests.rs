@@ -47,6 +47,7 @@ fn records() -> Vec<Record> {
 fn records_are_read_as_they_were_written_and_torn_ones_refused() {
     for record in records() {
         let bytes = record.encode();
+        assert_eq!(record.parts().concat(), bytes);
         assert_eq!(Record::decode(&group(), &bytes), Ok(record));
         assert!(Record::decode(&group(), &bytes[..bytes.len() - 1]).is_err());
         assert!(Record::decode(&group(), &[&bytes[..], &[0]].concat()).is_err());

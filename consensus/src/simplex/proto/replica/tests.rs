@@ -261,6 +261,23 @@ fn it_nullifies_when_patience_is_over_and_then_never_finalizes() {
 }
 
 #[test]
+fn a_leader_is_skipped_once_and_only_if_its_proposal_is_awaited() {
+    let skip = |script: &mut Script| {
+        script.simplex.skip_leader(script.now);
+        votes(&script.give(Input::Timeout))
+    };
+    let mut script = Script::new();
+    script.certify(1, Choice::Nullify);
+    assert_eq!(skip(&mut script), [], "an idle group stays quiet");
+    script.give(Input::Work(true));
+    assert_eq!(skip(&mut script), [Choice::Nullify]);
+    assert_eq!(skip(&mut script), []);
+    script.certify(2, Choice::Nullify);
+    script.propose(&block(3, b"item"));
+    assert_eq!(skip(&mut script), [], "the leader left after it had proposed");
+}
+
+#[test]
 fn what_was_finalized_in_an_earlier_incarnation_is_never_nullified() {
     let choice = Choice::Finalize(Hash::from_bytes([9; 32]));
     let vote = Record::Vote(Vote { epoch: 0, view: 1, choice });

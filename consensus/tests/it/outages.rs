@@ -1,0 +1,194 @@
+//! What a group does while a member is down, stuck or out of space, and after it is back.
+
+use std::{io::Write as _, sync::mpsc, time::Duration};
+
+use aether_consensus::{Group, Options, SubmitError, proto::pace::Pacing};
+use aether_mesh::blobs::PinScope;
+use tokio::{sync::oneshot, task::JoinSet};
+
+use crate::{
+    groups::{Counter, Mesh, soon},
+    snapshots::{TextStore, all, fill, open, until},
+};
+
+/// Fills a group until a member at its present height is offered a snapshot.
+pub(crate) async fn pass_checkpoints(group: &Group<TextStore>) {
+    let height = group.status().await.unwrap().height;
+    let mut passed = Vec::new();
+    while passed.len() < 2 {
+        // Few rows, so that snapshots stay small and checkpoints frequent.
+        fill(group, 0..4).await;
+        let checkpoint = group.status().await.unwrap().checkpoint;
+        if checkpoint > passed.last().copied().unwrap_or(height) {
+            passed.push(checkpoint);
+        }
+    }
+}
+
+async fn catch_up(member: &Group<TextStore>, with: &Group<TextStore>) {
+    let tip = with.status().await.unwrap().height;
+    until(member, "catching up", |status| status.height >= tip).await;
+    assert_eq!(member.query(all).await.unwrap(), with.query(all).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_waits_for_a_leader_that_is_down() {
+    let mesh = Mesh::new("leaderless", 4).await;
+    let (genesis, hour) = (mesh.genesis(4), Duration::from_secs(3600));
+    let options = Options { pacing: Pacing { least: hour, most: hour }, ..Options::default() };
+    let mut groups = Vec::new();
+    for index in 0..3 {
+        groups.push(Group::open(mesh.node(index), &genesis, Counter, options).await.unwrap());
+    }
+    for group in &groups {
+        soon("links", async {
+            while !group.status().await.is_ok_and(|it| it.is_voting && it.linked.len() == 2) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await;
+    }
+    for total in 1..=12 {
+        assert_eq!(soon("a command", groups[0].submit(&1)).await.unwrap().reply, total);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_hangs_is_waited_for_once_and_leads_again_later() {
+    let mesh = Mesh::new("hung", 4).await;
+    let (genesis, wait) = (mesh.genesis(4), Duration::from_secs(3));
+    let options = Options { pacing: Pacing { least: wait, most: wait }, ..Options::default() };
+    let mut groups = Vec::new();
+    for index in 0..4 {
+        groups.push(Group::open(mesh.node(index), &genesis, TextStore, options).await.unwrap());
+    }
+    until(&groups[3], "links", |status| status.linked.len() == 3).await;
+    let (place, command) = (groups[3].status().await.unwrap().place, (0, String::new()));
+    let release = block(&groups[3]).await;
+    // A timeout in each of its turns would add up to more than the test waits.
+    soon("the commands", async {
+        for _ in 0..90 {
+            groups[0].submit(&command).await.unwrap();
+        }
+    })
+    .await;
+    drop(release);
+    let mut blocks = groups[0].subscribe(groups[0].status().await.unwrap().height);
+    soon("its block", async {
+        loop {
+            groups[0].submit(&command).await.unwrap();
+            if Some(blocks.next().await.unwrap().header().proposer) == place {
+                break;
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_keeps_its_blocks_over_an_outage_and_others_take_a_snapshot() {
+    let mesh = Mesh::new("archive", 3).await;
+    let genesis = mesh.genesis(1);
+    let validator = open(&mesh, 0, &genesis).await;
+    let archive = open(&mesh, 1, &genesis).await;
+    fill(&archive, 0..2).await;
+    archive.shutdown().await;
+    pass_checkpoints(&validator).await;
+    let archive = open(&mesh, 1, &genesis).await;
+    catch_up(&archive, &validator).await;
+    assert_eq!(archive.status().await.unwrap().begins_after, 0);
+    assert!(archive.prove(1, 0).await.unwrap().is_some());
+    let late = open(&mesh, 2, &genesis).await;
+    catch_up(&late, &validator).await;
+    assert!(late.status().await.unwrap().begins_after > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_snapshot_has_applied_leaves_the_pool() {
+    let mesh = Mesh::new("overtaken", 2).await;
+    let genesis = mesh.genesis(1);
+    let options = Options { archives: false, ..Options::default() };
+    let validator = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
+    let hour = Options { expiry: Duration::from_secs(3600), ..Options::default() };
+    let follower = Group::open(mesh.node(1), &genesis, TextStore, hour).await.unwrap();
+    fill(&follower, 0..1).await;
+
+    // The command leaves the follower, which is then stuck until the block is long pruned.
+    let release_validator = block(&validator).await;
+    let sent = follower.send(&(99, "sent".to_owned())).await.unwrap();
+    until(&follower, "sending", |status| status.waiting == 1).await;
+    let release_follower = block(&follower).await;
+    drop(release_validator);
+    let has_it = || validator.query(|_, view| view.get(&99_u64.to_be_bytes()).is_some());
+    soon("the command", async { while !has_it().await.unwrap() {} }).await;
+    pass_checkpoints(&validator).await;
+    drop(release_follower);
+
+    // Even an archive takes a snapshot if nobody has its blocks.
+    let lost = soon("an answer", sent.wait()).await;
+    assert!(matches!(lost, Err(SubmitError::ReplyLost)), "{lost:?}");
+    let status = follower.status().await.unwrap();
+    assert!(status.waiting == 0 && status.begins_after > 0, "{status:?}");
+    catch_up(&follower, &validator).await;
+}
+
+/// Blocks a member's thread until the returned guard is dropped.
+async fn block(group: &Group<TextStore>) -> impl Sized + use<> {
+    let ((release, released), (begins, begun)) = (mpsc::sync_channel::<()>(0), oneshot::channel());
+    let (group, mut task) = (group.clone(), JoinSet::new());
+    task.spawn(async move {
+        group.query_local(move |_, _| (begins.send(()), released.recv())).await.map(drop)
+    });
+    soon("the query", begun).await.unwrap();
+    (release, task)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_room_for_a_snapshot_goes_on_once_there_is_some() {
+    const QUOTA: usize = 1 << 20;
+    let mut mesh = Mesh::new("cramped", 2).await;
+    mesh.stop(1).await;
+    mesh.start_with(1, |config| config.blobs.store.quota = QUOTA as u64).await;
+    let blobs = mesh.node(1).blobs().store().clone();
+    let filler = blobs.add_bytes(&vec![7; QUOTA - 100_000]).unwrap().id();
+    blobs.pin(filler, "filler", PinScope::Blob).unwrap();
+    let genesis = mesh.genesis(1);
+    let (validator, cramped) = (open(&mesh, 0, &genesis).await, open(&mesh, 1, &genesis).await);
+    fill(&cramped, 0..1).await;
+    pass_checkpoints(&validator).await;
+    until(&cramped, "most of the first blocks", |status| status.height > 60).await;
+    let stalled = cramped.status().await.unwrap();
+    assert_eq!(stalled.checkpoint, 0, "{stalled:?}");
+    assert_eq!(cramped.query_local(all).await.unwrap().len(), 4);
+
+    blobs.unpin(&filler, "filler").unwrap();
+    until(&cramped, "a checkpoint", |status| status.checkpoint > 0).await;
+    fill(&cramped, 4..5).await;
+    catch_up(&cramped, &validator).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_log_that_was_torn_opens_with_all_its_blocks() {
+    let mut mesh = Mesh::new("torn", 1).await;
+    let genesis = mesh.genesis(1);
+    let group = open(&mesh, 0, &genesis).await;
+    while mesh.segments(0, &genesis).is_empty() {
+        fill(&group, 0..4).await;
+    }
+    fill(&group, 0..4).await;
+    let height = group.status().await.unwrap().height;
+    let log =
+        mesh.node(0).store().path().join(format!("logs/group-{:.32}.log", group.id().to_string()));
+    group.shutdown().await;
+    mesh.stop(0).await;
+    // The header of a record of 256 bytes, and a part of those.
+    let torn = [&[0, 0, 1, 0, 255, 255, 254, 255][..], &[9; 100]].concat();
+    std::fs::File::options().append(true).open(log).unwrap().write_all(&torn).unwrap();
+    mesh.start(0).await;
+    let group = open(&mesh, 0, &genesis).await;
+    fill(&group, 0..1).await;
+    let mut blocks = group.subscribe(0);
+    for expected in 1..=height {
+        assert_eq!(soon("a block", blocks.next()).await.unwrap().header().height, expected);
+    }
+}
