@@ -9,7 +9,8 @@
 #             while nodes are killed and answers lost; and 10,000 pages from an edge that lies;
 #             and 100,000 exchanges in which no visitor sees anything of another
 #   kills     200 kills of a node under load            AETHER_KILLS says another number
-#             and 160 of a ledger's node, one at each step to the disk
+#             and 160 of a ledger's node, one at each step to the disk; and ten minutes of
+#             a group at full load
 #   store     300 histories of a key-value store        AETHER_HISTORIES
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
 #             slow, full and damaged disks;
@@ -58,7 +59,8 @@ values() {
 
 kills() {
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --nodes 2 --stages kills &&
-        ./apps/node/tests/kills.sh 40
+        ./apps/node/tests/kills.sh 40 &&
+        cargo run --release --locked -p aether-bench -- kills --minutes 10
 }
 
 store() {

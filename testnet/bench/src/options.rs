@@ -31,7 +31,7 @@ pub struct Options {
     /// gzipped
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// How long `soak` writes to each subject
+    /// How long `soak` writes to each subject, and how long `kills` runs
     #[arg(long, default_value_t = 30.0, value_name = "MINUTES")]
     minutes: f64,
     /// Internal: run one trial in this process and print its sample
@@ -74,7 +74,10 @@ pub enum Name {
     /// A broker with 10 million messages and as many tasks. The exit status is 1 if it takes 1 GiB
     /// of memory, 10 seconds to start, or half as long again for a fetch.
     Backlog,
-    /// All workloads except `soak`, `shards` and `backlog`.
+    /// A group at full load whose validators are killed again and again. The exit status is 1 if an
+    /// acknowledged command is lost, or any is applied twice.
+    Kills,
+    /// All workloads except `soak`, `shards`, `backlog` and `kills`.
     All,
 }
 
@@ -92,7 +95,7 @@ impl Name {
             Self::Kv => &["kv"],
             Self::Queue => &["queue"],
             Self::Cdn => &["cdn"],
-            Self::Soak | Self::Shards | Self::Backlog => &[],
+            Self::Soak | Self::Shards | Self::Backlog | Self::Kills => &[],
             Self::All => &[
                 "gossip",
                 "service",
@@ -123,6 +126,9 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
             Name::Kv => runtime.block_on(kv::member::run(serde_json::from_str(host)?))?,
             Name::Queue => runtime.block_on(queue::member::run(serde_json::from_str(host)?))?,
             Name::Shards => runtime.block_on(shards::host(serde_json::from_str(host)?))?,
+            Name::Kills => {
+                runtime.block_on(consensus::writers::run(&serde_json::from_str(host)?))?
+            }
             _ => {
                 let host = serde_json::from_str(host).context(UNKNOWN)?;
                 runtime.block_on(consensus::member::run(&host))?;
@@ -130,12 +136,13 @@ pub fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if matches!(options.name, Name::Soak | Name::Shards | Name::Backlog) {
+    if options.name.workloads().is_empty() {
         let length = Duration::try_from_secs_f64(options.minutes * 60.0)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let is_steady = match options.name {
             Name::Soak => runtime.block_on(soak::measure(length)),
             Name::Backlog => runtime.block_on(queue::backlog::measure(options.quick))?,
+            Name::Kills => runtime.block_on(consensus::kills::measure(length))?,
             _ => runtime.block_on(shards::measure(options.quick))?,
         };
         return Ok(if is_steady { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -222,7 +229,7 @@ fn sample(name: Name, trial: &str) -> anyhow::Result<String> {
             let trial = serde_json::from_str(trial).context(UNKNOWN)?;
             serde_json::to_string(&runtime.block_on(soak::trial::run(&trial))?)
         }
-        Name::Shards | Name::Backlog => anyhow::bail!("`shards` and `backlog` have no trials"),
+        Name::Shards | Name::Backlog | Name::Kills => anyhow::bail!("this work has no trials"),
         Name::All => anyhow::bail!("a trial is of one work"),
     }?)
 }

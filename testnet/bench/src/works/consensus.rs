@@ -29,9 +29,11 @@
 //! Both need `testnet/peers` to be built, and are reported as skipped otherwise.
 
 mod controller;
+pub mod kills;
 mod load;
 pub mod member;
 pub mod trial;
+pub mod writers;
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use std::{path::Path, time::Duration};
 use aether_bench::{process::JsonProcess, works::consensus::member::Host};
 use aether_mesh::{Builder, Multiaddr, Node, Preset};
 use peer_sample::group::{Ask, Load, Taken};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 const WITHIN: Duration = Duration::from_secs(120);
@@ -50,6 +50,36 @@ async fn agree(is_encrypted: bool) {
 async fn validators_agree_from_process_to_process() {
     agree(true).await;
     agree(false).await;
+}
+
+#[tokio::test]
+async fn the_audit_after_a_kill_finds_what_is_lost_and_nothing_else() {
+    let start = async |data: &Path| {
+        let host = Host { nodes: 1, data: Some(data.to_owned()), is_encrypted: true };
+        let mut command = Command::new(env!("CARGO_BIN_EXE_aether-bench"));
+        command.args(["kills", "--host", &serde_json::to_string(&host).unwrap()]);
+        let mut process = JsonProcess::start(&mut command).unwrap();
+        let alone = process.hear(WITHIN).await.unwrap();
+        ask(&mut process, alone).await;
+        process
+    };
+    let (data, empty) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut process = start(data.path()).await;
+    ask(&mut process, json!({ "Write": { "round": 0 } })).await;
+    let mut acknowledged = json!({});
+    while acknowledged == json!({}) {
+        acknowledged = ask(&mut process, json!("Acknowledged")).await;
+    }
+    process.kill().await.unwrap();
+    for (data, is_whole) in [(data, true), (empty, false)] {
+        let audit = ask(&mut start(data.path()).await, json!({ "Audit": acknowledged })).await;
+        assert!((audit["lost"] == 0) == is_whole && audit["faults"] == 0, "{audit}");
+    }
+}
+
+async fn ask(process: &mut JsonProcess, what: Value) -> Value {
+    process.tell(&what).await.unwrap();
+    process.hear(WITHIN).await.unwrap()
 }
 
 fn node() -> Builder {

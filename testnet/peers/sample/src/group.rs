@@ -95,7 +95,8 @@ impl Leader {
         self.hear().await?.context("the bench has gone")
     }
 
-    async fn hear<T: DeserializeOwned>(&mut self) -> anyhow::Result<Option<T>> {
+    /// Returns the next message, or `None` once the bench has no more.
+    pub async fn hear<T: DeserializeOwned>(&mut self) -> anyhow::Result<Option<T>> {
         let line = self.lines.next_line().await?;
         Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
     }

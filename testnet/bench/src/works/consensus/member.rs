@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use aether_consensus::{Genesis, Group, Options, Validator, Validators};
+use aether_consensus::{Genesis, Group, Options, StateMachine, Validator, Validators};
 use aether_mesh::{Multiaddr, Node, PeerId, Preset, identity::public_key};
 use anyhow::Context as _;
 use ciborium::Value;
@@ -39,6 +39,25 @@ impl Member for LocalMember {
 /// Runs validators until the controlling process has no more requests.
 pub async fn run(host: &Host) -> anyhow::Result<()> {
     let mut leader = Leader::default();
+    let (nodes, groups) = open(host, &mut leader, || Opaque, Options::default()).await?;
+    for group in &groups {
+        group.submit(&Value::Null).await?;
+    }
+    let members: Vec<LocalMember> = groups.into_iter().map(LocalMember).collect();
+    leader.serve(&members, || Ok(crate::process::cpu_time())).await?;
+    for node in nodes {
+        node.shutdown().await;
+    }
+    Ok(())
+}
+
+/// Starts this process's validators, and waits until they are linked to all others.
+pub(super) async fn open<S: StateMachine>(
+    host: &Host,
+    leader: &mut Leader,
+    machine: fn() -> S,
+    options: Options,
+) -> anyhow::Result<(Vec<Node>, Vec<Group<S>>)> {
     let (mut nodes, mut own) = (Vec::new(), Vec::new());
     for index in 0..host.nodes {
         let mut builder =
@@ -68,21 +87,16 @@ pub async fn run(host: &Host) -> anyhow::Result<()> {
         )?,
         application: Vec::new(),
     };
-    let mut members = Vec::new();
+    let mut groups = Vec::new();
     for node in &nodes {
-        members.push(LocalMember(Group::open(node, &genesis, Opaque, Options::default()).await?));
+        groups.push(Group::open(node, &genesis, machine(), options).await?);
     }
-    for LocalMember(group) in &members {
+    for group in &groups {
         while group.status().await?.linked.len() < all.len() - 1 {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        group.submit(&Value::Null).await?;
     }
-    leader.serve(&members, || Ok(crate::process::cpu_time())).await?;
-    for node in nodes {
-        node.shutdown().await;
-    }
-    Ok(())
+    Ok((nodes, groups))
 }
 
 /// Returns the validator at an address, taking its key from the trailing peer id.
