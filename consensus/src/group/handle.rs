@@ -96,14 +96,16 @@ impl<R> Sent<R> {
     /// # Errors
     /// The command was not accepted, or its outcome is unknown.
     pub async fn wait(self) -> Result<Applied<R>, SubmitError> {
+        let mut unknown = SubmitError::Expired;
         for answer in self.answers {
             match self.exit.explain(answer.await).await? {
                 // A later part may complete the command.
                 Err(SubmitError::Expired) => {}
+                Err(SubmitError::ReplyLost) => unknown = SubmitError::ReplyLost,
                 result => return result,
             }
         }
-        Err(SubmitError::Expired)
+        Err(unknown)
     }
 }
 

@@ -379,6 +379,11 @@ impl Peers {
         }
     }
 
+    pub(super) fn disconnect_all(&mut self) {
+        self.links.clear();
+        self.followers.clear();
+    }
+
     pub(super) fn send(&mut self, to: To, bytes: &Bytes) {
         let is_meant = |peer: &Peer, key: &PublicKey| match to {
             To::Everybody => true,

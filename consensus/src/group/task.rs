@@ -4,6 +4,7 @@
 //! record wait until it is synced, while the protocol keeps running.
 
 mod absences;
+mod archive;
 mod catch_up;
 mod dissemination;
 mod finalized;
@@ -32,7 +33,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::{
     absences::Absences,
-    catch_up::Declined,
+    archive::Search,
     frames::preparer,
     persistence::{ChainWriter, Unsynced, next_commit},
     probe::Probe,
@@ -111,7 +112,7 @@ struct Driver<S: StateMachine> {
     gather_until: Option<Instant>,
     /// The time at which to try again to apply the finalized blocks.
     stalled_until: Option<Instant>,
-    declined: Option<Declined>,
+    search: Option<Search>,
     /// Whether a block is needed even though no command is pending.
     wants_block: bool,
     failed: Option<CommitError>,
@@ -219,7 +220,7 @@ impl<S: StateMachine> Driver<S> {
             pacing: ProposalPacing::default(),
             gather_until: None,
             stalled_until: None,
-            declined: None,
+            search: None,
             wants_block: false,
             failed: None,
             clock: Clock::start(),
@@ -335,6 +336,7 @@ impl<S: StateMachine> Driver<S> {
             self.poll_snapshot();
             self.apply();
             self.prune_backlog();
+            self.search_on_tick();
             let status = self.status();
             self.metrics.update(&status);
             let is_alone = self.peers.is_alone(self.config.me);

@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, sync::mpsc, time::Duration};
 
-use aether_consensus::{Group, Options, SubmitError, proto::pace::Pacing};
+use aether_consensus::{Group, Options, SubmitError, Validator, Validators, proto::pace::Pacing};
 use aether_mesh::blobs::PinScope;
 use tokio::{sync::oneshot, task::JoinSet};
 
@@ -104,6 +104,26 @@ async fn an_archive_keeps_its_blocks_over_an_outage_and_others_take_a_snapshot()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_archive_finds_its_blocks_at_a_peer_that_signs_none() {
+    let mesh = Mesh::new("search", 3).await;
+    let mut genesis = mesh.genesis(2);
+    let key = |index| mesh.node(index).secret_key().public();
+    let stakes = [(key(0), 9), (key(1), 1)].map(|(key, stake)| Validator { key, stake });
+    genesis.validators = Validators::new(stakes).unwrap();
+    let options = Options { archives: false, ..Options::default() };
+    let signer = Group::open(mesh.node(0), &genesis, TextStore, options).await.unwrap();
+    let (other, archive) = (open(&mesh, 1, &genesis).await, open(&mesh, 2, &genesis).await);
+    fill(&other, 0..1).await;
+    fill(&archive, 0..1).await;
+    archive.shutdown().await;
+    pass_checkpoints(&other).await;
+    until(&signer, "pruning", |status| status.begins_after > 2).await;
+    let archive = open(&mesh, 2, &genesis).await;
+    catch_up(&archive, &signer).await;
+    assert_eq!(archive.status().await.unwrap().begins_after, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_snapshot_has_applied_leaves_the_pool() {
     let mesh = Mesh::new("overtaken", 2).await;
     let genesis = mesh.genesis(1);
@@ -155,15 +175,25 @@ async fn a_member_without_room_for_a_snapshot_goes_on_once_there_is_some() {
     let genesis = mesh.genesis(1);
     let (validator, cramped) = (open(&mesh, 0, &genesis).await, open(&mesh, 1, &genesis).await);
     fill(&cramped, 0..1).await;
+    while validator.status().await.unwrap().checkpoint == 0 {
+        fill(&validator, 0..4).await;
+    }
+    // It knows of a final block that it hasn't applied.
+    soon("the stall", async {
+        loop {
+            let known = cramped.status().await.unwrap().height;
+            if cramped.query_local(|_, view| view.height()).await.unwrap() < known {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
     pass_checkpoints(&validator).await;
-    until(&cramped, "most of the first blocks", |status| status.height > 60).await;
-    let stalled = cramped.status().await.unwrap();
-    assert_eq!(stalled.checkpoint, 0, "{stalled:?}");
+    assert_eq!(cramped.status().await.unwrap().checkpoint, 0);
     assert_eq!(cramped.query_local(all).await.unwrap().len(), 4);
 
     blobs.unpin(&filler, "filler").unwrap();
-    until(&cramped, "a checkpoint", |status| status.checkpoint > 0).await;
-    fill(&cramped, 4..5).await;
     catch_up(&cramped, &validator).await;
 }
 

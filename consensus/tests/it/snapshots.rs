@@ -168,6 +168,7 @@ async fn an_idle_member_that_is_no_archive_any_more_frees_its_disk() {
     while mesh.segments(0, &genesis).len() < 2 {
         futures::future::try_join_all((0..64).map(|_| group.submit(&text))).await.unwrap();
     }
+    fill(&group, 0..4).await;
     pass_checkpoints(&group).await;
     let oldest = mesh.segments(0, &genesis)[0];
     group.shutdown().await;

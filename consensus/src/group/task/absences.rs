@@ -2,7 +2,7 @@
 //!
 //! Leaders take turns, so a validator that is down would cost the group a timeout every few blocks.
 //! Its views are nullified at once if there is no link to it. If it has a link, but hangs or is far
-//! behind, the same holds from the first view that it misses until it votes again.
+//! behind, the same holds from the first view that it misses until its votes are up to date.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use aether_light::Handover;
 use aether_store::{Batch, Durability};
-use tokio::time::Instant;
 use tokio_util::bytes::Bytes;
 
 use super::{Driver, absences::Absences, persistence::OnCommit};
@@ -25,19 +24,8 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-/// The time for which an archive asks in vain for the blocks that it lacks, before it takes a
-/// snapshot instead.
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(10);
 /// The longest that one tick prunes.
 const MAX_PRUNING: Duration = Duration::from_millis(50);
-
-/// The snapshot offers that an archive has declined at its current height.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Declined {
-    height: u64,
-    since: Instant,
-    offers: usize,
-}
 
 impl<S: StateMachine> Driver<S> {
     /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
@@ -97,47 +85,28 @@ impl<S: StateMachine> Driver<S> {
     }
 
     /// Handles a snapshot offer, which includes proof that a quorum certified the snapshot.
-    pub(super) fn on_offer(&mut self, from: Peer, offer: Offer) {
-        if self.snapshots.is_fetching() || self.waits_for_blocks() {
+    pub(super) fn on_offer(&mut self, from: Peer, mut offer: Offer) {
+        let is_old =
+            offer.finality.headers.first().is_some_and(|it| it.height <= self.chain.height());
+        if self.snapshots.is_fetching() || is_old {
             return;
         }
         let Config { group, validators, epoch, .. } = &self.config;
-        match offer.verify(group, (*epoch, validators)) {
-            Err(error) => self.penalize(from, &error.to_string()),
-            Ok(header) => {
-                if header.height > self.chain.height() {
-                    self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
-                }
-            }
+        // Blocks may have brought this member to a later epoch since it asked.
+        offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
+        if let Err(error) = offer.verify(group, (*epoch, validators)) {
+            self.penalize(from, &error.to_string());
+        } else if !self.waits_for_blocks() {
+            self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
         }
-    }
-
-    /// Whether to decline an offer. A snapshot replaces all blocks, so an archive takes one only
-    /// after it has asked each validator, and none had its next block.
-    fn waits_for_blocks(&mut self) -> bool {
-        let height = self.chain.height();
-        if !self.options.archives || height == self.chain.base_height() {
-            return false;
-        }
-        self.declined.take_if(|declined| declined.height != height);
-        let declined = self.declined.get_or_insert(Declined { height, since: now(), offers: 0 });
-        declined.offers += 1;
-        let waits = declined.offers <= 2 * self.config.validators.len()
-            || now() < declined.since + ARCHIVE_PATIENCE;
-        if !waits {
-            tracing::warn!(group = %self.config.group, height,
-                "no validator has the next block: a snapshot replaces the blocks here");
-        }
-        waits
     }
 
     pub(super) fn on_snapshot(&mut self, done: SnapshotEvent) {
         if let SnapshotEvent::Fetched(offer, result) = done {
             self.snapshots.on_fetched();
+            let can_install = self.failed.is_none() && self.stalled_until.is_none();
             match result {
-                Ok(_) if self.failed.is_none() && self.stalled_until.is_none() => {
-                    self.install(&offer)
-                }
+                Ok(_) if can_install && !self.waits_for_blocks() => self.install(&offer),
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "a snapshot didn't come"),
             }
@@ -222,7 +191,7 @@ impl<S: StateMachine> Driver<S> {
             return self.fail("what a snapshot held can't be read", &error);
         }
         let (tip, _) = self.chain.newest();
-        self.writer.written_through = tip.height;
+        (self.writer.written_through, self.writer.unsynced) = (tip.height, None);
         tracing::info!(group = %self.config.group, height = tip.height, "went on from a snapshot");
         let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);
         let mut done: Vec<_> = gaps.map(Completion::Event).collect();

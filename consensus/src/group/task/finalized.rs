@@ -40,7 +40,8 @@ impl<S: StateMachine> Driver<S> {
         self.pacing.on_applied(now(), blocks.len(), started.elapsed());
         self.metrics.commands.inc_by(self.execution.applied() - applied);
         let Some(last) = blocks.last() else { return };
-        if self.execution.checkpoints().height() > checkpoint {
+        // A snapshot that is being fetched has to stay pinned too.
+        if self.execution.checkpoints().height() > checkpoint && !self.snapshots.is_fetching() {
             self.snapshots.retain_only(self.execution.checkpoints().newest());
         }
         let bytes = blocks.iter().map(|stored| stored.block.len()).sum::<usize>();
@@ -76,6 +77,10 @@ impl<S: StateMachine> Driver<S> {
                 }
                 self.stalled_until = Some(now() + STALL_RETRY);
             }
+        }
+        if was_stalled && self.stalled_until.is_none() {
+            // On a new link each peer repeats what this member has ignored.
+            self.peers.disconnect_all();
         }
         self.stalled_until.is_none()
     }

@@ -13,7 +13,7 @@ use crate::{
         compact::Compact,
         item::Item,
         message::Message,
-        replica::{Input, Peer, To},
+        replica::{Input, Peer, To, WINDOW},
     },
     snapshots::Offer,
 };
@@ -48,16 +48,7 @@ impl<S: StateMachine> Driver<S> {
     fn on_frame(&mut self, from: Peer, bytes: &[u8]) {
         match bytes.split_first() {
             Some((&links::MESSAGE, bytes)) => match Message::decode(&self.config.group, bytes) {
-                Ok(Message::Block(block)) => {
-                    let message = self.proposals.on_block(from, block);
-                    self.step(Input::Message { from, message });
-                }
-                Ok(message) => {
-                    if let Message::Vote(signed) = &message {
-                        self.note_vote(from, &signed.vote);
-                    }
-                    self.step(Input::Message { from, message });
-                }
+                Ok(message) => self.on_message(from, message),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             Some((&links::COMMANDS, bytes)) => {
@@ -73,19 +64,7 @@ impl<S: StateMachine> Driver<S> {
                 self.update_work();
             }
             Some((&links::COMPACT, bytes)) => match Compact::decode(bytes) {
-                Ok(compact) => {
-                    self.note_vote(from, &compact.vote.vote);
-                    let (vote, set) = (compact.vote, &self.config.validators);
-                    let is_own = from == Peer::validator(vote.signer);
-                    // Only of validators proposals are held. Others lie, or are in another epoch.
-                    let message = match set.get(vote.signer).filter(|_| is_own) {
-                        Some(_) => self.proposals.on_compact(from, compact, &self.pool),
-                        None => Some(Message::Vote(vote)),
-                    };
-                    if let Some(message) = message {
-                        self.step(Input::Message { from, message });
-                    }
-                }
+                Ok(compact) => self.on_compact(from, compact),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             Some((&links::OFFER, bytes)) => match Offer::decode(bytes) {
@@ -93,6 +72,37 @@ impl<S: StateMachine> Driver<S> {
                 Err(error) => self.penalize(from, &error.to_string()),
             },
             _ => self.penalize(from, "its frame is of no kind"),
+        }
+    }
+
+    fn on_message(&mut self, from: Peer, mut message: Message) {
+        let (height, is_chunk) = (self.simplex.tip().height, matches!(message, Message::Chunk(_)));
+        match message {
+            Message::Block(block) => message = self.proposals.on_block(from, block),
+            Message::Vote(signed) => self.note_vote(from, &signed.vote),
+            _ => {}
+        }
+        self.step(Input::Message { from, message });
+        if is_chunk && self.simplex.tip().height > height {
+            self.search_on_blocks(from);
+        }
+    }
+
+    fn on_compact(&mut self, from: Peer, compact: Compact) {
+        let vote = compact.vote;
+        self.note_vote(from, &vote.vote);
+        // Only of validators proposals are held. Others lie, or are in another epoch.
+        let is_own = from == Peer::validator(vote.signer)
+            && self.config.validators.get(vote.signer).is_some();
+        // A member that is catching up would hold every new block until it gets there.
+        let is_far = self.simplex.is_behind()
+            && compact.header.height > self.simplex.tip().height.saturating_add(WINDOW);
+        let message = match is_own && !is_far {
+            true => self.proposals.on_compact(from, compact, &self.pool),
+            false => Some(Message::Vote(vote)),
+        };
+        if let Some(message) = message {
+            self.step(Input::Message { from, message });
         }
     }
 

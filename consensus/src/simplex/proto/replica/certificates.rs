@@ -14,6 +14,9 @@ use super::{
 };
 use crate::simplex::proto::{block::Block, message::Message, record::Record, round::Verifier};
 
+/// The number of views above which those before a finalized one are dropped.
+const MAX_ROUNDS: usize = 256;
+
 impl<S: Scheme> Simplex<S> {
     pub(super) fn on_certificate(&mut self, from: Peer, certificate: Certificate) {
         let vote = *certificate.vote();
@@ -63,6 +66,17 @@ impl<S: Scheme> Simplex<S> {
             self.leave_view(vote.view, &vote.choice);
         }
         self.make_progress();
+        self.forget_overtaken();
+    }
+
+    /// Drops the oldest views of a member that is far behind. Their blocks come with their own
+    /// certificates.
+    fn forget_overtaken(&mut self) {
+        while self.rounds.len() > MAX_ROUNDS
+            && self.rounds.values().skip(1).any(|round| round.finalization.is_some())
+        {
+            self.rounds.pop_first();
+        }
     }
 
     /// Advances to the view after `view` (rule 4).
@@ -91,7 +105,7 @@ impl<S: Scheme> Simplex<S> {
     }
 
     /// Whether this node is missing finalized blocks.
-    pub(super) fn is_behind(&self) -> bool {
+    pub fn is_behind(&self) -> bool {
         let last = Choice::Finalize(self.tip.hash);
         let next = self.finalization_after(self.tip.view);
         next.is_some_and(|(_, next)| next.vote().choice != last) && !self.is_epoch_over

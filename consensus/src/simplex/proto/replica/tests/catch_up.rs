@@ -186,3 +186,13 @@ fn what_the_application_forgot_by_a_snapshot_is_asked_again() {
     let tip = Tip { view: 2, height: 1, hash: *old.hash(), time: 5, applied: 0 };
     assert!(asks_application(&script.give(resumed(tip))));
 }
+
+#[test]
+fn a_member_that_is_far_behind_holds_only_the_newest_views() {
+    let mut script = Script::new();
+    for view in 1..1_000 {
+        script.certify(view, Choice::Finalize(Hash::from_bytes([9; 32])));
+    }
+    assert!(script.simplex.is_behind());
+    assert_eq!((script.simplex.view(), script.simplex.held()), (1_000, (256, 0)));
+}
