@@ -61,7 +61,7 @@ impl<S: StateMachine> Driver<S> {
         let index = self.simplex.leader(self.simplex.view());
         let leader = Peer::validator(index);
         let is_absent = !self.peers.is_linked(leader) || self.absences.is_absent(leader);
-        if is_absent && self.config.me != Some(index) {
+        if is_absent && self.config.me != Some(index) && self.failed.is_none() {
             self.simplex.skip_leader(self.clock.now());
         }
     }
