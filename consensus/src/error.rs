@@ -100,8 +100,8 @@ pub enum SubmitError {
         /// Those validators.
         peers: Vec<PeerId>,
     },
-    /// The command became final while this member was far behind, and the member then caught up
-    /// from a snapshot, which has no replies. Its outcome is unknown.
+    /// The command, or a part of a large one, became final while this member was far behind. The
+    /// member then caught up from a snapshot, which has no replies. The outcome is unknown.
     #[error("this member caught up past the command, and has no reply: read the state to learn it")]
     ReplyLost,
     /// A panic has stopped the member. The command's outcome is unknown. A finalized command that

@@ -7,22 +7,22 @@ use aether_mesh::blobs::PinScope;
 use tokio::{sync::oneshot, task::JoinSet};
 
 use crate::{
-    groups::{Counter, Mesh, soon},
-    snapshots::{TextStore, all, fill, open, until},
+    groups::{Mesh, soon},
+    snapshots::{TextStore, all, fill, open, pass_checkpoints, until},
 };
 
-/// Fills a group until a member at its present height is offered a snapshot.
-pub(crate) async fn pass_checkpoints(group: &Group<TextStore>) {
-    let height = group.status().await.unwrap().height;
-    let mut passed = Vec::new();
-    while passed.len() < 2 {
-        // Few rows, so that snapshots stay small and checkpoints frequent.
-        fill(group, 0..4).await;
-        let checkpoint = group.status().await.unwrap().checkpoint;
-        if checkpoint > passed.last().copied().unwrap_or(height) {
-            passed.push(checkpoint);
-        }
+/// Opens the group on its first `count` validators, with a fixed timeout, and waits until all vote.
+async fn validators(mesh: &Mesh, count: usize, timeout: Duration) -> Vec<Group<TextStore>> {
+    let (genesis, mut groups) = (mesh.genesis(4), Vec::new());
+    let pacing = Pacing { least: timeout, most: timeout };
+    for index in 0..count {
+        let options = Options { pacing, ..Options::default() };
+        groups.push(Group::open(mesh.node(index), &genesis, TextStore, options).await.unwrap());
     }
+    for group in &groups {
+        until(group, "links", |status| status.is_voting && status.linked.len() == count - 1).await;
+    }
+    groups
 }
 
 async fn catch_up(member: &Group<TextStore>, with: &Group<TextStore>) {
@@ -34,35 +34,15 @@ async fn catch_up(member: &Group<TextStore>, with: &Group<TextStore>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_waits_for_a_leader_that_is_down() {
     let mesh = Mesh::new("leaderless", 4).await;
-    let (genesis, hour) = (mesh.genesis(4), Duration::from_secs(3600));
-    let options = Options { pacing: Pacing { least: hour, most: hour }, ..Options::default() };
-    let mut groups = Vec::new();
-    for index in 0..3 {
-        groups.push(Group::open(mesh.node(index), &genesis, Counter, options).await.unwrap());
-    }
-    for group in &groups {
-        soon("links", async {
-            while !group.status().await.is_ok_and(|it| it.is_voting && it.linked.len() == 2) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        })
-        .await;
-    }
-    for total in 1..=12 {
-        assert_eq!(soon("a command", groups[0].submit(&1)).await.unwrap().reply, total);
-    }
+    let groups = validators(&mesh, 3, Duration::from_secs(3600)).await;
+    fill(&groups[0], 0..12).await;
+    assert_eq!(groups[2].query(all).await.unwrap().len(), 12);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_hangs_is_waited_for_once_and_leads_again_later() {
     let mesh = Mesh::new("hung", 4).await;
-    let (genesis, wait) = (mesh.genesis(4), Duration::from_secs(3));
-    let options = Options { pacing: Pacing { least: wait, most: wait }, ..Options::default() };
-    let mut groups = Vec::new();
-    for index in 0..4 {
-        groups.push(Group::open(mesh.node(index), &genesis, TextStore, options).await.unwrap());
-    }
-    until(&groups[3], "links", |status| status.linked.len() == 3).await;
+    let groups = validators(&mesh, 4, Duration::from_secs(3)).await;
     let (place, command) = (groups[3].status().await.unwrap().place, (0, String::new()));
     let release = block(&groups[3]).await;
     // A timeout in each of its turns would add up to more than the test waits.

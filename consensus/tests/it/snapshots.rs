@@ -5,10 +5,7 @@ use std::time::Duration;
 use aether_consensus::{Context, Genesis, Group, Options, State, StateMachine, Status, View};
 use aether_light::LightClient;
 
-use crate::{
-    groups::{Mesh, soon},
-    outages::pass_checkpoints,
-};
+use crate::groups::{Mesh, soon};
 
 /// A state machine that stores texts by name.
 pub(crate) struct TextStore;
@@ -38,6 +35,20 @@ pub(crate) async fn fill(group: &Group<TextStore>, names: std::ops::Range<u64>) 
     for name in names {
         let text = "x".repeat(60_000 + usize::try_from(name).unwrap());
         soon("a command", group.submit(&(name % 50, text))).await.unwrap();
+    }
+}
+
+/// Fills a group until a member at its present height is offered a snapshot.
+pub(crate) async fn pass_checkpoints(group: &Group<TextStore>) {
+    let height = group.status().await.unwrap().height;
+    let mut passed = Vec::new();
+    while passed.len() < 2 {
+        // Few rows, so that snapshots stay small and checkpoints frequent.
+        fill(group, 0..4).await;
+        let checkpoint = group.status().await.unwrap().checkpoint;
+        if checkpoint > passed.last().copied().unwrap_or(height) {
+            passed.push(checkpoint);
+        }
     }
 }
 

@@ -24,6 +24,9 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
+/// The bytes waiting for the log's sync above which no peer is served. Peers ask again.
+const MAX_UNSENT: usize = 16 << 20;
+
 /// The longest that one tick prunes.
 const MAX_PRUNING: Duration = Duration::from_millis(50);
 
@@ -31,6 +34,9 @@ impl<S: StateMachine> Driver<S> {
     /// Answers a peer at height `after` with the next blocks, and with a snapshot offer if it is
     /// behind the second-latest checkpoint. A peer without any block gets only the offer.
     pub(super) fn serve(&mut self, to: Peer, after: u64) -> Result<(), OpenError> {
+        if self.log.unsent_bytes() > MAX_UNSENT {
+            return Ok(());
+        }
         let offer = self.offer(after)?;
         let chunk = if after == 0 && offer.is_some() { Ok(None) } else { self.chain.chunk(after) };
         if let Ok(Some(chunk)) = &chunk {
@@ -96,7 +102,7 @@ impl<S: StateMachine> Driver<S> {
         offer.handovers.retain(|handover| handover.header.epoch >= *epoch);
         if let Err(error) = offer.verify(group, (*epoch, validators)) {
             self.penalize(from, &error.to_string());
-        } else if !self.waits_for_blocks() {
+        } else if !self.waits_for_blocks(&offer) {
             self.snapshots.fetch(offer, self.peers.nodes(from).into_iter());
         }
     }
@@ -106,7 +112,7 @@ impl<S: StateMachine> Driver<S> {
             self.snapshots.on_fetched();
             let can_install = self.failed.is_none() && self.stalled_until.is_none();
             match result {
-                Ok(_) if can_install && !self.waits_for_blocks() => self.install(&offer),
+                Ok(_) if can_install && !self.waits_for_blocks(&offer) => self.install(&offer),
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "a snapshot didn't come"),
             }

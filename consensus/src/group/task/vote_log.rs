@@ -58,6 +58,12 @@ impl<S: StateMachine> VoteLog<S> {
         }
     }
 
+    /// Returns the size of the messages that wait for a sync.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        let committed = self.commits.iter().flat_map(|(_, deferred)| &deferred.sends);
+        committed.chain(&self.sends).map(|(_, bytes)| bytes.len()).sum()
+    }
+
     pub(super) fn push(&mut self, record: Record) {
         self.records.push(record);
     }

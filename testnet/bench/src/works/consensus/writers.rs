@@ -88,7 +88,7 @@ impl StateMachine for Sequences {
 /// Runs a validator until it is killed.
 pub async fn run(host: &Host) -> anyhow::Result<()> {
     let mut leader = Leader::default();
-    // An archive of ten minutes would take 30 GB on each.
+    // Archives would take a gigabyte a minute each.
     let options = Options { archives: false, ..Options::default() };
     let (_nodes, groups) = open(host, &mut leader, || Sequences, options).await?;
     let (group, acknowledged) = (&groups[0], Arc::<Mutex<Acknowledged>>::default());
