@@ -31,7 +31,7 @@ use crate::{
     groups::Groups,
     output, queue, site,
     stores::{Doors, Stores},
-    system::Signals,
+    system::{Caught, Signals},
 };
 
 /// The window within which repeated signals count as one.
@@ -76,7 +76,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     let listener = bind(settings).await?;
     let api = url(listener.local_addr()?, settings.api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
-    let mut signals = Signals::catch()?;
+    let mut signals = Signals::catch_for_server()?;
     let node = spawn(settings, |_| ()).await.map_err(hint)?;
     let ending = node.store().ending();
     let (shared, doors) = open_components(&node, settings).await?;
@@ -106,7 +106,7 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
     }
 
     tokio::select! {
-        () = signals.next() => {}
+        () = stop_signal(&mut signals) => {}
         () = api_file.run() => {}
     }
     tracing::info!("stopping");
@@ -185,16 +185,21 @@ pub(super) async fn spawn(
     Ok(node)
 }
 
+/// Waits for a signal that stops the node, which SIGHUP never does.
+async fn stop_signal(signals: &mut Signals) {
+    while signals.next().await == Caught::Hangup {}
+}
+
 /// Waits for a second signal, which forces the shutdown. Ignores immediate repeats: programs that
 /// forward signals, such as `timeout`, may deliver one twice.
 async fn second_signal(signals: &mut Signals) {
     let _ = tokio::time::timeout(SIGNAL_DEBOUNCE, async {
         loop {
-            signals.next().await
+            signals.next().await;
         }
     })
     .await;
-    signals.next().await;
+    stop_signal(signals).await;
 }
 
 /// Starts the log, and returns a guard that flushes it on drop. Lines are written by a thread of

@@ -18,29 +18,59 @@ pub(crate) const EDITOR: &str = "vi";
 /// The open-file limit that macOS actually grants, although it reports an infinite hard limit.
 const OPEN_MAX: u64 = 10_240;
 
-/// The signals that request a shutdown, including terminal hangup.
+/// A signal that was caught.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Caught {
+    /// SIGINT, as from Ctrl-C.
+    Interrupt,
+    /// SIGTERM, as from a supervisor.
+    Terminate,
+    /// SIGHUP: the terminal was closed, or a server is asked to reload.
+    Hangup,
+}
+
+/// The signals that a long-running command handles itself.
 pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
-    hangup: Signal,
+    hangup: Option<Signal>,
 }
 
 impl Signals {
+    /// Catches the signals that stop a command. An ignored SIGHUP, as under `nohup`, stays ignored,
+    /// also for the command's children.
     pub(crate) fn catch() -> io::Result<Self> {
+        Self::install(!is_hangup_ignored())
+    }
+
+    /// Catches SIGHUP even if it is ignored, for a server that reloads at it.
+    pub(crate) fn catch_for_server() -> io::Result<Self> {
+        Self::install(true)
+    }
+
+    fn install(with_hangup: bool) -> io::Result<Self> {
         // A write beyond `ulimit -f` then fails, instead of killing the process.
         drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
         let interrupt = catch_interrupt()?;
         let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { interrupt, terminate, hangup: signal(SignalKind::hangup())? })
+        let hangup = with_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
+        Ok(Self { interrupt, terminate, hangup })
     }
 
-    pub(crate) async fn next(&mut self) {
+    pub(crate) async fn next(&mut self) -> Caught {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
+            _ = self.interrupt.recv() => Caught::Interrupt,
+            _ = self.terminate.recv() => Caught::Terminate,
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => Caught::Hangup,
         }
     }
+}
+
+/// Whether SIGHUP is ignored. Asking the kernel takes unsafe code, so this lets a child, which
+/// inherits an ignored signal, send one to itself.
+fn is_hangup_ignored() -> bool {
+    let child = std::process::Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).output();
+    child.is_ok_and(|child| child.status.success())
 }
 
 /// Prevents Ctrl-C from terminating the program.

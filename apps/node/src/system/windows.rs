@@ -13,6 +13,18 @@ use tokio::{
 /// The default editor.
 pub(crate) const EDITOR: &str = "notepad";
 
+/// A console event that was caught, by the name of the signal that it stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Caught {
+    /// Ctrl-C.
+    Interrupt,
+    /// Ctrl-Break, closing the console, or the system's shutdown.
+    Terminate,
+    /// A request to reload.
+    #[allow(dead_code, reason = "Windows has no such event")]
+    Hangup,
+}
+
 /// The events that request a shutdown. After the last two, Windows waits only a few seconds.
 pub(crate) struct Signals {
     interrupt: CtrlC,
@@ -31,12 +43,16 @@ impl Signals {
         })
     }
 
-    pub(crate) async fn next(&mut self) {
+    pub(crate) fn catch_for_server() -> io::Result<Self> {
+        Self::catch()
+    }
+
+    pub(crate) async fn next(&mut self) -> Caught {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.close.recv() => {}
-            _ = self.shutdown.recv() => {}
+            _ = self.interrupt.recv() => Caught::Interrupt,
+            _ = self.terminate.recv() => Caught::Terminate,
+            _ = self.close.recv() => Caught::Terminate,
+            _ = self.shutdown.recv() => Caught::Terminate,
         }
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn run(node: &Connected, args: &WorkArgs) -> anyhow::Result<()>
     node.explain(node.client.beat_worker(&worker.name, &beat).await)?;
     let supervise = async {
         tokio::select! {
-            () = signals.next() => {}
+            _ = signals.next() => {}
             () = worker.beat(&beat) => {}
             () = worker.reaches(Phase::Stopping) => {}
         }
