@@ -424,6 +424,11 @@ fn time(text: &str) -> Result<Duration, humantime::DurationError> {
     humantime::parse_duration(text)
 }
 
+/// Parses a flag that takes bytes, as the settings do: `4096`, `500MB`, `8GiB`.
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    crate::config::parse_size(text)
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     /// Validate the settings that `aether run` would use
@@ -569,6 +574,8 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
             Some(
                 ClientError::Url { .. }
                 | ClientError::Name { .. }
+                | ClientError::EmptyName
+                | ClientError::TooLong { .. }
                 | ClientError::Token(_)
                 | ClientError::Tls(_),
             ) => return ExitCode::from(2),
@@ -608,6 +615,14 @@ mod tests {
             assert!(crate::config::KEYS.iter().any(|key| key.name == one.key), "{one:?}");
         }
         assert_eq!((run.listen.len(), run.seed.len()), (2, 2));
+    }
+
+    #[test]
+    fn flags_that_take_bytes_take_units() {
+        for line in ["kv quota 8GiB", "queue quota 8GiB", "kv map create m --split-size 8GiB"] {
+            let cli = Cli::try_parse_from(["aether"].into_iter().chain(line.split(' '))).unwrap();
+            assert!(format!("{cli:?}").contains("8589934592"), "{line}");
+        }
     }
 
     #[test]

@@ -51,6 +51,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of an ordinary request.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest URL that the HTTP library sends or accepts.
+const MAX_URL: usize = 65_534;
 
 /// An error reaching a node, or one returned by the node.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +69,18 @@ pub enum ClientError {
     Name {
         /// The name.
         name: String,
+    },
+    /// A key or name is empty, which a URL's path can't express.
+    #[error("a key or name is empty: give at least one character")]
+    EmptyName,
+    /// The request's URL is too long. The request had no effect.
+    #[error(
+        "a key or name is too long for the HTTP API: the URL has {bytes} bytes, counting three for \
+         each byte that is not a letter or digit, and the limit is {MAX_URL}"
+    )]
+    TooLong {
+        /// The length of the URL.
+        bytes: usize,
     },
     /// The token is malformed.
     #[error("the token to send can't be used")]
@@ -342,6 +356,10 @@ impl Client {
             path.push('/');
             path.extend(utf8_percent_encode(part, NON_ALPHANUMERIC));
         }
+        // No route ends in an empty segment. An earlier one reaches its route, which judges it.
+        if path.ends_with('/') {
+            return Err(ClientError::EmptyName);
+        }
         url.set_path(&path);
         Ok(url)
     }
@@ -390,6 +408,11 @@ impl Client {
     }
 
     async fn send_error(&self, source: reqwest::Error) -> ClientError {
+        if let Some(bytes) = source.url().map(|url| url.as_str().len())
+            && bytes > MAX_URL
+        {
+            return ClientError::TooLong { bytes };
+        }
         let url = self.base.clone();
         let failure = match (TlsFailure::from_error(&source), &self.tls) {
             (None, Some(tls)) if !source.is_timeout() => TlsFailure::probe(&url, tls).await,
@@ -452,6 +475,19 @@ mod tests {
         for step in [".", ".."] {
             assert!(matches!(client.path(["v1", step]), Err(ClientError::Name { .. })));
         }
+    }
+
+    #[tokio::test]
+    async fn empty_and_overlong_keys_are_refused_before_they_are_sent() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = Client::new(&format!("http://{}", silent.local_addr().unwrap())).unwrap();
+        let empty = client.put_in_store("default", "", Vec::new()).await;
+        assert!(matches!(empty, Err(ClientError::EmptyName)), "{empty:?}");
+        let slashes = "/".repeat(30_000);
+        let in_path = client.store_value("default", &slashes).await;
+        assert!(matches!(in_path, Err(ClientError::TooLong { bytes: 90_000.. })), "{in_path:?}");
+        let in_query = client.map_page("space", "map", &slashes, None, 1).await;
+        assert!(matches!(in_query, Err(ClientError::TooLong { .. })), "{in_query:?}");
     }
 
     #[test]

@@ -24,7 +24,11 @@ use aether_mesh::{Builder, Config, Multiaddr};
 use figment::Figment;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{api::TlsFiles, kv::DEFAULT_STORE, values::parse_address};
+pub(crate) use self::{
+    api::TlsFiles,
+    kv::DEFAULT_STORE,
+    values::{parse_address, parse_size},
+};
 pub use self::{
     api::{Api, Auth, DEFAULT_API},
     keys::{KEYS, Key, default_file},
@@ -150,7 +154,7 @@ pub struct Network {
     #[serde(deserialize_with = "values::some_word")]
     pub max_connections: Option<u32>,
     /// Resident memory, in bytes, above which no connection is accepted.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_size")]
     pub max_memory: Option<usize>,
 }
 
@@ -188,7 +192,7 @@ pub struct Access {
 #[serde(default, deny_unknown_fields)]
 pub struct Blobs {
     /// Disk quota for blobs, in bytes.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_size")]
     pub quota: Option<u64>,
     /// The eviction policy applied when the quota is reached.
     #[serde(deserialize_with = "values::word")]
@@ -270,10 +274,10 @@ pub struct Cdn {
     #[serde(deserialize_with = "values::word")]
     pub access_log_format: AccessLogFormat,
     /// Size of the memory cache, in bytes.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_size")]
     pub memory: Option<u64>,
     /// Size of the disk cache, in bytes.
-    #[serde(deserialize_with = "values::some_word")]
+    #[serde(deserialize_with = "values::some_size")]
     pub disk: Option<u64>,
     /// The eviction policy of the memory cache.
     #[serde(deserialize_with = "values::word")]

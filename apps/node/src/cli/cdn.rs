@@ -36,8 +36,8 @@ pub(crate) struct Serve {
     /// File to log requests to (cdn.access_log)
     #[arg(long, value_name = "FILE")]
     access_log: Option<String>,
-    /// Memory for the site's cache, in bytes (cdn.memory)
-    #[arg(long, value_name = "BYTES")]
+    /// Memory for the site's cache, such as 256MiB (cdn.memory)
+    #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
     #[command(flatten)]
     node: Run,

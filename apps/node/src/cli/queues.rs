@@ -5,7 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{Remote, time};
+use super::{Remote, size, time};
 use crate::api::{TaskState, WorkerSignal};
 
 /// Arguments of `aether queue`.
@@ -169,7 +169,8 @@ pub(crate) enum BrokerCommand {
     },
     /// Set the size at which new messages and tasks are refused
     Quota {
-        /// The size in bytes; a new broker has 8 GiB
+        /// The size, such as 500MB or 16GiB; a new broker has 8 GiB
+        #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
     },
     /// Go on from this node's copy after most voters are lost for good, and print the new ticket

@@ -3,7 +3,7 @@
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::Remote;
+use super::{Remote, size};
 
 /// Arguments that select a sharded map.
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(crate) enum KvMap {
         #[arg(long)]
         replicas: Option<u8>,
         /// Size at which a shard splits by itself [default: 1 GiB]
-        #[arg(long, value_name = "BYTES")]
+        #[arg(long, value_name = "SIZE", value_parser = size)]
         split_size: Option<u64>,
     },
     /// Join a map, and wait until this node has its share; it goes on if you stop waiting

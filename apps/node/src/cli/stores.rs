@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{KvMap, Remote, time};
+use super::{KvMap, Remote, size, time};
 use crate::config::DEFAULT_STORE;
 
 /// Arguments that select a store.
@@ -99,7 +99,8 @@ pub(crate) enum Kv {
     },
     /// Set the size at which a store refuses puts
     Quota {
-        /// The size in bytes; a new store has 8 GiB
+        /// The size, such as 500MB or 16GiB; a new store has 8 GiB
+        #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
         #[command(flatten)]
         place: StoreArgs,

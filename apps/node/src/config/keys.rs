@@ -71,7 +71,7 @@ pub const KEYS: &[Key] = &[
     key("network.max_connections", "Maximum number of connections in total.", "256"),
     key(
         "network.max_memory",
-        "Bytes of memory above which no connection is accepted. Default: no limit.",
+        "Memory above which no connection is accepted, such as 512MiB. Default: no limit.",
         "536870912",
     ),
     key("roles.relay", "Relay connections for nodes that can't be reached.", "false"),
@@ -102,8 +102,8 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "blobs.quota",
-        "Disk quota for blobs, in bytes. Unpinned blobs are evicted above it, or while the disk \
-         has less than 128 MiB free. Default: no limit.",
+        "Disk quota for blobs, such as 10GiB. Unpinned blobs are evicted above it, or while the \
+         disk has less than 128 MiB free. Default: no limit.",
         "10737418240",
     ),
     key("blobs.eviction", "Eviction policy: s3fifo or lru.", "\"s3fifo\""),
@@ -281,11 +281,11 @@ pub const KEYS: &[Key] = &[
         "PEM file with that certificate's key.",
         "\"/etc/letsencrypt/live/example.org/privkey.pem\"",
     ),
-    key("cdn.memory", "Memory cache size for all sites together, in bytes.", "268435456"),
+    key("cdn.memory", "Memory cache size for all sites together, such as 256MiB.", "268435456"),
     key("cdn.eviction", "Memory eviction policy: s3fifo or lru.", "\"s3fifo\""),
     key(
         "cdn.disk",
-        "Disk cache size in bytes, without responses above 64 KiB, which are blobs (blobs.quota).",
+        "Disk cache size, without responses above 64 KiB, which are blobs (blobs.quota).",
         "1073741824",
     ),
     key(

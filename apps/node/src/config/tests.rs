@@ -39,6 +39,22 @@ fn later_sources_win_and_origins_are_known() {
 }
 
 #[test]
+fn sizes_may_have_units() {
+    let file = "[blobs]\nquota = '1.5 G'\n[cdn]\ndisk = 4096\nmemory = '8GiB'\n";
+    let variables = [("AETHER_NETWORK__MAX_MEMORY", "500MB")];
+    let settings = load_from(file, &variables, Vec::new()).unwrap().settings;
+    assert_eq!(settings.blobs.quota, Some(1_500_000_000));
+    assert_eq!(settings.cdn.disk, Some(4096));
+    assert_eq!(settings.cdn.memory, Some(8 << 30));
+    assert_eq!(settings.network.max_memory, Some(500_000_000));
+    for wrong in ["", "-1", "GiB", "8 gigs", "1,5G"] {
+        let error = error_from("", &[("AETHER_BLOBS__QUOTA", wrong)]);
+        assert!(error.contains("such as 500MB or 8GiB"), "{wrong}: {error}");
+    }
+    assert!(error_from("", &[("AETHER_BLOBS__QUOTA", "16EiB")]).contains("too large"));
+}
+
+#[test]
 fn a_list_may_be_text() {
     let seeds = "/ip4/10.0.0.1/tcp/1, /ip4/10.0.0.2/tcp/2";
     let loaded = load_from("", &[("AETHER_NETWORK__SEEDS", seeds)], Vec::new()).unwrap();

@@ -39,6 +39,28 @@ where
     word(deserializer).map(Some)
 }
 
+/// Parses a number of bytes. `G` and `GB` are powers of 1,000; `Gi` and `GiB` are powers of 1,024.
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+    parse_size::parse_size(text).map_err(|error| match error {
+        parse_size::Error::PosOverflow => format!("size {text:?} is too large"),
+        _ => format!("invalid size {text:?}: write bytes, or a size such as 500MB or 8GiB"),
+    })
+}
+
+/// Deserializes a number of bytes, or a size such as `8GiB`.
+pub(super) fn some_size<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: DeserializeOwned,
+{
+    let given = <Value as Deserialize>::deserialize(deserializer)?;
+    let bytes = match given.as_str() {
+        Some(text) => parse_size(text).map_err(D::Error::custom)?.into(),
+        None => given,
+    };
+    bytes.deserialize().map(Some).map_err(|error: figment::Error| D::Error::custom(error.kind))
+}
+
 /// Deserializes a list, or text separated by commas or whitespace.
 pub(super) fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let given = <Value as Deserialize>::deserialize(deserializer)?;
