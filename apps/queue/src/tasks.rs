@@ -49,7 +49,7 @@ pub(crate) use self::{
 pub use self::{
     gateway::Gateway,
     queue::{Limits, QueueConfig, QueueStatus, Signal, Stall, WorkerStatus},
-    schedule::{Schedule, ScheduleStatus},
+    schedule::{Preview, Schedule, ScheduleStatus},
     task::{History, Lease, Pushed, Retry, Task, TaskSpec, TaskState, Unique},
     worker::{Failure, Worker},
 };

@@ -222,6 +222,9 @@ impl Broker {
     /// neither skips nor repeats one.
     pub async fn set_schedule(&self, name: &str, schedule: Schedule) -> Result<(), Error> {
         schedule.next(Clock::wall_millis())?;
+        for warning in schedule.warnings() {
+            tracing::warn!(schedule = name, cron = schedule.cron, "{warning}");
+        }
         self.run(TaskOp::Schedule(name.to_owned(), Some(Box::new(schedule)))).await.map(drop)
     }
 

@@ -1,7 +1,11 @@
 //! Tasks that recur.
 
-use croner::Cron;
-use jiff::Timestamp;
+use croner::{
+    Cron,
+    errors::CronError,
+    parser::{CronParser, FixedTimeRule},
+};
+use jiff::{Timestamp, ZonedDateTime};
 use minicbor::{Decode, Encode};
 
 use super::TaskSpec;
@@ -13,7 +17,8 @@ use crate::error::Error;
 #[rustfmt::skip]
 pub struct Schedule {
     /// The times, as in a crontab: `30 2 * * MON-FRI` or `@daily`. A sixth field goes in front, and
-    /// is the second.
+    /// is the second. When clocks change, a time whose minute and hour don't begin with `*` comes
+    /// once: at the first of two equal times, or right after the hour that is skipped.
     #[n(0)] pub cron: String,
     /// The name of the time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[n(1)] pub zone: String,
@@ -29,18 +34,97 @@ impl Schedule {
         Self { cron: cron.into(), zone: "UTC".to_owned(), catches_up: false, task }
     }
 
+    /// Describes its times, with up to `count` that come after a time in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// The times or the zone are invalid.
+    pub fn preview(&self, after: u64, count: usize) -> Result<Preview, Error> {
+        let cron = self.parse()?;
+        let describe =
+            |time: ZonedDateTime| (millis(&time), time.strftime("%a %F %T %Z").to_string());
+        let next = cron.iter_after(self.in_zone(after)?).take(count).map(describe).collect();
+        Ok(Preview { meaning: cron.describe(), next, warnings: self.warnings() })
+    }
+
     /// Returns the first of its times after one, in milliseconds since 1970.
     pub(crate) fn next(&self, after: u64) -> Result<u64, Error> {
-        let Self { cron, zone, .. } = self;
-        let form = "write minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`";
-        let wrong = |error| Error::Invalid(format!("{cron:?} is no schedule ({error}): {form}"));
-        let start = Timestamp::from_second((after / 1000) as i64).and_then(|it| it.in_tz(zone));
-        let start = start.map_err(|_| {
-            Error::Invalid(format!("{zone:?} is no time zone: write one like Europe/Berlin"))
-        })?;
-        let next = cron.parse::<Cron>().and_then(|it| it.find_next_occurrence(&start, false));
-        Ok(next.map_err(wrong)?.timestamp().as_millisecond().unsigned_abs())
+        let next = self.parse()?.find_next_occurrence(&self.in_zone(after)?, false);
+        Ok(millis(&next.map_err(|error| self.invalid(&error))?))
     }
+
+    /// Returns its fields from the minute on. A name such as `@daily` is one field.
+    fn fields(&self) -> Vec<&str> {
+        let fields = self.cron.split_whitespace();
+        fields.clone().skip(usize::from(fields.count() > 5)).collect()
+    }
+
+    fn parse(&self) -> Result<Cron, Error> {
+        // Vixie cron's rule for the nights when clocks change.
+        let rule = match self.fields()[..] {
+            [minute, hour, ..] if !minute.starts_with('*') && !hour.starts_with('*') => {
+                FixedTimeRule::All
+            }
+            _ => FixedTimeRule::NoWildcard,
+        };
+        let parser = CronParser::builder().fixed_time_rule(rule).build();
+        parser.parse(&self.cron).map_err(|error| self.invalid(&error))
+    }
+
+    fn invalid(&self, error: &CronError) -> Error {
+        let form = "write minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`";
+        Error::Invalid(format!("{:?} is no schedule ({error}): {form}", self.cron))
+    }
+
+    fn in_zone(&self, millis: u64) -> Result<ZonedDateTime, Error> {
+        let zone = &self.zone;
+        let time = Timestamp::from_second((millis / 1000) as i64).and_then(|time| time.in_tz(zone));
+        time.map_err(|_| {
+            Error::Invalid(format!("{zone:?} is no time zone: write one like Europe/Berlin"))
+        })
+    }
+
+    /// Names what is valid, but means something else in another cron, or is often a slip.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let [minute, hour, day, _, weekday, ..] = self.fields()[..] else { return Vec::new() };
+        let has_seconds = self.cron.split_whitespace().count() > 5;
+        let is_any = |field| matches!(field, "*" | "?");
+        let step = |field: &str| field.strip_prefix("*/")?.parse::<u32>().ok();
+        let is_uneven =
+            |field, whole: u32| step(field).is_some_and(|step| !whole.is_multiple_of(step));
+        let warnings = [
+            (has_seconds, "with more than five fields, the first is the second, not the minute"),
+            (
+                has_seconds && weekday.starts_with(|first: char| first.is_ascii_digit()),
+                "weekday 1 is Monday, not Sunday as in Quartz: write names such as MON",
+            ),
+            (
+                !is_any(day) && !is_any(weekday) && !weekday.starts_with('+'),
+                "a day counts if it matches the day of the month or the weekday: put + before the \
+                 weekday to require both",
+            ),
+            (
+                is_uneven(minute, 60) || is_uneven(hour, 24),
+                "a step starts again with each hour or day, so the intervals are unequal",
+            ),
+        ];
+        warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
+    }
+}
+
+fn millis(time: &ZonedDateTime) -> u64 {
+    time.timestamp().as_millisecond().unsigned_abs()
+}
+
+/// What a schedule's times mean, for a person to check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Preview {
+    /// The times in words.
+    pub meaning: String,
+    /// The next times: in milliseconds since 1970, and as text in the schedule's zone.
+    pub next: Vec<(u64, String)>,
+    /// What the author may have meant otherwise.
+    pub warnings: Vec<String>,
 }
 
 /// A schedule in the broker. Times are in milliseconds since 1970.
@@ -84,6 +168,49 @@ mod tests {
         assert_eq!(spring, ["03-28T01:30", "03-29T01:00", "03-30T00:30"]);
         let autumn = times("30 2 * * *", "Europe/Berlin", "2026-10-24T00:00:00.5Z").unwrap();
         assert_eq!(autumn, ["10-24T00:30", "10-25T00:30", "10-26T01:30"]);
+    }
+
+    #[test]
+    fn lists_and_ranges_of_fixed_times_come_once_when_clocks_change() {
+        let berlin = |cron, after| times(cron, "Europe/Berlin", after).unwrap();
+        let autumn = "2026-10-24T23:45:00Z";
+        let spring = "2026-03-29T00:45:00Z";
+        assert_eq!(berlin("30 2,14 * * *", autumn), ["10-25T00:30", "10-25T13:30", "10-26T01:30"]);
+        assert_eq!(berlin("30 2,14 * * *", spring), ["03-29T01:00", "03-29T12:30", "03-30T00:30"]);
+        assert_eq!(berlin("30 2-4 * * *", autumn), ["10-25T00:30", "10-25T02:30", "10-25T03:30"]);
+        assert_eq!(berlin("30 2-4 * * *", spring), ["03-29T01:00", "03-29T01:30", "03-29T02:30"]);
+        assert_eq!(
+            berlin("0 0 0-8/2 * * *", autumn),
+            ["10-25T00:00", "10-25T03:00", "10-25T05:00"]
+        );
+    }
+
+    #[test]
+    fn times_with_a_wildcard_follow_the_clock_through_both_hours() {
+        for cron in ["0 * * * *", "0 0 * * * *", "@hourly"] {
+            let autumn = times(cron, "Europe/Berlin", "2026-10-24T23:45:00Z").unwrap();
+            assert_eq!(autumn, ["10-25T00:00", "10-25T01:00", "10-25T02:00"], "{cron}");
+        }
+    }
+
+    #[test]
+    fn what_may_be_meant_otherwise_gets_a_warning() {
+        let preview = |cron| Schedule::new(cron, TaskSpec::default()).preview(0, 1).unwrap();
+        for (cron, warning) in [
+            ("30 2 * * * *", "the first is the second"),
+            ("0 30 2 ? * 1", "Quartz"),
+            ("0 0 */2 * MON", "or the weekday"),
+            ("*/45 * * * *", "unequal"),
+            ("0 */5 * * *", "unequal"),
+        ] {
+            assert!(preview(cron).warnings.concat().contains(warning), "{cron}");
+        }
+        for cron in ["30 2 * * 1-5", "*/15 */6 1 * *", "0 0 1-7 * +MON", "@daily"] {
+            assert_eq!(preview(cron).warnings, [""; 0], "{cron}");
+        }
+        for sunday in ["0 0 * * 0", "0 0 * * 7"] {
+            assert_eq!(preview(sunday).next, [(259_200_000, "Sun 1970-01-04 00:00:00 UTC".into())]);
+        }
     }
 
     #[test]
