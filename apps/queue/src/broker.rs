@@ -65,7 +65,14 @@ pub struct Status {
 /// acknowledged is synced on a majority of the voters. After [`Error::Unavailable`] a write's
 /// outcome is unknown; an id makes a message or task safe to send again.
 #[derive(Clone, Debug)]
-pub struct Broker(pub(crate) Arc<Inner>);
+pub struct Broker(pub(crate) Arc<Inner>, Reads);
+
+/// The consistency of a handle's reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reads {
+    Linearizable,
+    Stale,
+}
 
 #[derive(Debug)]
 pub(crate) struct Inner {
@@ -191,7 +198,8 @@ impl Broker {
         let chores = maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
         _tasks.spawn_on(chores, &runtime);
         let demands = Demands::default();
-        let broker = Self(Arc::new(Inner { group, signals, batcher, demands, runtime, _tasks }));
+        let inner = Inner { group, signals, batcher, demands, runtime, _tasks };
+        let broker = Self(Arc::new(inner), Reads::Linearizable);
         metrics::register(node, &broker);
         Ok(broker)
     }
@@ -239,7 +247,7 @@ impl Broker {
     /// # Errors
     /// The node is the last member, or too few voters are up.
     pub async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
-        Ok(self.0.group.remove(node).await?)
+        self.0.group.remove(node).await.map_err(|error| Error::from(error).of_write())
     }
 
     /// Sets the size at which new messages and tasks are refused. Default: 8 GiB.
@@ -258,6 +266,15 @@ impl Broker {
 
 /// Writing, reading and waiting.
 impl Broker {
+    /// Returns a handle that reads this member's copy without asking any other, so also without a
+    /// majority.
+    ///
+    /// **Consistency.** What it reads was committed, but may be of any age. Writes are as ever.
+    #[must_use]
+    pub fn with_stale_reads(&self) -> Self {
+        Self(Arc::clone(&self.0), Reads::Stale)
+    }
+
     /// Submits an operation, which is applied after those of earlier calls.
     pub(crate) fn submit(&self, op: &Op) -> Pending {
         self.0.batcher.enqueue(Some(op))
@@ -268,8 +285,12 @@ impl Broker {
         self.0.batcher.enqueue(None)
     }
 
-    /// Returns a snapshot with all that was committed or submitted here before.
+    /// Returns a snapshot with all that was committed or submitted here before, unless the handle
+    /// allows stale reads.
     pub(crate) async fn snapshot(&self) -> Result<Snapshot, Error> {
+        if self.1 == Reads::Stale {
+            return Ok(self.0.group.local_snapshot()?);
+        }
         self.barrier().await?;
         Ok(self.0.group.snapshot().await?)
     }

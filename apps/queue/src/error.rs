@@ -39,8 +39,8 @@ pub enum Error {
     /// Too many requests wait at this node.
     #[error("too many requests wait for the broker: try again in a second")]
     Busy,
-    /// No answer came, for this reason. **The outcome is unknown.**
-    #[error("the broker has not answered, and the outcome is unknown: {0}")]
+    /// No answer came, for this reason. **The outcome of a write is unknown.**
+    #[error("the broker has not answered: {0}")]
     Unavailable(String),
 }
 
@@ -103,6 +103,14 @@ impl Error {
     /// Whether the same request may succeed a little later.
     pub const fn is_transient(&self) -> bool {
         matches!(self, Self::Busy | Self::Unavailable(_) | Self::Full(_))
+    }
+
+    /// Adds, for a request that changes something, that it may have taken effect.
+    pub(crate) fn of_write(self) -> Self {
+        match self {
+            Self::Unavailable(why) => Self::Unavailable(format!("{why}; the outcome is unknown")),
+            error => error,
+        }
     }
 }
 

@@ -26,6 +26,7 @@
 mod config;
 mod consumer;
 mod message;
+mod page;
 mod reader;
 mod status;
 

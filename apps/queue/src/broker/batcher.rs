@@ -30,14 +30,20 @@ type Answer = oneshot::Sender<Result<Reply, Error>>;
 
 /// The reply to an operation, which takes effect even if this is dropped.
 #[derive(Debug)]
-pub(crate) struct Pending(oneshot::Receiver<Result<Reply, Error>>);
+pub(crate) struct Pending {
+    reply: oneshot::Receiver<Result<Reply, Error>>,
+    /// False for a barrier.
+    is_write: bool,
+}
 
 impl Future for Pending {
     type Output = Result<Reply, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let closed = |_| Err(SubmitError::Closed.into());
-        Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or_else(closed))
+        let reply =
+            Pin::new(&mut self.reply).poll(context).map(|reply| reply.unwrap_or_else(closed));
+        if self.is_write { reply.map_err(Error::of_write) } else { reply }
     }
 }
 
@@ -87,7 +93,7 @@ impl Batcher {
                 self.filled.notify_one();
             }
         }
-        Pending(reply)
+        Pending { reply, is_write: op.is_some() }
     }
 
     /// Returns the next command, its answers with whether each is for an operation, and the number

@@ -90,7 +90,8 @@ impl Collector for Brokers {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut samples = Vec::new();
-        for broker in all.iter().filter_map(Weak::upgrade).map(Broker) {
+        for inner in all.iter().filter_map(Weak::upgrade) {
+            let broker = Broker(inner, super::Reads::Stale);
             let _ = broker.local(|rows| sample(broker.name(), rows, &mut samples));
         }
         for (family, help, kind) in FAMILIES {

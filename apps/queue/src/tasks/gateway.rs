@@ -108,13 +108,15 @@ pub(super) fn call(
     let call = client.call::<Result<Bytes, Error>>(ENDPOINT, &Bytes::from(encode(request)));
     let call = call.deadline(wait.min(MAX_WAIT) + GRACE);
     let call = if may_repeat { call.idempotent() } else { call };
-    async {
+    let is_read = matches!(request, Request::Get(..));
+    async move {
         let reply = match call.await {
             Ok(reply) => reply?,
             Err(error @ aether_mesh::CallFailed::TooLarge { .. }) => {
                 return Err(Error::Invalid(error.to_string()));
             }
-            Err(error) => return Err(Error::Unavailable(error.to_string())),
+            Err(error) if is_read => return Err(Error::Unavailable(error.to_string())),
+            Err(error) => return Err(Error::Unavailable(error.to_string()).of_write()),
         };
         minicbor::decode(&reply).map_err(|_| garbled())
     }

@@ -1,0 +1,43 @@
+//! Looking through a stream's messages, a page at a time.
+
+use super::{Message, Stream, config::check_patterns, message::headers, passes};
+use crate::error::Error;
+
+/// The bytes after which a page takes no further message.
+const FULL: u64 = 4 << 20;
+
+impl Stream {
+    /// Returns the first `most` messages from a sequence number on that match a pattern, or fewer
+    /// that have 4 MiB. It waits for none, and no consumer notices.
+    pub async fn messages(
+        &self,
+        pattern: &str,
+        from: u64,
+        most: usize,
+    ) -> Result<Vec<Message>, Error> {
+        let filters = vec![pattern.to_owned()];
+        check_patterns(&filters, "")?;
+        self.scan(move |rows, _, log| {
+            let all = log.scan(rows, &filters, (from, u64::MAX));
+            let matching = all.filter(|message| passes(&filters, &message.subject));
+            let mut page = Vec::new();
+            let mut bytes = 0;
+            for message in matching.take(most) {
+                bytes += message.size();
+                page.push(message);
+                if bytes >= FULL {
+                    break;
+                }
+            }
+            Ok(page)
+        })
+        .await
+    }
+}
+
+impl Message {
+    /// Iterates over the names and values of those of its headers that are text.
+    pub fn text_headers(&self) -> impl Iterator<Item = (&str, &str)> {
+        headers(&self.headers)
+    }
+}
