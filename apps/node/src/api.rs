@@ -18,7 +18,7 @@
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
 //! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, metrics |
-//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues and schedules, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
+//! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues, schedules and streams, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
 //! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain and split sharded maps; create, join and leave the broker, and set its members and quota; remove blobs; read and write files on the node's machine |
 //!
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
@@ -115,9 +115,9 @@ pub use self::{
         SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
         SiteUncached, SiteVariant, SiteWarmed, Space, SpaceAccess, SpaceCompacted, SpaceImported,
         SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status,
-        StreamConsumer, Task, TaskContent, TaskCount, TaskDemand, TaskOutcome, TaskPushed,
-        TaskReport, TaskState, Token, TopicEvent, Topics, Worker, WorkerBeat, WorkerOrder,
-        WorkerSignal,
+        StreamConsumer, StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged,
+        Task, TaskContent, TaskCount, TaskDemand, TaskOutcome, TaskPushed, TaskReport, TaskState,
+        Token, TopicEvent, Topics, Worker, WorkerBeat, WorkerOrder, WorkerSignal,
     },
 };
 

@@ -22,6 +22,7 @@ mod queues;
 mod shardmaps;
 mod spaces;
 mod stores;
+mod streams;
 
 use std::{io, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -39,13 +40,14 @@ pub(crate) use self::{
     },
     meshes::{AdminFolder, GrantArgs, Mesh},
     pmaps::{Pmap, PmapArgs, PmapCallArgs},
-    queues::{BrokerCommand, Queue, QueueArgs, QueueCommand, TaskArgs, WorkArgs},
+    queues::{BrokerCommand, Queue, QueueArgs, QueueCommand, ScheduleArgs, TaskArgs, WorkArgs},
     shardmaps::{KvMap, KvMapArgs},
     spaces::{
         Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
         MapWatchArgs, ScanArgs, Space,
     },
     stores::{Kv, NewStoreArgs, StoreArgs},
+    streams::{LimitArgs, StreamCommand},
 };
 use crate::{
     client::ClientError,
@@ -509,7 +511,10 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Pmap(pmap) => runtime()?.block_on(commands::pmap::pmap(&common, *pmap)),
         Command::Group(group) => runtime()?.block_on(commands::group::group(&common, *group)),
         Command::Kv(kv) => runtime()?.block_on(commands::kv::kv(&common, *kv)),
-        Command::Queue(queue) => runtime()?.block_on(commands::queue::queue(&common, *queue)),
+        Command::Queue(queue) => {
+            queue.check().unwrap_or_else(|error| error.exit());
+            runtime()?.block_on(commands::queue::queue(&common, *queue))
+        }
         Command::Ledger(ledger) => match *ledger {
             Ledger::Dev(dev) => {
                 let api = dev.api.clone().map(|api| Override::flag("--api", "api.listen", api));

@@ -14,6 +14,7 @@ mod services;
 mod shardmaps;
 mod spaces;
 mod stores;
+mod streams;
 
 use std::{
     error::Error,
@@ -158,6 +159,8 @@ pub struct Client {
     tls: Option<Arc<ClientConfig>>,
     client_id: Option<String>,
     lookup_timeout: Option<Duration>,
+    /// Whether the broker may answer from the node's copy.
+    allows_stale: bool,
 }
 
 impl Client {
@@ -193,7 +196,7 @@ impl Client {
         let http = http.tcp_user_timeout(None::<Duration>);
         let http = http.build().map_err(|_| wrong())?;
         let tls = is_tls.then(|| Arc::new(tls));
-        Ok(Self { base, http, tls, client_id: None, lookup_timeout: None })
+        Ok(Self { base, http, tls, client_id: None, lookup_timeout: None, allows_stale: false })
     }
 
     /// Sets the client id, 1 to 255 bytes. Topic subscriptions then exclude messages published on

@@ -29,6 +29,7 @@
 mod admin;
 pub mod api;
 mod api_tokens;
+mod child;
 pub mod cli;
 mod client;
 mod commands;

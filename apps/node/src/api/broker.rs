@@ -1,4 +1,4 @@
-//! Routes for the broker's lifecycle and members, and a look at its streams.
+//! Routes for the broker's lifecycle and members.
 
 use aether_mesh::identity::public_key;
 use aether_queue::{Error, Kind, OpenError, Options, Ticket};
@@ -9,7 +9,7 @@ use axum::{
 };
 
 use super::{
-    Api, Broker, KvQuota, KvTicket, MessageStream, NewBroker, Problem, StreamConsumer,
+    Api, Broker, KvQuota, KvTicket, NewBroker, Problem,
     spaces::parse_peer,
     stores::{Leaving, change, members},
 };
@@ -177,25 +177,4 @@ pub(super) async fn set_quota(
 ) -> Result<StatusCode, Problem> {
     open(&api)?.set_quota(bytes).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Lists the streams with their consumers. Programs use them through the NATS door.
-#[utoipa::path(get, path = "/v1/streams", responses((status = 200, body = Vec<MessageStream>)))]
-pub(super) async fn streams(State(api): State<Api>) -> Result<Json<Vec<MessageStream>>, Problem> {
-    let (_permit, mut streams) = (api.work_permit().await?, Vec::new());
-    for (stream, consumers) in open(&api)?.streams().await? {
-        let consumers = consumers.into_iter().map(|it| StreamConsumer {
-            name: it.name,
-            pending: it.pending,
-            unacked: it.unacked,
-            dead: it.dead,
-            active: it.active,
-            stall: it.stall.map(|stall| stall.to_string()),
-        });
-        let (name, subjects, consumers) =
-            (stream.name, stream.config.subjects, consumers.collect());
-        let (messages, bytes) = (stream.messages, stream.bytes);
-        streams.push(MessageStream { name, subjects, messages, bytes, consumers });
-    }
-    Ok(Json(streams))
 }

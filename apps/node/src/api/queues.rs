@@ -1,7 +1,9 @@
-//! Routes for task queues, their workers and schedules. All are linearizable, and a write is synced
-//! on a majority of the broker's voters when it is answered.
+//! Routes for task queues, their workers and schedules, and for streams. All are linearizable
+//! unless asked for a `stale` answer, and a write is synced on a majority of the broker's voters
+//! when it is answered.
 
 mod convert;
+pub(super) mod streams;
 mod tasks;
 
 use std::time::Duration;
@@ -25,21 +27,41 @@ fn all<T: Into<U>, U>(list: Vec<T>) -> Json<Vec<U>> {
     Json(list.into_iter().map(Into::into).collect())
 }
 
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Consistency {
+    /// Read this node's copy, which needs no majority but may be of any age. Default: false.
+    stale: Option<bool>,
+}
+
+impl Consistency {
+    /// Returns the broker to read from.
+    fn open(&self, api: &Api) -> Result<aether_queue::Broker, Problem> {
+        let broker = open(api)?;
+        Ok(if self.stale == Some(true) { broker.with_stale_reads() } else { broker })
+    }
+}
+
 /// Lists the queues.
-#[utoipa::path(get, path = "/v1/queues", responses((status = 200, body = Vec<Queue>)))]
-pub(super) async fn list(State(api): State<Api>) -> Result<Json<Vec<Queue>>, Problem> {
+#[utoipa::path(get, path = "/v1/queues", params(Consistency),
+    responses((status = 200, body = Vec<Queue>)))]
+pub(super) async fn list(
+    State(api): State<Api>,
+    Query(reads): Query<Consistency>,
+) -> Result<Json<Vec<Queue>>, Problem> {
     let _permit = api.work_permit().await?;
-    Ok(all(open(&api)?.queues().await?))
+    Ok(all(reads.open(&api)?.queues().await?))
 }
 
 /// Returns a queue.
-#[utoipa::path(get, path = "/v1/queues/{queue}", params(("queue" = String, Path)),
+#[utoipa::path(get, path = "/v1/queues/{queue}", params(("queue" = String, Path), Consistency),
     responses((status = 200, body = Queue)))]
 pub(super) async fn show(
     State(api): State<Api>,
     Path(queue): Path<String>,
+    Query(reads): Query<Consistency>,
 ) -> Result<Json<Queue>, Problem> {
-    Ok(Json(open(&api)?.queue(&queue).await?.into()))
+    Ok(Json(reads.open(&api)?.queue(&queue).await?.into()))
 }
 
 /// Replaces a queue's settings, and creates it if it is missing.
@@ -76,15 +98,17 @@ pub(super) struct Selection {
 }
 
 /// Lists the first of a queue's tasks in a state, up to 16 MiB of them.
-#[utoipa::path(get, path = "/v1/queues/{queue}/tasks", params(("queue" = String, Path), Selection),
+#[utoipa::path(get, path = "/v1/queues/{queue}/tasks",
+    params(("queue" = String, Path), Selection, Consistency),
     responses((status = 200, body = Vec<Task>)))]
 pub(super) async fn tasks(
     State(api): State<Api>,
     Path(queue): Path<String>,
     Query(Selection { state, limit }): Query<Selection>,
+    Query(reads): Query<Consistency>,
 ) -> Result<Json<Vec<Task>>, Problem> {
     let (_permit, limit) = (api.work_permit().await?, limit.unwrap_or(100) as usize);
-    Ok(all(open(&api)?.tasks_in(&queue, state.into(), limit).await?))
+    Ok(all(reads.open(&api)?.tasks_in(&queue, state.into(), limit).await?))
 }
 
 /// Deletes all of a queue's tasks in a state, in steps.
@@ -110,10 +134,14 @@ pub(super) async fn redrive_all(
 }
 
 /// Lists the workers that were heard of within a minute.
-#[utoipa::path(get, path = "/v1/workers", responses((status = 200, body = Vec<Worker>)))]
-pub(super) async fn workers(State(api): State<Api>) -> Result<Json<Vec<Worker>>, Problem> {
+#[utoipa::path(get, path = "/v1/workers", params(Consistency),
+    responses((status = 200, body = Vec<Worker>)))]
+pub(super) async fn workers(
+    State(api): State<Api>,
+    Query(reads): Query<Consistency>,
+) -> Result<Json<Vec<Worker>>, Problem> {
     let _permit = api.work_permit().await?;
-    Ok(all(open(&api)?.workers().await?))
+    Ok(all(reads.open(&api)?.workers().await?))
 }
 
 /// Keeps a worker in the registry for another minute, and returns what it is told.
@@ -141,10 +169,14 @@ pub(super) async fn signal(
 }
 
 /// Lists the schedules.
-#[utoipa::path(get, path = "/v1/schedules", responses((status = 200, body = Vec<Schedule>)))]
-pub(super) async fn schedules(State(api): State<Api>) -> Result<Json<Vec<Schedule>>, Problem> {
+#[utoipa::path(get, path = "/v1/schedules", params(Consistency),
+    responses((status = 200, body = Vec<Schedule>)))]
+pub(super) async fn schedules(
+    State(api): State<Api>,
+    Query(reads): Query<Consistency>,
+) -> Result<Json<Vec<Schedule>>, Problem> {
     let _permit = api.work_permit().await?;
-    Ok(all(open(&api)?.schedules().await?))
+    Ok(all(reads.open(&api)?.schedules().await?))
 }
 
 /// Creates or replaces a schedule. Each of its times gets one task, whichever member leads.

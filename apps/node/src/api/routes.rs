@@ -164,7 +164,9 @@ fn for_admins() -> OpenApiRouter<Api> {
 fn broker_reads() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
         .routes(routes!(broker::show))
-        .routes(routes!(broker::streams))
+        .routes(routes!(queues::streams::list))
+        .routes(routes!(queues::streams::show))
+        .routes(routes!(queues::streams::messages))
         .routes(routes!(queues::list))
         .routes(routes!(queues::show))
         .routes(routes!(queues::tasks))
@@ -188,6 +190,10 @@ fn broker_writes() -> OpenApiRouter<Api> {
         .routes(routes!(queues::beat))
         .routes(routes!(queues::signal))
         .routes(routes!(queues::set_schedule, queues::delete_schedule))
+        .routes(routes!(queues::streams::set_limits))
+        .routes(routes!(queues::streams::purge))
+        .routes(routes!(queues::streams::delete))
+        .routes(routes!(queues::streams::delete_consumer))
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
 }
 

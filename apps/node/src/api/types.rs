@@ -13,6 +13,7 @@ mod queues;
 mod shardmaps;
 mod spaces;
 mod stores;
+mod streams;
 
 use aether_mesh::{Direction, Multiaddr, PeerId, Reachability};
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,7 @@ pub use self::{
         SpaceTicket, Spaces,
     },
     stores::{KvMember, KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore},
+    streams::{StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged},
 };
 pub(super) use self::{
     cdn::{SiteAddress, SiteMeant},

@@ -31,6 +31,11 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
+    /// Whether a certificate's key is given without the certificate.
+    pub(super) const fn has_lone_key(&self) -> bool {
+        self.key.is_some() && self.cert.is_none()
+    }
+
     /// Overrides `options` with the values of flags and environment variables.
     pub(crate) fn apply_to(&self, mut options: ClientOptions) -> ClientOptions {
         if let Some(Secret(token)) = &self.token {

@@ -3,19 +3,33 @@
 use std::{ffi::OsString, time::Duration};
 
 use aether_mesh::PeerId;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::Resettable, error::ErrorKind};
 
-use super::{Remote, size, time};
+use super::{Remote, StreamCommand, size, time};
 use crate::api::{TaskState, WorkerSignal};
 
 /// Arguments of `aether queue`.
 #[derive(Debug, Args)]
 #[command(mut_args = |arg| arg.global(true))]
+// `check` says better than clap what is wrong with a lone `--key`.
+#[command(mut_arg("key", |arg| arg.requires(Resettable::Reset)))]
 pub(crate) struct Queue {
     #[command(flatten)]
     pub(crate) remote: Remote,
     #[command(subcommand)]
     pub(crate) command: QueueCommand,
+}
+
+impl Queue {
+    /// Refuses `--key` without `--cert`, which is mostly meant as a task's key.
+    pub(super) fn check(&self) -> Result<(), clap::Error> {
+        if !self.remote.has_lone_key() {
+            return Ok(());
+        }
+        let advice = "--key is the key file of a client certificate, and needs --cert; a task's key \
+                      is --task-key\n";
+        Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, advice))
+    }
 }
 
 /// Commands of `aether queue`.
@@ -37,8 +51,9 @@ pub(crate) enum QueueCommand {
     /// Run a program for each task: its stdin is the payload, and its stdout the result
     ///
     /// A status other than 0 fails the attempt, with the end of stderr as the reason; 65 fails the
-    /// task for good. The program finds TASK_NUMBER, TASK_TOKEN, TASK_ATTEMPT and
-    /// TASK_QUEUE in its environment. Ctrl-C lets running tasks finish.
+    /// task for good. The program finds TASK_NUMBER, TASK_TOKEN, TASK_ATTEMPT and TASK_QUEUE in its
+    /// environment, and TASK_ID, TASK_KIND and TASK_KEY if the task has them. Ctrl-C or SIGTERM
+    /// lets running tasks finish; a second one gives them back.
     Work(WorkArgs),
     /// List a queue's tasks in one state, with their workers and errors
     Tasks {
@@ -106,21 +121,8 @@ pub(crate) enum QueueCommand {
         /// What it is told
         signal: WorkerSignal,
     },
-    /// Push a task at each of some times, once, whichever node leads
-    Schedule {
-        /// The schedule's name
-        name: String,
-        /// The times, as in a crontab: '30 2 * * MON-FRI' or @daily
-        cron: String,
-        #[command(flatten)]
-        task: TaskArgs,
-        /// The time zone, such as Europe/Berlin [default: UTC]
-        #[arg(long)]
-        zone: Option<String>,
-        /// After downtime push a task for each time that was missed, instead of one
-        #[arg(long)]
-        catch_up: bool,
-    },
+    /// Push a task at each of some times, once, whichever node leads; prints the next times
+    Schedule(ScheduleArgs),
     /// List the schedules
     Schedules,
     /// Delete a schedule
@@ -128,6 +130,9 @@ pub(crate) enum QueueCommand {
         /// The schedule's name
         name: String,
     },
+    /// Show, read, limit, purge and delete streams, such as DEAD_LETTERS
+    #[command(subcommand)]
+    Stream(StreamCommand),
     #[command(flatten)]
     Broker(BrokerCommand),
 }
@@ -205,28 +210,66 @@ pub(crate) struct TaskArgs {
     pub(crate) delay: Option<Duration>,
 }
 
+/// Arguments of `aether queue schedule`.
+#[derive(Debug, Args)]
+pub(crate) struct ScheduleArgs {
+    /// The schedule's name; one that has it already is replaced
+    pub(crate) name: String,
+    /// The times, as in a crontab: '30 2 * * MON-FRI' or @daily
+    pub(crate) cron: String,
+    #[command(flatten)]
+    pub(crate) task: TaskArgs,
+    /// The time zone, such as Europe/Berlin [default: UTC]
+    #[arg(long)]
+    pub(crate) zone: Option<String>,
+    /// After downtime push a task for each time that was missed, instead of one
+    #[arg(long)]
+    pub(crate) catch_up: bool,
+}
+
 /// Arguments of `aether queue work`.
 #[derive(Debug, Args)]
 pub(crate) struct WorkArgs {
-    /// The queues, of which the first that has tasks is taken from
+    /// Queues to poll, in priority order
     #[arg(required = true)]
     pub(crate) queues: Vec<String>,
     /// Number of tasks at a time
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) concurrency: u16,
-    /// Time that running tasks have once it is to stop; then they are killed and given back
+    /// Time that running tasks have once it is to stop; then they are stopped and given back
     #[arg(long, value_name = "TIME", default_value = "25s", value_parser = time)]
     pub(crate) grace: Duration,
+    /// Stop a program that runs longer than this, and fail its attempt [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = time_limit)]
+    pub(crate) timeout: Option<Duration>,
+    /// Time between SIGTERM and SIGKILL when a program is stopped
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = time)]
+    pub(crate) kill_after: Duration,
     /// The program and its arguments
     #[arg(last = true, required = true)]
     pub(crate) program: Vec<OsString>,
 }
 
+fn time_limit(text: &str) -> Result<Duration, String> {
+    match time(text).map_err(|error| error.to_string())? {
+        Duration::ZERO => Err("0 would fail every task: leave the flag out for no limit".into()),
+        limit => Ok(limit),
+    }
+}
+
 /// A limit, or `none`.
 pub(crate) type Limit<T> = Option<T>;
 
-fn limit<T: std::str::FromStr>(text: &str) -> Result<Limit<T>, &'static str> {
+pub(super) fn limit<T: std::str::FromStr>(text: &str) -> Result<Limit<T>, &'static str> {
     (text != "none").then(|| text.parse().or(Err("give a number, or none"))).transpose()
+}
+
+fn rate(text: &str) -> Result<Limit<f64>, &'static str> {
+    // JSON has no NaN, so it would arrive as no limit.
+    match limit::<f64>(text)? {
+        Some(rate) if rate.is_nan() => Err("give a number, or none"),
+        rate => Ok(rate),
+    }
 }
 
 /// Arguments of `aether queue configure`. What is left out stays as it is.
@@ -256,12 +299,12 @@ pub(crate) struct QueueArgs {
     #[arg(long, value_name = "TASKS", value_parser = limit::<u32>)]
     pub(crate) concurrency: Option<Limit<u32>>,
     /// Starts a second, or none
-    #[arg(long, value_name = "TASKS", value_parser = limit::<f64>)]
+    #[arg(long, value_name = "TASKS", value_parser = rate)]
     pub(crate) rate: Option<Limit<f64>>,
     /// Tasks of one key that run at a time, or none; with 1 they run strictly in order
     #[arg(long, value_name = "TASKS", value_parser = limit::<u32>)]
     pub(crate) key_concurrency: Option<Limit<u32>>,
     /// Starts a second for each key, or none
-    #[arg(long, value_name = "TASKS", value_parser = limit::<f64>)]
+    #[arg(long, value_name = "TASKS", value_parser = rate)]
     pub(crate) key_rate: Option<Limit<f64>>,
 }

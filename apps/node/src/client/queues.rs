@@ -8,19 +8,27 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Client, ClientError, TIMEOUT};
 use crate::api::{
-    Broker, KvQuota, KvTicket, MessageStream, NewBroker, NewSchedule, NewTask, Queue, QueuePause,
-    QueueSettings, Schedule, Task, TaskCount, TaskDemand, TaskPushed, TaskReport, TaskState,
-    Worker, WorkerBeat, WorkerOrder, WorkerSignal,
+    Broker, KvQuota, KvTicket, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings,
+    Schedule, Task, TaskCount, TaskDemand, TaskPushed, TaskReport, TaskState, Worker, WorkerBeat,
+    WorkerOrder, WorkerSignal,
 };
 
-type Answer<T = ()> = Result<T, ClientError>;
+pub(super) type Answer<T = ()> = Result<T, ClientError>;
 
 fn word(state: TaskState) -> String {
     format!("{state:?}").to_lowercase()
 }
 
 impl Client {
-    fn to_broker(
+    /// Lets the node answer for queues, lists of tasks, workers, schedules and streams from its own
+    /// copy of the broker. That needs no majority, but the answer may be of any age.
+    #[must_use]
+    pub const fn with_stale_broker_reads(mut self) -> Self {
+        self.allows_stale = true;
+        self
+    }
+
+    pub(super) fn to_broker(
         &self,
         method: Method,
         path: &[&str],
@@ -28,10 +36,13 @@ impl Client {
     ) -> Answer<RequestBuilder> {
         let mut url = self.path(["v1"].iter().chain(path).copied())?;
         query.iter().for_each(|(name, value)| _ = url.query_pairs_mut().append_pair(name, value));
+        if self.allows_stale && method == Method::GET {
+            url.query_pairs_mut().append_pair("stale", "true");
+        }
         Ok(self.http.request(method, url))
     }
 
-    async fn of_broker<T: DeserializeOwned>(&self, path: &[&str]) -> Answer<T> {
+    pub(super) async fn of_broker<T: DeserializeOwned>(&self, path: &[&str]) -> Answer<T> {
         self.json(self.to_broker(Method::GET, path, &[])?.timeout(TIMEOUT)).await
     }
 
@@ -43,7 +54,12 @@ impl Client {
         self.json(self.to_broker(Method::POST, path, &[])?.json(body).timeout(2 * TIMEOUT)).await
     }
 
-    async fn tell_broker(&self, method: Method, path: &[&str], body: &impl Serialize) -> Answer {
+    pub(super) async fn tell_broker(
+        &self,
+        method: Method,
+        path: &[&str],
+        body: &impl Serialize,
+    ) -> Answer {
         self.done(self.to_broker(method, path, &[])?.json(body)).await
     }
 
@@ -87,11 +103,6 @@ impl Client {
     /// Sets the broker's quota.
     pub async fn set_broker_quota(&self, bytes: u64) -> Answer {
         self.tell_broker(Method::PUT, &["broker", "quota"], &KvQuota { bytes }).await
-    }
-
-    /// Lists the streams with their consumers.
-    pub async fn streams(&self) -> Answer<Vec<MessageStream>> {
-        self.of_broker(&["streams"]).await
     }
 
     /// Lists the queues.

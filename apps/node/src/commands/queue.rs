@@ -1,40 +1,46 @@
 //! `aether queue`.
 
 mod broker;
+mod configure;
+mod read;
+mod schedule;
 mod show;
+mod stream;
 mod work;
 
 use std::time::Duration;
 
 use anyhow::bail;
 
+use self::read::read;
 use super::{
     Connected,
     kv::{print_value, read_stdin},
 };
 use crate::{
-    api::{NewSchedule, NewTask, QueueSettings, TaskCount, TaskState},
-    cli::{Common, Output, Queue, QueueArgs, QueueCommand, TaskArgs, TimedOut},
-    client::ClientError,
+    api::{NewTask, QueueSettings, TaskCount, TaskState},
+    cli::{Common, Output, Queue, QueueCommand, TaskArgs, TimedOut},
+    client::{Client, ClientError},
     output,
 };
 
 pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> anyhow::Result<()> {
+    // A worker finds its node by itself, also one that has yet to start.
+    if let QueueCommand::Work(args) = &command {
+        return Box::pin(work::run(common, &remote, args)).await;
+    }
     let node = &Connected::new(common, &remote)?;
     let client = &node.client;
     match command {
         QueueCommand::Broker(command) => broker::run(common, node, command).await,
-        QueueCommand::List => {
-            let (queues, streams) =
-                node.explain(tokio::try_join!(client.queues(), client.streams()))?;
-            show::overview(common, &queues, &streams)
-        }
+        QueueCommand::List => read(node, overview).await?.print(common, show::overview),
         QueueCommand::Push { task, id, wait } => {
             push(common, node, &NewTask { id, ..new_task(task)? }, wait).await
         }
-        QueueCommand::Work(args) => work::run(node, &args).await,
+        QueueCommand::Work(_) => unreachable!("it needs no connection"),
         QueueCommand::Tasks { queue, state, limit } => {
-            show::tasks(common, &node.explain(client.tasks(&queue, state, limit).await)?)
+            let tasks = read(node, async |client| client.tasks(&queue, state, limit).await).await?;
+            tasks.print(common, |tasks| show::tasks(tasks))
         }
         QueueCommand::Task { task } => {
             show::task(common, &node.explain(client.task(task, Duration::ZERO).await)?)
@@ -52,20 +58,27 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
         QueueCommand::Discard { task, .. } => {
             node.explain(client.discard_task(task.unwrap_or(0)).await)
         }
-        QueueCommand::Configure(args) => configure(common, node, &args).await,
-        QueueCommand::Pause { queue, time } => pause(node, &queue, time).await,
+        QueueCommand::Configure(args) => configure::run(common, node, &args).await,
+        QueueCommand::Pause { queue, time } => {
+            if time == Some(Duration::ZERO) {
+                output::note(
+                    "warning: a pause of 0 resumes the queue; without --for it has no end",
+                );
+            }
+            pause(node, &queue, time).await
+        }
         QueueCommand::Resume { queue } => pause(node, &queue, Some(Duration::ZERO)).await,
-        QueueCommand::Workers => show::workers(common, &node.explain(client.workers().await)?),
+        QueueCommand::Workers => {
+            read(node, Client::workers).await?.print(common, |workers| show::workers(workers))
+        }
         QueueCommand::Signal { worker, signal } => {
             node.explain(client.signal_worker(&worker, signal).await)
         }
-        QueueCommand::Schedule { name, cron, task, zone, catch_up } => {
-            let new = NewSchedule { cron, zone, catches_up: Some(catch_up), task: new_task(task)? };
-            node.explain(client.set_schedule(&name, &new).await)
-        }
-        QueueCommand::Schedules => {
-            show::schedules(common, &node.explain(client.schedules().await)?)
-        }
+        QueueCommand::Schedule(args) => schedule::run(common, node, args).await,
+        QueueCommand::Schedules => read(node, Client::schedules)
+            .await?
+            .print(common, |schedules| show::schedules(schedules)),
+        QueueCommand::Stream(command) => stream::run(common, node, command).await,
         QueueCommand::Unschedule { name } => node.explain(client.delete_schedule(&name).await),
     }
 }
@@ -73,6 +86,19 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
 /// Returns the HTTP status with which the node has refused a request.
 fn status(error: &ClientError) -> Option<u16> {
     if let ClientError::Refused(problem) = error { Some(problem.status) } else { None }
+}
+
+/// Returns a queue's settings, unless it doesn't exist.
+async fn settings(node: &Connected, queue: &str) -> anyhow::Result<Option<QueueSettings>> {
+    match node.client.queue(queue).await {
+        Err(error) if status(&error) == Some(404) => Ok(None),
+        found => Ok(Some(node.explain(found)?.settings)),
+    }
+}
+
+async fn overview(client: &Client) -> Result<show::Overview, ClientError> {
+    let (queues, streams) = tokio::try_join!(client.queues(), client.streams())?;
+    Ok(show::Overview { queues, streams })
 }
 
 fn new_task(args: TaskArgs) -> anyhow::Result<NewTask> {
@@ -136,29 +162,4 @@ async fn push(
             print_value(&task.result.and_then(|it| it.into_bytes()).unwrap_or_default())
         }
     }
-}
-
-async fn configure(common: &Common, node: &Connected, args: &QueueArgs) -> anyhow::Result<()> {
-    let old = match node.client.queue(&args.queue).await {
-        Err(error) if status(&error) == Some(404) => None,
-        found => Some(node.explain(found)?.settings),
-    };
-    let (was, time) =
-        (old.unwrap_or_default(), |it: Option<Duration>| it.map(|it| it.as_secs_f64()));
-    let new = QueueSettings {
-        lease_seconds: time(args.lease).or(was.lease_seconds),
-        max_attempts: args.max_attempts.or(was.max_attempts),
-        backoff_seconds: time(args.backoff).or(was.backoff_seconds),
-        max_backoff_seconds: time(args.max_backoff).or(was.max_backoff_seconds),
-        retention_seconds: time(args.retention).or(was.retention_seconds),
-        max_depth: args.max_depth.unwrap_or(was.max_depth),
-        concurrency: args.concurrency.unwrap_or(was.concurrency),
-        rate: args.rate.unwrap_or(was.rate),
-        key_concurrency: args.key_concurrency.unwrap_or(was.key_concurrency),
-        key_rate: args.key_rate.unwrap_or(was.key_rate),
-    };
-    if old != Some(new) {
-        node.explain(node.client.configure_queue(&args.queue, &new).await)?;
-    }
-    show::settings(common, &node.explain(node.client.queue(&args.queue).await)?.settings)
 }

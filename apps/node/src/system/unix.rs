@@ -128,22 +128,3 @@ pub(crate) fn give(path: &Path, like: &fs::Metadata) -> io::Result<()> {
     }
     lchown(path, Some(like.uid()), Some(like.gid()))
 }
-
-/// A child that Ctrl-C doesn't reach. If it is dropped while it runs, it is killed with all that it
-/// has started.
-pub(crate) struct ProcessGroup(pub(crate) tokio::process::Child);
-
-impl ProcessGroup {
-    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
-        command.process_group(0).spawn().map(Self)
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        use rustix::process::{Pid, Signal as Number, kill_process_group};
-        if let Some(leader) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            let _ = kill_process_group(leader, Number::KILL);
-        }
-    }
-}

@@ -85,13 +85,3 @@ pub(crate) fn config_home() -> Option<PathBuf> {
 pub(crate) fn data_home() -> Option<PathBuf> {
     env::var_os("LOCALAPPDATA").map(PathBuf::from)
 }
-
-/// A child that Ctrl-C doesn't reach. If it is dropped while it runs, it is killed.
-pub(crate) struct ProcessGroup(pub(crate) tokio::process::Child);
-
-impl ProcessGroup {
-    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
-        const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
-        command.creation_flags(CREATE_NEW_PROCESS_GROUP).kill_on_drop(true).spawn().map(Self)
-    }
-}

@@ -23,7 +23,7 @@ fn messages(node: &Node, topic: &str) -> String {
 }
 
 /// All paths in the OpenAPI document.
-const PATHS: [&str; 138] = [
+const PATHS: [&str; 142] = [
     "/health",
     "/health/live",
     "/health/ready",
@@ -151,6 +151,10 @@ const PATHS: [&str; 138] = [
     "/v1/stores/{store}/recover",
     "/v1/stores/{store}/ticket",
     "/v1/streams",
+    "/v1/streams/{stream}",
+    "/v1/streams/{stream}/consumers/{consumer}",
+    "/v1/streams/{stream}/limits",
+    "/v1/streams/{stream}/messages",
     "/v1/tasks",
     "/v1/tasks/lease",
     "/v1/tasks/{task}",

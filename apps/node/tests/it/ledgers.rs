@@ -298,6 +298,10 @@ async fn a_key_elsewhere_signs_and_a_faucet_gives_once_in_a_while() {
     assert_eq!(stdout(&ask(&["balance", "dev", "carol"])).trim(), "999995");
     let none = ask(&["send", "dev", "bob", "5", "--signer", "echo tea"]);
     assert!(failure(&none, 1).contains("is no signer"));
+    // The background process holds the signer's stdout until its stdin closes.
+    let gone =
+        ask(&["send", "dev", "bob", "5", "--signer", "exec 3<&0; { read line <&3; } & exit"]);
+    assert!(failure(&gone, 1).contains("has told no key"));
 
     let listen = ["--from", "alice", "--give", "7", "--listen", "127.0.0.1:0", "-o", "json"];
     let mut faucet = command(&[&["faucet", "dev"], &listen[..]].concat());

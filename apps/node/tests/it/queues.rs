@@ -1,5 +1,8 @@
 //! `aether queue`.
 
+mod operating;
+mod workers;
+
 use std::process::Output;
 
 use aether_node::api::{TaskDemand, TaskState};

@@ -51,6 +51,9 @@ impl TryFrom<QueueSettings> for QueueConfig {
 
     fn try_from(it: QueueSettings) -> Result<Self, Problem> {
         let limits = |concurrency, rate: Option<f64>| {
+            if rate == Some(0.0) {
+                return Err(invalid("a rate of 0 would start nothing: pause the queue instead"));
+            }
             seconds(rate.map(f64::recip)).map(|interval| Limits { concurrency, interval })
         };
         let mut config = Self::default();

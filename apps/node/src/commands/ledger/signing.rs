@@ -17,7 +17,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout},
 };
 
-use crate::{output, system};
+use crate::{child::read_until_exit, output, system};
 
 /// The signer's first message.
 #[derive(Serialize, Deserialize)]
@@ -54,7 +54,7 @@ fn bytes<const N: usize>(text: &str) -> Option<[u8; N]> {
 /// A signer that runs as a child process.
 pub(super) struct ExternalSigner {
     /// The child process, killed on drop.
-    _program: Child,
+    program: Child,
     requests: ChildStdin,
     responses: Lines<BufReader<ChildStdout>>,
     key: PublicKey,
@@ -68,20 +68,21 @@ impl ExternalSigner {
         let requests = program.stdin.take().expect("it is piped");
         let responses = program.stdout.take().expect("it is piped");
         let mut responses = BufReader::new(responses).lines();
-        let line = responses.next_line().await?;
+        let line = read_until_exit(&mut program, responses.next_line()).await;
+        let line = line.unwrap_or(Ok(None))?;
         let line = line.with_context(|| format!("`{command}` ended and has told no key"))?;
         let greeting = serde_json::from_str::<Greeting>(&line).ok();
         let key = greeting.and_then(|greeting| bytes(&greeting.key));
         let key = key.with_context(|| format!("`{command}` is no signer: it says {line:?}"))?;
         let key = PublicKey::from_bytes(key);
-        Ok(Self { _program: program, requests, responses, key })
+        Ok(Self { program, requests, responses, key })
     }
 
     async fn exchange(&mut self, request: &Request) -> std::io::Result<Option<String>> {
         let line = serde_json::to_string(request)? + "\n";
         self.requests.write_all(line.as_bytes()).await?;
         self.requests.flush().await?;
-        self.responses.next_line().await
+        read_until_exit(&mut self.program, self.responses.next_line()).await.unwrap_or(Ok(None))
     }
 }
 

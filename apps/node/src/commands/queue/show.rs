@@ -3,7 +3,6 @@
 use aether_mesh::Clock;
 use indicatif::HumanBytes;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::{
     api::{MessageStream, Queue, QueueSettings, Schedule, Task, TaskContent, TaskState, Worker},
@@ -11,32 +10,34 @@ use crate::{
     output::{self, sanitize},
 };
 
-/// Prints a value as JSON, or else rows under a header whose names spaces separate.
-fn table<const N: usize>(
-    (common, value): (&Common, &impl Serialize),
+/// Prints rows under a header whose names spaces separate.
+pub(super) fn table<const N: usize>(
     header: &str,
     rows: impl Iterator<Item = [String; N]>,
 ) -> anyhow::Result<()> {
-    if common.output == Output::Json {
-        return Ok(output::json(value)?);
-    }
     let mut table = output::table(&header.split(' ').collect::<Vec<_>>());
     table.add_rows(rows.map(|row| row.map(|cell| sanitize(&cell))));
     Ok(output::line(&table.trim_fmt())?)
 }
 
 /// Describes a time from now, such as `5m 3s ago`.
-fn relative(millis: u64) -> String {
+pub(super) fn relative(millis: u64) -> String {
     let now = Clock::wall_millis();
     let time = output::duration(now.abs_diff(millis) as f64 / 1000.0);
     if millis > now { format!("in {time}") } else { format!("{time} ago") }
+}
+
+/// Formats a setting that is a time as its flag takes it.
+pub(super) fn time(seconds: Option<f64>) -> Option<String> {
+    let time = std::time::Duration::try_from_secs_f64(seconds?).ok()?;
+    Some(humantime::format_duration(time).to_string())
 }
 
 fn word(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
-fn text(content: &TaskContent) -> String {
+pub(super) fn text(content: &TaskContent) -> String {
     let len = || content.clone().into_bytes().unwrap_or_default().len();
     content
         .text
@@ -45,19 +46,20 @@ fn text(content: &TaskContent) -> String {
 }
 
 /// Cuts a text to what fits in a cell.
-fn short(text: &str) -> String {
+pub(super) fn short(text: &str) -> String {
     let line: String = text.lines().next().unwrap_or_default().chars().take(60).collect();
     if line.len() < text.trim_end().len() { line + "…" } else { line }
 }
 
-pub(super) fn overview(
-    common: &Common,
-    queues: &[Queue],
-    streams: &[MessageStream],
-) -> anyhow::Result<()> {
-    if common.output == Output::Json {
-        return Ok(output::json(&json!({"queues": queues, "streams": streams}))?);
-    } else if queues.is_empty() && streams.is_empty() {
+/// What `aether queue list` shows.
+#[derive(Serialize)]
+pub(super) struct Overview {
+    pub(super) queues: Vec<Queue>,
+    pub(super) streams: Vec<MessageStream>,
+}
+
+pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Result<()> {
+    if queues.is_empty() && streams.is_empty() {
         output::note("there is no queue or stream yet: try `aether queue push mail hello`");
     }
     let rows = queues.iter().map(|it| {
@@ -67,7 +69,7 @@ pub(super) fn overview(
         [it.name.clone(), a, b, c, d, e, oldest, it.stall.clone().unwrap_or_default()]
     });
     if !queues.is_empty() {
-        table((common, &()), "QUEUE READY DELAYED LEASED DEAD DONE OLDEST STALL", rows)?;
+        table("QUEUE READY DELAYED LEASED DEAD DONE OLDEST STALL", rows)?;
     }
     let rows = streams.iter().flat_map(|stream| {
         let mut head: [String; 8] = Default::default();
@@ -81,12 +83,12 @@ pub(super) fn overview(
         }))
     });
     if !streams.is_empty() {
-        table((common, &()), "STREAM MESSAGES SIZE CONSUMER PENDING UNACKED DEAD STALL", rows)?;
+        table("STREAM MESSAGES SIZE CONSUMER PENDING UNACKED DEAD STALL", rows)?;
     }
     Ok(())
 }
 
-pub(super) fn tasks(common: &Common, tasks: &Vec<Task>) -> anyhow::Result<()> {
+pub(super) fn tasks(tasks: &[Task]) -> anyhow::Result<()> {
     let rows = tasks.iter().map(|it| {
         let (worker, error) = (it.worker.clone(), it.error.as_deref().map(short));
         let (number, attempts, payload) =
@@ -94,7 +96,7 @@ pub(super) fn tasks(common: &Common, tasks: &Vec<Task>) -> anyhow::Result<()> {
         let (worker, error) = (worker.unwrap_or_default(), error.unwrap_or_default());
         [number, relative(it.since), attempts, worker, short(&payload), error]
     });
-    table((common, tasks), "TASK SINCE ATTEMPTS WORKER PAYLOAD ERROR", rows)
+    table("TASK SINCE ATTEMPTS WORKER PAYLOAD ERROR", rows)
 }
 
 pub(super) fn task(common: &Common, task: &Task) -> anyhow::Result<()> {
@@ -123,10 +125,9 @@ pub(super) fn task(common: &Common, task: &Task) -> anyhow::Result<()> {
 }
 
 pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()> {
-    let time = |it: Option<f64>| {
-        let time = std::time::Duration::try_from_secs_f64(it?).ok()?;
-        Some(humantime::format_duration(time).to_string())
-    };
+    if common.output == Output::Json {
+        return Ok(output::json(it)?);
+    }
     let count = |it: Option<u32>| it.map(|it| it.to_string());
     let rate = |it: Option<f64>| it.map(|it| format!("{} a second", it as f32));
     let rows = [
@@ -142,10 +143,10 @@ pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()
         ("key-rate", rate(it.key_rate)),
     ];
     let rows = rows.map(|(name, value)| [name.to_owned(), value.unwrap_or_else(|| "none".into())]);
-    table((common, it), "SETTING VALUE", rows.into_iter())
+    table("SETTING VALUE", rows.into_iter())
 }
 
-pub(super) fn workers(common: &Common, workers: &Vec<Worker>) -> anyhow::Result<()> {
+pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
     let rows = workers.iter().map(|it| {
         let (queues, task) = (it.queues.join(" "), it.last_lease.map(relative).unwrap_or_default());
         [
@@ -157,14 +158,14 @@ pub(super) fn workers(common: &Common, workers: &Vec<Worker>) -> anyhow::Result<
             short(&it.about),
         ]
     });
-    table((common, workers), "WORKER QUEUES TOLD SEEN LAST-TASK ABOUT", rows)
+    table("WORKER QUEUES TOLD SEEN LAST-TASK ABOUT", rows)
 }
 
-pub(super) fn schedules(common: &Common, schedules: &Vec<Schedule>) -> anyhow::Result<()> {
+pub(super) fn schedules(schedules: &[Schedule]) -> anyhow::Result<()> {
     let rows = schedules.iter().map(|it| {
         let (times, next) = (format!("{} {}", it.cron, it.zone), it.next.map(relative));
         let [fired, skipped] = [it.fired, it.skipped].map(|count| count.to_string());
         [it.name.clone(), times, it.queue.clone(), next.unwrap_or_default(), fired, skipped]
     });
-    table((common, schedules), "SCHEDULE TIMES QUEUE NEXT FIRED SKIPPED", rows)
+    table("SCHEDULE TIMES QUEUE NEXT FIRED SKIPPED", rows)
 }

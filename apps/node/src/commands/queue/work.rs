@@ -1,33 +1,47 @@
 //! `aether queue work`: a worker whose handler is a program.
+//!
+//! `program` runs it for one task, and `link` reaches the node. This file leases, renews and
+//! reports, and stops the worker: a first signal lets the running tasks finish, a second stops
+//! their programs and gives them back, and a third exits at once.
 
-use std::{io, process::Stdio, time::Duration};
+mod link;
+mod program;
+
+use std::{cell::RefCell, collections::BTreeSet, future::pending, time::Duration};
 
 use aether_mesh::Clock;
-use aether_queue::MAX_PAYLOAD;
 use anyhow::Context as _;
 use futures::future::join_all;
+use humantime::format_duration;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
-    process::Command,
-    sync::watch,
-    time::sleep,
+    sync::{Notify, watch},
+    time::{sleep, timeout},
 };
 
-use super::status;
+use self::{
+    link::{Link, is_outage, is_refusal},
+    program::{End, Run, alongside},
+};
 use crate::{
     api::{Task, TaskDemand, TaskOutcome, TaskReport, WorkerBeat, WorkerSignal},
-    cli::WorkArgs,
-    commands::Connected,
-    output,
-    system::{ProcessGroup, Signals},
+    child,
+    cli::{Common, Interrupted, Remote, WorkArgs},
+    output::{note, sanitize},
+    system::Signals,
 };
 
 /// The status with which a program says that its input is wrong (`EX_DATAERR`).
 const REJECTED: i32 = 65;
-/// The bytes at the end of stderr that are kept as the reason for a failure.
-const REASON: usize = 4096;
+/// The pause before a request that got no answer is repeated.
 const RETRY: Duration = Duration::from_millis(500);
+/// The interval of heartbeats.
 const BEAT: Duration = Duration::from_secs(5);
+/// The wait of one request for tasks, which bounds the time that an idle worker takes to stop.
+const POLL: Duration = Duration::from_secs(1);
+/// The time for which a worker that stops still waits for a request to be answered.
+const LAST_ANSWER: Duration = Duration::from_secs(5);
+/// Signals within this time count as one: `timeout` and a closing terminal send theirs twice.
+const ECHO: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
@@ -38,89 +52,186 @@ enum Phase {
     Late,
 }
 
+/// A reason to stop a program.
+#[derive(Clone, Copy)]
+enum Stop {
+    LeaseLost,
+    TimeLimit(Duration),
+    WorkerStops,
+}
+
 struct Worker<'a> {
-    node: &'a Connected,
+    link: Link<'a>,
     args: &'a WorkArgs,
     name: String,
     phase: watch::Sender<Phase>,
+    /// The tasks that it holds.
+    tasks: RefCell<BTreeSet<u64>>,
 }
 
-pub(super) async fn run(node: &Connected, args: &WorkArgs) -> anyhow::Result<()> {
-    let name = format!("program-{}-{:x}", std::process::id(), Clock::wall_millis());
-    let (worker, mut signals) =
-        (Worker { node, args, name, phase: watch::Sender::new(Phase::Running) }, Signals::catch()?);
-    let about = Some(args.program[0].to_string_lossy().chars().take(200).collect());
-    let beat = WorkerBeat { queues: args.queues.clone(), about };
-    node.explain(node.client.beat_worker(&worker.name, &beat).await)?;
-    let supervise = async {
-        tokio::select! {
-            _ = signals.next() => {}
-            () = worker.beat(&beat) => {}
-            () = worker.reaches(Phase::Stopping) => {}
-        }
-        worker.phase.send_replace(Phase::Stopping);
-        sleep(args.grace).await;
-        worker.phase.send_replace(Phase::Late);
-        std::future::pending().await
+pub(super) async fn run(common: &Common, remote: &Remote, args: &WorkArgs) -> anyhow::Result<()> {
+    let program = &args.program[0];
+    child::check_program(program).with_context(|| format!("can't run {}", program.display()))?;
+    let mut signals = Signals::catch()?;
+    let worker = Worker {
+        link: Link::new(common, remote),
+        args,
+        name: format!("program-{}-{:x}", std::process::id(), Clock::wall_millis()),
+        phase: watch::Sender::new(Phase::Running),
+        tasks: RefCell::default(),
     };
-    let slot = async |_| worker.work().await.inspect_err(|_| worker.stop());
     tokio::select! {
-        ended = join_all((0..args.concurrency).map(slot)) => ended.into_iter().collect(),
-        never = supervise => never,
+        biased;
+        () = worker.obey(&mut signals) => Err(Interrupted).context("the programs are killed"),
+        ended = worker.serve() => ended.inspect(|()| note("the worker has stopped")),
     }
 }
 
-/// Reads to the end, and returns at least the last `kept` bytes.
-async fn tail(mut reader: impl AsyncRead + Unpin, kept: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    while (&mut reader).take(kept as u64).read_to_end(&mut bytes).await? > 0 {
-        bytes.drain(..bytes.len().saturating_sub(kept));
-    }
-    Ok(bytes)
+fn report(task: &Task, outcome: TaskOutcome) -> TaskReport {
+    TaskReport { token: task.token, outcome, result: None, error: None, delay_seconds: None }
 }
 
+/// Stopping.
 impl Worker<'_> {
     async fn reaches(&self, phase: Phase) {
-        let _ = self.phase.subscribe().wait_for(|it| *it >= phase).await;
+        let _ = self.phase.subscribe().wait_for(|present| *present >= phase).await;
     }
 
-    fn stop(&self) {
-        self.phase.send_modify(|it| *it = Phase::Stopping.max(*it));
+    fn advance(&self, phase: Phase) {
+        self.phase.send_modify(|present| *present = phase.max(*present));
     }
 
-    /// Sends heartbeats until it is told to terminate.
-    async fn beat(&self, beat: &WorkerBeat) {
+    fn is_stopping(&self) -> bool {
+        *self.phase.borrow() >= Phase::Stopping
+    }
+
+    /// Moves through the phases of a stop. Returns if the worker is to exit at once.
+    async fn obey(&self, signals: &mut Signals) {
+        tokio::select! {
+            _ = signals.next() => {}
+            () = self.reaches(Phase::Stopping) => {}
+        }
+        self.advance(Phase::Stopping);
+        ignore_echoes(signals).await;
+        if self.tasks.borrow().is_empty() {
+            note("stopping: no task is running");
+        }
+        let grace = format_duration(self.args.grace);
+        self.note_tasks(&format!("waiting up to {grace} for"), "ends the wait");
+        let _ = timeout(self.args.grace.saturating_sub(ECHO), signals.next()).await;
+        self.advance(Phase::Late);
+        ignore_echoes(signals).await;
+        self.note_tasks("giving back", "kills the programs and exits");
+        signals.next().await;
+    }
+
+    fn note_tasks(&self, action: &str, next_step: &str) {
+        let tasks: Vec<_> = self.tasks.borrow().iter().map(u64::to_string).collect();
+        if !tasks.is_empty() {
+            let noun = if tasks.len() == 1 { "task" } else { "tasks" };
+            let tasks = tasks.join(", ");
+            note(&format!("stopping: {action} {noun} {tasks}; another Ctrl-C {next_step}"));
+        }
+    }
+
+    /// Awaits a request, but for no longer than [`LAST_ANSWER`] once the worker is in a phase.
+    async fn unless_overdue<F: Future>(&self, phase: Phase, request: F) -> Option<F::Output> {
+        let overdue = async {
+            self.reaches(phase).await;
+            sleep(LAST_ANSWER).await;
+        };
+        tokio::select! {
+            biased;
+            output = request => Some(output),
+            () = overdue => None,
+        }
+    }
+}
+
+async fn ignore_echoes(signals: &mut Signals) {
+    let _ = timeout(ECHO, async {
+        loop {
+            signals.next().await;
+        }
+    })
+    .await;
+}
+
+/// Talking to the broker.
+impl Worker<'_> {
+    async fn serve(&self) -> anyhow::Result<()> {
+        tokio::select! {
+            registered = self.register() => registered?,
+            () = self.reaches(Phase::Stopping) => return Ok(()),
+        }
+        let WorkArgs { queues, concurrency, program, .. } = self.args;
+        note(&format!(
+            "worker {} runs {} for the tasks of {}, {concurrency} at a time",
+            self.name,
+            program[0].display(),
+            queues.join(", ")
+        ));
+        let slot = async |_| self.work().await.inspect_err(|_| self.advance(Phase::Stopping));
+        let slots = join_all((0..*concurrency).map(slot));
+        alongside(self.keep_beating(), slots).await.into_iter().collect()
+    }
+
+    /// Sends the first heartbeat, and waits for the broker if it is down.
+    async fn register(&self) -> anyhow::Result<()> {
+        loop {
+            match self.beat().await {
+                Err(error) if is_outage(&error) => self.link.note_outage(&error),
+                answered => return answered.map(drop),
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    async fn beat(&self) -> anyhow::Result<WorkerSignal> {
+        let about = Some(self.args.program[0].to_string_lossy().chars().take(200).collect());
+        let beat = WorkerBeat { queues: self.args.queues.clone(), about };
+        Ok(self.link.call(async |node| node.beat_worker(&self.name, &beat).await).await?.signal)
+    }
+
+    /// Sends heartbeats, and does what their answers say.
+    async fn keep_beating(&self) {
         loop {
             sleep(BEAT).await;
-            let phase =
-                match self.node.client.beat_worker(&self.name, beat).await.map(|it| it.signal) {
-                    Ok(WorkerSignal::Terminate) => return,
-                    Ok(WorkerSignal::Quiet) => Phase::Quiet,
-                    Ok(WorkerSignal::Run) => Phase::Running,
-                    Err(_) => continue,
-                };
-            self.phase.send_modify(|it| *it = if *it < Phase::Stopping { phase } else { *it });
+            let (phase, news) = match self.beat().await {
+                Ok(WorkerSignal::Run) => (Phase::Running, "told to take tasks again"),
+                Ok(WorkerSignal::Quiet) => (Phase::Quiet, "told to take no more tasks"),
+                Ok(WorkerSignal::Terminate) => (Phase::Stopping, "told to stop"),
+                Err(_) => continue,
+            };
+            if !self.is_stopping() && self.phase.send_replace(phase) != phase {
+                note(news);
+            }
         }
     }
 
     /// Works on one task after the other.
     async fn work(&self) -> anyhow::Result<()> {
-        let (worker, queues) = (self.name.clone(), self.args.queues.clone());
-        let (demand, mut is_down) =
-            (TaskDemand { worker, queues, limit: None, wait_seconds: Some(1.0) }, false);
-        while *self.phase.subscribe().wait_for(|it| *it != Phase::Quiet).await? == Phase::Running {
-            match self.node.client.lease_tasks(&demand).await {
+        let demand = TaskDemand {
+            worker: self.name.clone(),
+            queues: self.args.queues.clone(),
+            limit: None,
+            wait_seconds: Some(POLL.as_secs_f64()),
+        };
+        let mut phase = self.phase.subscribe();
+        while *phase.wait_for(|phase| *phase != Phase::Quiet).await? == Phase::Running {
+            let leasing = self.link.call(async |node| node.lease_tasks(&demand).await);
+            match self.unless_overdue(Phase::Stopping, leasing).await.unwrap_or(Ok(Vec::new())) {
                 Ok(tasks) => {
-                    is_down = false;
                     for task in tasks {
-                        self.attend(task).await?;
+                        self.tasks.borrow_mut().insert(task.task);
+                        let attended = self.attend(&task).await;
+                        self.tasks.borrow_mut().remove(&task.task);
+                        attended?;
                     }
                 }
-                Err(error) if status(&error).is_some_and(|it| it < 500) => return Err(error.into()),
+                Err(error) if is_refusal(&error) => return Err(error),
                 Err(error) => {
-                    if !std::mem::replace(&mut is_down, true) {
-                        output::note(&format!("can't get tasks, and keeps trying: {error}"));
-                    }
+                    self.link.note_outage(&error);
                     sleep(RETRY).await;
                 }
             }
@@ -128,88 +239,122 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Reports until that is answered. Returns whether it was accepted.
-    async fn report(&self, task: &Task, report: &TaskReport) -> bool {
+    /// Reports until that is accepted or refused.
+    async fn send(&self, task: &Task, report: &TaskReport) -> anyhow::Result<()> {
         loop {
-            match self.node.client.report_task(task.task, report).await {
-                Ok(()) => return true,
-                Err(error)
-                    if status(&error).is_some_and(|it| it < 500)
-                        || *self.phase.borrow() == Phase::Late =>
-                {
-                    output::note(&format!("task {} is given up: {error}", task.task));
-                    return false;
-                }
-                Err(_) => sleep(RETRY).await,
+            match self.link.call(async |node| node.report_task(task.task, report).await).await {
+                Err(error) if !is_refusal(&error) => self.link.note_outage(&error),
+                answered => return answered,
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Renews a lease until that is refused.
+    async fn renew(&self, task: &Task) {
+        let pause = Duration::from_millis(task.due.saturating_sub(task.since) / 3);
+        loop {
+            sleep(pause).await;
+            if let Err(error) = self.send(task, &report(task, TaskOutcome::Renew)).await {
+                return note(&format!("task {}: stopping its program: {error}", task.task));
             }
         }
     }
 
-    async fn attend(&self, task: Task) -> anyhow::Result<()> {
-        let says = |outcome| TaskReport {
-            token: task.token,
-            outcome,
-            result: None,
-            error: None,
-            delay_seconds: None,
-        };
-        let renew = async {
-            let pause = Duration::from_millis(task.due.saturating_sub(task.since) / 3);
-            sleep(pause).await;
-            while self.report(&task, &says(TaskOutcome::Renew)).await {
-                sleep(pause).await;
+    /// Sends the last report on a task, and prints `news` if that is accepted.
+    async fn conclude(&self, task: &Task, report: &TaskReport, news: &str) {
+        let number = task.task;
+        note(&match self.unless_overdue(Phase::Late, self.send(task, report)).await {
+            Some(Ok(())) => format!("task {number} {news}"),
+            Some(Err(error)) => format!("task {number} is given up: {error}"),
+            None => format!("task {number} is given up: the broker doesn't answer"),
+        });
+    }
+}
+
+/// Working on a task.
+impl Worker<'_> {
+    async fn attend(&self, task: &Task) -> anyhow::Result<()> {
+        let release = report(task, TaskOutcome::Release);
+        if self.is_stopping() {
+            self.conclude(task, &release, "is given back").await;
+            return Ok(());
+        }
+        let Task { task: number, queue, attempts, .. } = task;
+        note(&format!("task {number} of {} starts, attempt {attempts}", sanitize(queue)));
+        let clock = Clock::start();
+        let start = clock.now();
+        let run = match self.execute(task).await {
+            Ok(run) => run,
+            Err(error) => {
+                self.conclude(task, &release, "is given back").await;
+                let program = self.args.program[0].display();
+                return Err(error).with_context(|| format!("can't run {program}"));
             }
         };
-        let ended = tokio::select! {
-            ended = self.execute(&task) => ended.map(Some),
-            () = renew => return Ok(()),
-            () = self.reaches(Phase::Late) => Ok(None),
-        };
-        let report = match &ended {
-            Ok(Some((TaskOutcome::Complete, result))) => {
-                TaskReport { result: Some(result.clone().into()), ..says(TaskOutcome::Complete) }
-            }
-            Ok(Some((outcome, reason))) => {
-                let reason = String::from_utf8_lossy(reason).trim().to_owned();
-                output::note(&format!(
-                    "task {} has failed: {}",
-                    task.task,
-                    output::sanitize(&reason)
-                ));
-                TaskReport { error: Some(reason), ..says(*outcome) }
-            }
-            Ok(None) | Err(_) => says(TaskOutcome::Release),
-        };
-        self.report(&task, &report).await;
-        ended.map(drop).with_context(|| format!("can't run {}", self.args.program[0].display()))
+        let took = format!("after {:.1}s", clock.now().since(start).as_secs_f64());
+        match self.judge(task, run) {
+            Some((report, news)) => self.conclude(task, &report, &format!("{news}, {took}")).await,
+            None => note(&format!("task {number} is given up, {took}")),
+        }
+        Ok(())
     }
 
-    /// Runs the program, and returns its result or the reason for its failure.
-    async fn execute(&self, task: &Task) -> io::Result<(TaskOutcome, Vec<u8>)> {
-        let mut command = Command::new(&self.args.program[0]);
-        command.args(&self.args.program[1..]).env("TASK_NUMBER", task.task.to_string());
-        command.env("TASK_TOKEN", task.token.to_string()).env("TASK_QUEUE", &task.queue);
-        command.env("TASK_ATTEMPT", task.attempts.to_string());
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut group = ProcessGroup::spawn(&mut command)?;
-        let pipes = (group.0.stdin.take(), group.0.stdout.take(), group.0.stderr.take());
-        let (Some(mut stdin), Some(stdout), Some(stderr)) = pipes else {
-            unreachable!("all are piped")
+    /// Runs the program. The lease is renewed until its last process is gone, so that no other
+    /// worker starts the task meanwhile.
+    async fn execute(&self, task: &Task) -> std::io::Result<Run<Stop>> {
+        let lost = Notify::new();
+        let time_limit = async {
+            let Some(limit) = self.args.timeout else { return pending().await };
+            sleep(limit).await;
+            limit
         };
-        let payload = task.payload.clone().into_bytes().unwrap_or_default();
-        // A program need not read its input.
-        let feed = async move { stdin.write_all(&payload).await.or(Ok(())) };
-        let ((), result, reason) =
-            tokio::try_join!(feed, tail(stdout, MAX_PAYLOAD + 1), tail(stderr, REASON))?;
-        let status = group.0.wait().await?;
-        Ok(match status.code() {
-            Some(0) if result.len() <= MAX_PAYLOAD => (TaskOutcome::Complete, result),
-            Some(0) => (TaskOutcome::Reject, "its result exceeds 1 MiB".into()),
-            code => {
-                let outcome =
-                    if code == Some(REJECTED) { TaskOutcome::Reject } else { TaskOutcome::Fail };
-                (outcome, [format!("{status}: ").into_bytes(), reason].concat())
+        let stop = async {
+            tokio::select! {
+                () = lost.notified() => Stop::LeaseLost,
+                limit = time_limit => Stop::TimeLimit(limit),
+                () = self.reaches(Phase::Late) => Stop::WorkerStops,
             }
+        };
+        let renewing = async {
+            self.renew(task).await;
+            lost.notify_one();
+        };
+        let running = program::run(&self.args.program, task, self.args.kill_after, stop);
+        alongside(renewing, running).await
+    }
+
+    /// Returns what to report of a run and what to print, unless its lease is lost.
+    fn judge(&self, task: &Task, run: Run<Stop>) -> Option<(TaskReport, String)> {
+        let given_back = || (report(task, TaskOutcome::Release), "is given back".to_owned());
+        let failed = |outcome, cause: String| {
+            let stderr = &run.stderr;
+            let error =
+                if stderr.is_empty() { cause.clone() } else { format!("{cause}: {stderr}") };
+            let report = TaskReport { error: Some(error), ..report(task, outcome) };
+            (report, format!("has failed: {cause}"))
+        };
+        Some(match run.end {
+            End::Stopped(Stop::LeaseLost) => return None,
+            End::Stopped(Stop::WorkerStops) => given_back(),
+            End::Stopped(Stop::TimeLimit(limit)) => {
+                failed(TaskOutcome::Fail, format!("timed out at {}", format_duration(limit)))
+            }
+            End::Exited(status) if status.success() => match run.result {
+                Some(result) => {
+                    let complete = report(task, TaskOutcome::Complete);
+                    (TaskReport { result: Some(result.into()), ..complete }, "is done".to_owned())
+                }
+                None => failed(TaskOutcome::Reject, "its result exceeds 1 MiB".to_owned()),
+            },
+            // By default, systemd signals all processes of a service at once.
+            End::Exited(status) if self.is_stopping() && child::was_terminated(status) => {
+                given_back()
+            }
+            End::Exited(status) if status.code() == Some(REJECTED) => {
+                failed(TaskOutcome::Reject, status.to_string())
+            }
+            End::Exited(status) => failed(TaskOutcome::Fail, status.to_string()),
         })
     }
 }

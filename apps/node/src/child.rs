@@ -1,0 +1,47 @@
+//! Programs that a command runs.
+//!
+//! A program that works unattended gets a [`ProcessGroup`]. One that talks to the user, such as an
+//! editor or a signer, must stay in the terminal's group, and is spawned as a plain child.
+
+#[cfg_attr(unix, path = "child/unix.rs")]
+#[cfg_attr(windows, path = "child/windows.rs")]
+mod group;
+
+use std::{env, ffi::OsStr, io, path::Path, time::Duration};
+
+use tokio::{process::Child, time::sleep};
+
+pub(crate) use self::group::{ProcessGroup, was_terminated};
+
+/// The time for which a program's output is still read after it has exited.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// Runs `reading` until it ends, or until shortly after the child has exited: a process that the
+/// child left in the background may hold its pipes open for ever.
+pub(crate) async fn read_until_exit<F: Future>(child: &mut Child, reading: F) -> Option<F::Output> {
+    let exited = async {
+        let _ = child.wait().await;
+        sleep(DRAIN).await;
+    };
+    tokio::select! {
+        biased;
+        read = reading => Some(read),
+        () = exited => None,
+    }
+}
+
+/// Checks that a program exists and may be executed, without running it.
+pub(crate) fn check_program(program: &OsStr) -> io::Result<()> {
+    let path = Path::new(program);
+    if path.file_name() != Some(program) {
+        return group::check_executable(path);
+    }
+    // Without PATH, the system has folders of its own to search.
+    let Some(folders) = env::var_os("PATH") else { return Ok(()) };
+    let mut candidates = env::split_paths(&folders).map(|folder| folder.join(path));
+    if candidates.any(|candidate| group::check_executable(&candidate).is_ok()) {
+        return Ok(());
+    }
+    let advice = "no such program is in PATH: check its name, or give its path";
+    Err(io::Error::new(io::ErrorKind::NotFound, advice))
+}

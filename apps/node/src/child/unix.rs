@@ -1,0 +1,117 @@
+//! Process groups on Linux and macOS.
+
+use std::{
+    io::{self, PipeWriter, Write as _},
+    os::unix::process::ExitStatusExt as _,
+    path::Path,
+    process::{ExitStatus, Stdio},
+    sync::Once,
+    time::Duration,
+};
+
+use rustix::{
+    fs::{Access, access},
+    process::{Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid},
+};
+use tokio::{
+    process::{Child, Command},
+    time::{sleep, timeout},
+};
+
+use crate::output;
+
+/// The interval at which a group that was told to stop is checked for processes.
+const POLL: Duration = Duration::from_millis(20);
+
+/// Reads a group's id, and kills that group unless a second line comes before the pipe closes.
+const WATCHDOG: &str = r#"trap '' HUP INT QUIT TERM; read id && ! read over && kill -9 "-$id""#;
+
+/// A program with the processes that it starts, which the terminal's Ctrl-C doesn't reach. All are
+/// killed when this is dropped or this process dies, unless they were [detached](Self::detach).
+pub(crate) struct ProcessGroup {
+    pub(crate) leader: Child,
+    /// `None` once nothing is to be killed.
+    id: Option<Pid>,
+    /// The input of a shell that outlives this process. The kernel closes it however we die.
+    watchdog: Option<PipeWriter>,
+}
+
+fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
+    static WARNING: Once = Once::new();
+    let (reader, writer) = io::pipe()?;
+    // Not a copy of this program, which `killall -9` would take along.
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", WATCHDOG]).env_clear().process_group(0);
+    match shell.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
+        Ok(_) => Ok(Some(writer)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let warning = "/bin/sh is missing: if this process is killed, its programs go on";
+            WARNING.call_once(|| output::note(warning));
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+impl ProcessGroup {
+    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
+        let watchdog = spawn_watchdog()?;
+        let leader = command.process_group(0).spawn()?;
+        let id = leader.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let mut group = Self { leader, id, watchdog };
+        if let (Some(watchdog), Some(id)) = (&mut group.watchdog, id) {
+            watchdog.write_all(format!("{}\n", id.as_raw_nonzero()).as_bytes())?;
+        }
+        Ok(group)
+    }
+
+    /// Sends SIGTERM to all processes, and SIGKILL to those that are left after `patience`.
+    pub(crate) async fn stop(&mut self, patience: Duration) {
+        let Some(id) = self.id else { return };
+        let _ = kill_process_group(id, Signal::TERM);
+        if timeout(patience, self.emptied(id)).await.is_err() {
+            let _ = kill_process_group(id, Signal::KILL);
+            let _ = timeout(patience, self.emptied(id)).await;
+        }
+        self.detach();
+    }
+
+    async fn emptied(&mut self, id: Pid) {
+        let _ = self.leader.wait().await;
+        while test_kill_process_group(id).is_ok() {
+            // The first process of a container inherits orphans, which count until it reaps them.
+            if !matches!(waitpgid(id, WaitOptions::NOHANG), Ok(Some(_))) {
+                sleep(POLL).await;
+            }
+        }
+    }
+
+    /// Lets the remaining processes go on by themselves.
+    pub(crate) const fn detach(&mut self) {
+        self.id = None;
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            let _ = kill_process_group(id, Signal::KILL);
+        }
+        if let Some(watchdog) = &mut self.watchdog {
+            let _ = watchdog.write_all(b"\n");
+        }
+    }
+}
+
+/// Whether SIGTERM ended a program, or a command of its shell.
+pub(crate) fn was_terminated(status: ExitStatus) -> bool {
+    let signal = Signal::TERM.as_raw();
+    status.signal() == Some(signal) || status.code() == Some(128 + signal)
+}
+
+pub(super) fn check_executable(path: &Path) -> io::Result<()> {
+    if path.metadata()?.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    Ok(access(path, Access::EXEC_OK)?)
+}

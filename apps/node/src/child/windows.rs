@@ -1,0 +1,40 @@
+//! Process groups on Windows, where only the program itself can be ended.
+
+use std::{io, path::Path, process::ExitStatus, time::Duration};
+
+use tokio::{
+    process::{Child, Command},
+    time::timeout,
+};
+
+/// A program that the console's Ctrl-C doesn't reach. It is killed when this is dropped.
+pub(crate) struct ProcessGroup {
+    pub(crate) leader: Child,
+}
+
+impl ProcessGroup {
+    pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
+        const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
+        let leader = command.creation_flags(CREATE_NEW_PROCESS_GROUP).kill_on_drop(true).spawn()?;
+        Ok(Self { leader })
+    }
+
+    /// Kills the program, and waits up to `patience` for its end.
+    pub(crate) async fn stop(&mut self, patience: Duration) {
+        let _ = timeout(patience, self.leader.kill()).await;
+    }
+
+    /// Lets the remaining processes go on by themselves, as they always do here.
+    pub(crate) const fn detach(&mut self) {}
+}
+
+/// Whether SIGTERM ended a program. Windows has no such signal.
+pub(crate) const fn was_terminated(_: ExitStatus) -> bool {
+    false
+}
+
+pub(super) fn check_executable(path: &Path) -> io::Result<()> {
+    let mut with_extension = path.as_os_str().to_owned();
+    with_extension.push(".exe");
+    Path::new(&with_extension).metadata().or_else(|_| path.metadata()).map(drop)
+}

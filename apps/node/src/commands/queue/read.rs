@@ -1,0 +1,63 @@
+//! Reads for operators, who need an answer most when the broker has no majority.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::status;
+use crate::{
+    cli::{Common, Output},
+    client::{Client, ClientError},
+    commands::Connected,
+    output,
+};
+
+pub(super) struct Reading<T> {
+    value: T,
+    /// Whether it is from the node's own copy, which may be of any age.
+    is_stale: bool,
+}
+
+/// Reads from the broker, or else, with a warning, from the node's copy of it.
+pub(super) async fn read<T>(
+    node: &Connected,
+    request: impl AsyncFn(&Client) -> Result<T, ClientError>,
+) -> anyhow::Result<Reading<T>> {
+    match request(&node.client).await {
+        Err(error) if status(&error) == Some(504) => {
+            let value =
+                node.explain(request(&node.client.clone().with_stale_broker_reads()).await)?;
+            output::note(
+                "warning: no majority of the broker's voters answers, so this is from this node's \
+                 copy and may be stale: see `aether queue status`",
+            );
+            Ok(Reading { value, is_stale: true })
+        }
+        answer => Ok(Reading { value: node.explain(answer)?, is_stale: false }),
+    }
+}
+
+impl<T: Serialize> Reading<T> {
+    /// Prints it by `table`, or as JSON, in which a stale object or each of a list says so.
+    pub(super) fn print(
+        &self,
+        common: &Common,
+        table: impl FnOnce(&T) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        match common.output {
+            Output::Table => table(&self.value),
+            Output::Json if self.is_stale => {
+                let mut json = serde_json::to_value(&self.value)?;
+                mark_stale(&mut json);
+                Ok(output::json(&json)?)
+            }
+            Output::Json => Ok(output::json(&self.value)?),
+        }
+    }
+}
+
+fn mark_stale(json: &mut Value) {
+    match json {
+        Value::Array(list) => list.iter_mut().for_each(mark_stale),
+        object => object["stale"] = true.into(),
+    }
+}
