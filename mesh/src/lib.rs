@@ -38,6 +38,7 @@
 //! - [`Member`], [`MemberEvents`]: membership.
 //! - [`NetworkStatus`] and [`MetricsRegistry`]: monitoring.
 //! - [`identity`]: key files.
+//! - [`memory`]: bounding requests and responses by the memory that the process has.
 //! - [`access`]: closed meshes, where only members connect.
 //! - [`proto`]: the protocols as pure state machines, and their wire formats.
 //!
@@ -60,6 +61,7 @@
 //! |---|---|
 //! | `common` | clocks, per-peer budgets, and other parts that every feature uses |
 //! | `identity` | key files and peer ids |
+//! | `memory` | the process's memory limit, and the budget for requests |
 //! | `metrics` | the metrics registry |
 //! | `discovery` | address sources, the dialer, NAT detection and relay selection |
 //! | `streams` | named byte streams, and frames on them |
@@ -92,6 +94,8 @@ mod discovery;
 mod driver;
 #[cfg(feature = "net")]
 pub mod identity;
+#[cfg(feature = "net")]
+pub mod memory;
 #[cfg(feature = "net")]
 mod metrics;
 #[cfg(feature = "net")]

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::PublicKey;
 use aether_light::GroupId;
-use aether_mesh::{Closed, Node, Running};
+use aether_mesh::{Closed, Node, Running, memory};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -31,17 +31,22 @@ const REPEAT: Duration = Duration::from_millis(100);
 /// A member's options for a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The protocol's timing and bounds. Timers have a resolution of 50 ms.
+    /// The protocol's timing and bounds. Timers have a resolution of 50 ms. By default
+    /// `max_retain` is at most an eighth of the process's [memory](memory::limit).
     pub raft: Config,
     /// The time after which a call fails with [`SubmitError::Expired`]. Default: 30 seconds.
     pub timeout: Duration,
-    /// The maximum bytes of commands that wait on this member. Default: 64 MiB.
+    /// The maximum bytes of commands that wait on this member. Default: 64 MiB, and at most a
+    /// sixteenth of the process's memory.
     pub max_waiting: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { raft: Config::default(), timeout: Duration::from_secs(30), max_waiting: 64 << 20 }
+        let share = (memory::limit() / 16).max(2 * MAX_COMMAND);
+        let mut raft = Config::default();
+        raft.max_retain = raft.max_retain.min(2 * share as u64);
+        Self { raft, timeout: Duration::from_secs(30), max_waiting: share.min(64 << 20) }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     blobs::{self, BlobStore},
     common::clock::Clock,
     config::Config,
-    pubsub,
+    memory, pubsub,
 };
 
 /// Retry count and delay for a locked folder, 5 seconds in total. A stopped node may not have
@@ -62,6 +62,18 @@ impl Storage {
     }
 }
 
+/// Returns the store's options for a process with this much memory. A keyspace can hold sixteen
+/// write buffers while compaction lags, which is then an eighth of the memory.
+fn store_options(memory: usize) -> Options {
+    let defaults = Options::default();
+    let memory = memory as u64;
+    Options {
+        cache: defaults.cache.min(memory / 32),
+        write_buffer: defaults.write_buffer.min(memory / 128),
+        ..defaults
+    }
+}
+
 /// Opens the node's store and persists a new incarnation: the current time, or the previous
 /// incarnation plus one if the clock is behind.
 fn open_store(config: &Config) -> Result<(Store, u64), SpawnError> {
@@ -72,12 +84,12 @@ fn open_store(config: &Config) -> Result<(Store, u64), SpawnError> {
     };
     let store = match &path {
         Some(path) => {
-            let open = || Store::open(path, Options::default());
+            let open = || Store::open(path, store_options(memory::limit()));
             retry_while_locked(open, |error| {
                 matches!(error, aether_store::OpenError::Locked { .. })
             })
         }
-        None => Store::temporary(Options::default()),
+        None => Store::temporary(store_options(memory::limit())),
     };
     let store = store.map_err(|error| failed(error.into()))?;
     let opened = store.log("lives").map_err(|error| failed(error.into()))?;

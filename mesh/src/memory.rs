@@ -1,0 +1,277 @@
+//! The memory that this process has, and the budget that clients' requests and responses share.
+//!
+//! Whatever a client can make large is [reserved](Reservation::grow) before it is built, and
+//! released when it is sent. A request that doesn't fit is refused, so that the system never has to
+//! kill the process. The budget is local: no replicated state may depend on it.
+//!
+//! ```
+//! use aether_mesh::memory::Budget;
+//!
+//! let budget = Budget::new(1000);
+//! let mut response = budget.reserve(600)?;
+//! assert!(budget.reserve(600).is_err());
+//! response.shrink_to(100);
+//! assert!(budget.reserve(600).is_ok());
+//! # Ok::<(), aether_mesh::memory::Exhausted>(())
+//! ```
+
+mod system;
+
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use bytes::Bytes;
+
+/// The environment variable that overrides the [`limit`]. See [`parse_limit`] for its values.
+pub const VARIABLE: &str = "AETHER_MEMORY_LIMIT";
+
+const MIB: usize = 1 << 20;
+/// The lowest limit that can be set.
+const MIN_LIMIT: usize = 64 * MIB;
+/// The memory set aside for the program, its storage engine, its logs and its peers.
+const BASE: usize = 256 * MIB;
+
+/// Returns the bytes of memory that this process may use, as determined at the first call.
+///
+/// That is the value of [`VARIABLE`], or else the lowest of the machine's memory and, on Linux, the
+/// limits of the process's cgroup and its ancestors, `RLIMIT_AS` and `RLIMIT_DATA`.
+pub fn limit() -> usize {
+    static LIMIT: LazyLock<usize> = LazyLock::new(|| {
+        let given = std::env::var(VARIABLE).ok().map(|text| parse_limit(&text));
+        let given = given.transpose().inspect_err(|error| tracing::warn!(%error, "{VARIABLE}"));
+        given.ok().flatten().unwrap_or_else(system::limit)
+    });
+    *LIMIT
+}
+
+/// Parses a limit: a number of bytes, or a number followed by `MiB` or `GiB`.
+///
+/// # Errors
+/// The text has another form, or the limit is below 64 MiB.
+pub fn parse_limit(text: &str) -> Result<usize, InvalidLimit> {
+    let with_unit = |(name, unit)| Some((text.strip_suffix(name)?, unit));
+    let found = [("MiB", MIB), ("GiB", 1024 * MIB)].into_iter().find_map(with_unit);
+    let (number, unit) = found.unwrap_or((text, 1));
+    let bytes = number.trim().parse::<usize>().ok().map(|number| number.saturating_mul(unit));
+    bytes.filter(|bytes| *bytes >= MIN_LIMIT).ok_or_else(|| InvalidLimit(text.to_owned()))
+}
+
+/// The error of [`parse_limit`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid memory limit {0:?}: give at least 64MiB, as in 536870912, 512MiB or 2GiB")]
+pub struct InvalidLimit(String);
+
+/// The refusal of a reservation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Exhausted {
+    /// It would not fit even if nothing else were reserved.
+    #[error(
+        "the request needs more than the {} MiB of memory that this node gives to one: ask for \
+         less at a time, or give the node more memory",
+        max / MIB
+    )]
+    #[non_exhaustive]
+    TooLarge {
+        /// The bytes of the largest reservation.
+        max: usize,
+    },
+    /// It may fit once others are released.
+    #[error(
+        "other requests use the {} MiB of memory that this node has for them: try again",
+        capacity / MIB
+    )]
+    #[non_exhaustive]
+    Busy {
+        /// The bytes of the whole budget.
+        capacity: usize,
+    },
+}
+
+/// A number of bytes that reservations share. Clones refer to the same budget.
+///
+/// A reservation must leave as much free as it holds, up to a quarter of the budget. So the large
+/// ones are refused first, and small ones go on.
+#[derive(Clone, Debug)]
+pub struct Budget(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    capacity: usize,
+    used: AtomicUsize,
+}
+
+impl Budget {
+    /// Creates a budget of its own.
+    pub fn new(capacity: usize) -> Self {
+        Self(Arc::new(Shared { capacity, used: AtomicUsize::new(0) }))
+    }
+
+    /// Returns the process's budget: half of what the [`limit`] has beyond 256 MiB, and at least a
+    /// quarter of the limit.
+    pub fn global() -> &'static Self {
+        static GLOBAL: LazyLock<Budget> =
+            LazyLock::new(|| Budget::new((limit().saturating_sub(BASE) / 2).max(limit() / 4)));
+        &GLOBAL
+    }
+
+    /// Returns the bytes of the whole budget.
+    pub fn capacity(&self) -> usize {
+        self.0.capacity
+    }
+
+    /// Returns the bytes that are reserved.
+    pub fn used(&self) -> usize {
+        self.0.used.load(Relaxed)
+    }
+
+    /// Returns an empty reservation.
+    pub fn empty(&self) -> Reservation {
+        Reservation { budget: self.clone(), bytes: 0 }
+    }
+
+    /// Reserves bytes.
+    ///
+    /// # Errors
+    /// They don't fit.
+    pub fn reserve(&self, bytes: usize) -> Result<Reservation, Exhausted> {
+        let mut reservation = self.empty();
+        reservation.grow(bytes).map(|()| reservation)
+    }
+}
+
+/// A part of a budget, released on drop. The default is an empty part of the process's budget.
+#[derive(Debug)]
+pub struct Reservation {
+    budget: Budget,
+    bytes: usize,
+}
+
+impl Default for Reservation {
+    fn default() -> Self {
+        Budget::global().empty()
+    }
+}
+
+impl Reservation {
+    /// Returns the bytes reserved.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Reserves more bytes.
+    ///
+    /// # Errors
+    /// They don't fit. The reservation stays as it was.
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        let Shared { capacity, used } = &*self.budget.0;
+        let total = self.bytes.saturating_add(bytes);
+        let max = capacity - total.min(capacity / 4);
+        if total > max {
+            return Err(Exhausted::TooLarge { max });
+        }
+        let add = |used: usize| used.checked_add(bytes).filter(|used| *used <= max);
+        let added = used.fetch_update(Relaxed, Relaxed, add);
+        added.map(|_| self.bytes = total).map_err(|_| Exhausted::Busy { capacity: *capacity })
+    }
+
+    /// Grows or shrinks to a number of bytes.
+    ///
+    /// # Errors
+    /// They don't fit. The reservation stays as it was.
+    pub fn resize(&mut self, bytes: usize) -> Result<(), Exhausted> {
+        self.shrink_to(bytes);
+        self.grow(bytes - self.bytes)
+    }
+
+    /// Releases what exceeds a number of bytes.
+    pub fn shrink_to(&mut self, bytes: usize) {
+        if let Some(surplus @ 1..) = self.bytes.checked_sub(bytes) {
+            self.budget.0.used.fetch_sub(surplus, Relaxed);
+            self.bytes = bytes;
+        }
+    }
+
+    /// Counts exactly the bytes of something that exists already, even if they exceed the budget.
+    pub fn settle(&mut self, bytes: usize) {
+        self.shrink_to(bytes);
+        self.budget.0.used.fetch_add(bytes - self.bytes, Relaxed);
+        self.bytes = bytes;
+    }
+
+    /// Takes over the bytes of another reservation.
+    pub fn merge(&mut self, other: Self) {
+        self.settle(self.bytes + other.bytes);
+    }
+
+    /// [Settles](Self::settle) on the length of an encoded response, and lasts until the last clone
+    /// of that is dropped, which a server does when it has sent it.
+    pub fn attach(mut self, response: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        self.settle(response.as_ref().len());
+        Bytes::from_owner(Attached { response, _reservation: self })
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+struct Attached<T> {
+    response: T,
+    _reservation: Reservation,
+}
+
+impl<T: AsRef<[u8]>> AsRef<[u8]> for Attached<T> {
+    fn as_ref(&self) -> &[u8] {
+        self.response.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_reservations_leave_room_for_small_ones() {
+        let budget = Budget::new(1000);
+        assert_eq!(budget.reserve(751).unwrap_err(), Exhausted::TooLarge { max: 750 });
+        let large = budget.reserve(750).unwrap();
+        assert_eq!(budget.reserve(126).unwrap_err(), Exhausted::Busy { capacity: 1000 });
+        let mut medium = budget.reserve(125).unwrap();
+        assert!(medium.grow(1).is_err());
+        assert!(budget.reserve(60).is_ok());
+        drop(large);
+        medium.resize(700).unwrap();
+        assert_eq!(budget.used(), 700);
+    }
+
+    #[test]
+    fn a_response_counts_until_its_last_part_is_dropped() {
+        let budget = Budget::new(1000);
+        let mut reservation = budget.reserve(100).unwrap();
+        reservation.merge(budget.reserve(200).unwrap());
+        assert_eq!(budget.used(), 300);
+        let rest = reservation.attach(vec![0; 2000]).slice(1999..);
+        assert_eq!(budget.used(), 2000);
+        assert!(budget.reserve(1).is_err());
+        drop(rest);
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn limits_are_bytes_or_have_a_unit() {
+        for text in ["1073741824", "1024MiB", "1 GiB"] {
+            assert_eq!(parse_limit(text), Ok(1 << 30));
+        }
+        for text in ["", "512", "512M", "-1", "1.5GiB"] {
+            assert!(parse_limit(text).is_err(), "{text}");
+        }
+    }
+}
