@@ -7,6 +7,7 @@
 pub(crate) mod address_book;
 pub(crate) mod dialer;
 pub(crate) mod dns;
+pub(crate) mod inbound;
 pub(crate) mod mdns;
 pub(crate) mod nat;
 pub(crate) mod relays;
@@ -26,6 +27,15 @@ pub(crate) fn split_peer(mut address: Multiaddr) -> (Multiaddr, Option<PeerId>) 
             (address, Some(peer))
         }
         _ => (address, None),
+    }
+}
+
+/// Returns the IP address that a multiaddress starts with, if any.
+pub(crate) fn ip(address: &Multiaddr) -> Option<IpAddr> {
+    match address.iter().next()? {
+        Protocol::Ip4(ip) => Some(ip.into()),
+        Protocol::Ip6(ip) => Some(ip.into()),
+        _ => None,
     }
 }
 

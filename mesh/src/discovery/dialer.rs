@@ -9,7 +9,9 @@
 //!    `isolated_wait`, and previously connected peers go first, as their path may be back.
 //! 3. Seeds and their configured addresses are never evicted. While no peer is connected, or only
 //!    local peers at a site that has lost the Internet, seeds are wanted and back off for at most
-//!    `isolated_wait`. A seed without a peer id is dialed then, and until it has answered once.
+//!    `isolated_wait`. A seed without a peer id is dialed then, until another node has answered
+//!    there, and while that node is missing for the target. The seeds that a name leads to last
+//!    until it leads to others.
 //! 4. A deferred peer isn't dialed before its deadline, whatever discovery reports.
 //! 5. Wanted peers are dialed even when the target is reached, and retried indefinitely.
 //! 6. The table is bounded; when it is full, the candidate with the most failures is evicted.
@@ -28,6 +30,8 @@ use rand_chacha::{
 
 const MAX_CANDIDATES: usize = 4096;
 const MAX_ADDRESSES: usize = 8;
+/// The maximum addresses of a peer that are seeds: all that one name can lead to.
+const MAX_SEEDED: usize = super::dns::MAX_ADDRESSES;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
@@ -64,14 +68,23 @@ pub(crate) struct Dialer {
     local: PeerId,
     rng: ChaCha12Rng,
     candidates: BTreeMap<PeerId, Candidate>,
-    seeds: BTreeMap<Multiaddr, Backoff>,
-    /// The subset of `seeds` that has answered.
-    reached: BTreeSet<Multiaddr>,
+    /// The seeds without a peer id.
+    seeds: BTreeMap<Multiaddr, Seed>,
+    /// The seeds that were given as addresses, and those that each name leads to.
+    given: BTreeSet<Multiaddr>,
+    resolved: BTreeMap<Multiaddr, Vec<Multiaddr>>,
     connected: BTreeSet<PeerId>,
     dialing: BTreeSet<PeerId>,
     banned: BTreeSet<PeerId>,
     wanted: BTreeSet<PeerId>,
     is_cut_off: bool,
+}
+
+#[derive(Debug, Default)]
+struct Seed {
+    backoff: Backoff,
+    /// The peer that last answered there.
+    peer: Option<PeerId>,
 }
 
 #[derive(Debug, Default)]
@@ -115,7 +128,8 @@ impl Dialer {
             rng: ChaCha12Rng::seed_from_u64(seed),
             candidates: BTreeMap::new(),
             seeds: BTreeMap::new(),
-            reached: BTreeSet::new(),
+            given: BTreeSet::new(),
+            resolved: BTreeMap::new(),
             connected: BTreeSet::new(),
             dialing: BTreeSet::new(),
             banned: BTreeSet::new(),
@@ -126,6 +140,36 @@ impl Dialer {
 
     /// Adds a seed, which is never evicted.
     pub(crate) fn add_seed(&mut self, address: Multiaddr) {
+        self.given.insert(address.clone());
+        self.insert_seed(address);
+    }
+
+    /// Replaces the seeds that a name leads to. If it leads nowhere, they may still be right.
+    pub(crate) fn on_resolved(&mut self, name: Multiaddr, addresses: Vec<Multiaddr>) {
+        if addresses.is_empty() {
+            return;
+        }
+        for old in self.resolved.insert(name, addresses.clone()).unwrap_or_default() {
+            let is_named = self.resolved.values().any(|addresses| addresses.contains(&old));
+            if !is_named && !self.given.contains(&old) {
+                self.remove_seed(old);
+            }
+        }
+        addresses.into_iter().for_each(|address| self.insert_seed(address));
+    }
+
+    fn remove_seed(&mut self, address: Multiaddr) {
+        match super::split_peer(address) {
+            (bare, None) => _ = self.seeds.remove(&bare),
+            (bare, Some(peer)) => {
+                if let Some(candidate) = self.candidates.get_mut(&peer) {
+                    candidate.seeded.retain(|seeded| *seeded != bare);
+                }
+            }
+        }
+    }
+
+    fn insert_seed(&mut self, address: Multiaddr) {
         let (bare, peer) = super::split_peer(address);
         match peer {
             Some(peer) => {
@@ -133,7 +177,7 @@ impl Dialer {
                 if let Some(candidate) = self.candidates.get_mut(&peer) {
                     candidate.seeded.retain(|seeded| *seeded != bare);
                     candidate.seeded.insert(0, bare);
-                    candidate.seeded.truncate(MAX_ADDRESSES);
+                    candidate.seeded.truncate(MAX_SEEDED);
                 }
             }
             None => {
@@ -174,11 +218,10 @@ impl Dialer {
         self.candidates.contains_key(peer) && known.any(|address| !super::is_relayed(address))
     }
 
-    /// Records a successful dial of `address`.
-    pub(crate) fn on_dial_succeeded(&mut self, address: &Multiaddr) {
-        let bare = super::split_peer(address.clone()).0;
-        if self.seeds.contains_key(&bare) {
-            self.reached.insert(bare);
+    /// Records that `peer` answered a dial of `address`.
+    pub(crate) fn on_dial_succeeded(&mut self, address: &Multiaddr, peer: PeerId) {
+        if let Some(seed) = self.seeds.get_mut(&super::split_peer(address.clone()).0) {
+            seed.peer = Some(peer);
         }
     }
 
@@ -199,7 +242,7 @@ impl Dialer {
     /// Resets all backoffs after a change of this node's network.
     pub(crate) fn reset_backoff(&mut self) {
         let waits = self.candidates.values_mut().map(|candidate| &mut candidate.backoff);
-        for wait in waits.chain(self.seeds.values_mut()) {
+        for wait in waits.chain(self.seeds.values_mut().map(|seed| &mut seed.backoff)) {
             *wait = Backoff::default();
         }
     }
@@ -261,11 +304,6 @@ impl Dialer {
         self.banned.remove(peer);
     }
 
-    /// Removes a seed without a peer id that turned out to be this node.
-    pub(crate) fn on_dialed_self(&mut self, address: &Multiaddr) {
-        self.seeds.remove(&super::split_peer(address.clone()).0);
-    }
-
     /// Returns the dials to start now.
     pub(crate) fn due(&mut self, now: Time) -> Vec<Dial> {
         let mut dials = Vec::new();
@@ -294,11 +332,11 @@ impl Dialer {
             self.dialing.insert(peer);
             dials.push(Dial::Peer(peer, self.candidates[&peer].addresses.clone()));
         }
-        for (address, wait) in &mut self.seeds {
-            if (needs_seeds || !self.reached.contains(address))
-                && wait.has_elapsed(now, needs_seeds)
-            {
-                *wait = back_off(*wait, now, &self.config, &mut self.rng);
+        let has_room = needs_seeds || capacity > 0;
+        for (address, seed) in &mut self.seeds {
+            let is_missing = |peer| has_room && !self.connected.contains(&peer);
+            if seed.peer.is_none_or(is_missing) && seed.backoff.has_elapsed(now, needs_seeds) {
+                seed.backoff = back_off(seed.backoff, now, &self.config, &mut self.rng);
                 dials.push(Dial::Address(address.clone()));
             }
         }
@@ -482,8 +520,24 @@ mod tests {
         assert_eq!(dialer.due(later), [Dial::Address(address(7))]);
         dialer.on_connected(PeerId::random());
         assert_eq!(dialer.due(later + Duration::from_secs(60)), [Dial::Address(address(7))]);
-        dialer.on_dial_succeeded(&address(7));
-        assert_eq!(dialer.due(later + Duration::from_secs(3600)), []);
+        let peer = PeerId::random();
+        let later = later + Duration::from_secs(3600);
+        dialer.on_dial_succeeded(&address(7), peer);
+        dialer.on_connected(peer);
+        assert_eq!(dialer.due(later), []);
+        dialer.on_disconnected(peer);
+        assert_eq!(dialer.due(later), [Dial::Address(address(7))], "the mesh may have split");
+    }
+
+    #[test]
+    fn a_name_replaces_only_its_own_seeds() {
+        let mut dialer = dialer(3);
+        let name: Multiaddr = "/dnsaddr/example.org".parse().unwrap();
+        dialer.add_seed(address(1));
+        dialer.on_resolved(name.clone(), [1, 2, 3].map(address).into());
+        dialer.on_resolved(name.clone(), [3, 4].map(address).into());
+        dialer.on_resolved(name, Vec::new());
+        assert_eq!(dialer.due(Time::ZERO), [1, 3, 4].map(address).map(Dial::Address));
     }
 
     #[test]

@@ -8,6 +8,9 @@
 //! - SRV at `_aether._udp.example.org` (RFC 2782): QUIC at that host and port;
 //! - SRV at `_aether._tcp.example.org`: TCP at that host and port.
 //!
+//! A host name, as in `/dns4/example.org/tcp/4001`, yields an address for each A or AAAA record.
+//! libp2p would stop at the first host that answers, which may be this node or the wrong one.
+//!
 //! One name yields at most [`MAX_ADDRESSES`] addresses. A name with a peer id, as in
 //! `/dnsaddr/example.org/p2p/<peer id>`, resolves to that peer only.
 //!
@@ -16,15 +19,17 @@
 
 use std::{
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use aether_core::Time;
+use futures::future::join_all;
 use hickory_resolver::{
     TokioResolver,
     config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts},
+    lookup::Lookup,
     net::{NetError, runtime::TokioRuntimeProvider},
     proto::rr::{RData, RecordType},
     system_conf::read_system_conf,
@@ -38,7 +43,7 @@ use crate::common::clock::Clock;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 const MAX_DEPTH: usize = 3;
-const MAX_ADDRESSES: usize = 64;
+pub(super) const MAX_ADDRESSES: usize = 64;
 
 /// The resolver's servers and options.
 type Settings = (ResolverConfig, ResolverOpts);
@@ -191,14 +196,46 @@ impl Dns {
         result.ok()
     }
 
-    /// Resolves a host name to update the server status, since dials don't report why they fail.
-    pub(crate) async fn probe_host(&self, name: &str) {
-        self.record(self.resolver().lookup_ip(name).await);
+    /// Returns all addresses that a seed with a name leads to.
+    pub(crate) async fn resolve_seed(&self, seed: &Multiaddr) -> Vec<Multiaddr> {
+        let Some(Protocol::Dnsaddr(name)) = seed.iter().next() else {
+            return self.resolve_host(seed).await;
+        };
+        let listed = self.resolve(&name, super::split_peer(seed.clone()).1).await;
+        let mut found = Vec::new();
+        for hosts in join_all(listed.iter().map(|address| self.resolve_host(address))).await {
+            found.extend(hosts);
+        }
+        found.truncate(MAX_ADDRESSES);
+        found
+    }
+
+    /// Replaces an address's host name by each of its IP addresses. An address that needs its name
+    /// is kept, and looked up only for the server's status: dials don't report why they fail.
+    async fn resolve_host(&self, address: &Multiaddr) -> Vec<Multiaddr> {
+        let resolver = self.resolver();
+        let ips = |lookup: Lookup| -> Vec<IpAddr> {
+            lookup.answers().iter().filter_map(|record| record.data.ip_addr()).collect()
+        };
+        let found = match address.iter().next() {
+            Some(Protocol::Dns4(name)) => resolver.ipv4_lookup(&*name).await.map(ips),
+            Some(Protocol::Dns6(name)) => resolver.ipv6_lookup(&*name).await.map(ips),
+            Some(Protocol::Dns(name)) => {
+                resolver.lookup_ip(&*name).await.map(|lookup| lookup.iter().collect())
+            }
+            _ => return vec![address.clone()],
+        };
+        let ips = self.record(found).unwrap_or_default();
+        if needs_name(address) {
+            return vec![address.clone()];
+        }
+        let at = |ip: IpAddr| address.replace(0, |_| Some(ip.into()));
+        ips.into_iter().take(MAX_ADDRESSES).filter_map(at).collect()
     }
 
     /// Resolves a name to addresses, restricted to `peer` if set. Records that don't resolve or
     /// parse are skipped, so that one typo in a zone doesn't affect the rest.
-    pub(crate) async fn resolve(&self, name: &str, peer: Option<PeerId>) -> Vec<Multiaddr> {
+    async fn resolve(&self, name: &str, peer: Option<PeerId>) -> Vec<Multiaddr> {
         let (mut found, udp, tcp) =
             tokio::join!(self.dnsaddr(name, peer), self.srv(name, "udp"), self.srv(name, "tcp"));
         found.extend(udp.into_iter().chain(tcp).filter_map(|address| pinned(address, peer)));
@@ -257,7 +294,7 @@ impl Dns {
         for record in lookup.answers().iter().take(MAX_ADDRESSES) {
             let RData::SRV(srv) = &record.data else { continue };
             let Ok(ips) = resolver.lookup_ip(srv.target.clone()).await else { continue };
-            for ip in ips.iter().take(8) {
+            for ip in ips.iter().take(MAX_ADDRESSES - found.len()) {
                 let host = Multiaddr::from(ip);
                 found.push(match transport {
                     "udp" => host.with(Protocol::Udp(srv.port)).with(Protocol::QuicV1),
@@ -267,6 +304,17 @@ impl Dns {
         }
         found
     }
+}
+
+/// Whether an address begins with a DNS name.
+pub(crate) fn has_name(address: &Multiaddr) -> bool {
+    use Protocol::{Dns, Dns4, Dns6, Dnsaddr};
+    matches!(address.iter().next(), Some(Dns(_) | Dns4(_) | Dns6(_) | Dnsaddr(_)))
+}
+
+/// Whether an address must be dialed by its name, which a web server is told and must prove.
+pub(crate) fn needs_name(address: &Multiaddr) -> bool {
+    address.iter().any(|part| matches!(part, Protocol::Ws(_) | Protocol::Wss(_)))
 }
 
 /// Binds the address to `peer`, if set. Returns `None` if it names a different peer.

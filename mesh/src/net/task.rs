@@ -62,7 +62,7 @@ use crate::{
         self, Scope,
         address_book::AddressBook,
         dialer::{Dial, Dialer},
-        dns::Dns,
+        dns::{self, Dns},
         nat::{Egress, Reachability},
         relays::Relays,
     },
@@ -88,6 +88,9 @@ const MAX_NAMES: usize = 64;
 /// Time that shutdown waits for the last frames to be acknowledged.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A seed with a name, and the addresses that it leads to.
+type Resolved = (Multiaddr, Vec<Multiaddr>);
+
 pub(crate) struct Network {
     pub(crate) swarm: Swarm<Behaviour>,
     pub(crate) config: Config,
@@ -98,9 +101,9 @@ pub(crate) struct Network {
     pub(crate) address_book: AddressBook,
     dialer: Dialer,
     dns: Dns,
-    /// DNS names to query for nodes, each optionally restricted to one peer.
-    names: Vec<(String, Option<PeerId>)>,
-    resolved: (mpsc::Sender<Vec<Multiaddr>>, mpsc::Receiver<Vec<Multiaddr>>),
+    /// The seeds that have a DNS name, which is looked up again and again.
+    names: BTreeSet<Multiaddr>,
+    resolved: (mpsc::Sender<Resolved>, mpsc::Receiver<Resolved>),
     budget: Budget,
     /// Peers blocked by the user.
     blocked: BTreeSet<PeerId>,
@@ -170,6 +173,8 @@ struct Link {
     observed_ip: Option<IpAddr>,
     /// This node's UDP port as observed by the peer.
     observed_port: Option<u16>,
+    /// Whether the peer can be asked on this connection to test this node's addresses.
+    tests_addresses: bool,
 }
 
 impl Network {
@@ -200,7 +205,7 @@ impl Network {
             address_book: parts.address_book,
             dialer,
             dns: parts.dns,
-            names: config.dns.iter().map(|name| (name.clone(), None)).collect(),
+            names: config.dns.iter().map(|name| Protocol::Dnsaddr(name.into()).into()).collect(),
             resolved: mpsc::channel(16),
             budget,
             blocked: BTreeSet::new(),
@@ -253,7 +258,7 @@ impl Network {
                     }
                 }
                 Some(reply) = status.recv() => drop(reply.send(self.status())),
-                Some(addresses) = self.resolved.1.recv() => self.on_resolved(addresses),
+                Some(resolved) = self.resolved.1.recv() => self.on_resolved(resolved),
                 // Yield before forwarding. The task resumes after the runtime has polled its
                 // sockets, so pending input is received before the copies go out.
                 () = &mut yielded, if !self.verdicts.is_empty() => {
@@ -288,7 +293,9 @@ impl Network {
             self.dialer.add_address(peer, address);
         }
         let points = self.config.rendezvous.clone();
-        for address in self.config.seeds.clone().into_iter().chain(points) {
+        // libp2p asks only the first host that answers to a relay's name, unless it is connected.
+        let relays = self.config.relays.clone().into_iter().filter(dns::has_name);
+        for address in self.config.seeds.clone().into_iter().chain(points).chain(relays) {
             self.add_seed(address);
         }
         for event in std::mem::take(&mut self.early) {
@@ -298,17 +305,17 @@ impl Network {
         self.on_tick();
     }
 
-    /// Adds a seed address, or schedules a lookup if it is a `/dnsaddr`.
+    /// Adds a seed address, and looks up its name if it has one.
     fn add_seed(&mut self, address: Multiaddr) {
-        let (bare, peer) = discovery::split_peer(address.clone());
-        let Some(Protocol::Dnsaddr(name)) = bare.iter().next() else {
-            check_dialable(&address);
-            return self.dialer.add_seed(address);
-        };
-        let name = (name.into_owned(), peer);
-        if !self.names.contains(&name) && self.names.len() < MAX_NAMES {
-            self.names.push(name);
-            self.next_discovery = Time::ZERO;
+        check_dialable(&address);
+        if dns::has_name(&address) && self.names.len() < MAX_NAMES {
+            let is_running = self.next_discovery > Time::ZERO;
+            if self.names.insert(address.clone()) && is_running {
+                self.look_up(address.clone());
+            }
+        }
+        if !self.names.contains(&address) || dns::needs_name(&address) {
+            self.dialer.add_seed(address);
         }
     }
 
@@ -378,10 +385,8 @@ impl Network {
         }
     }
 
-    fn on_resolved(&mut self, addresses: Vec<Multiaddr>) {
-        for address in addresses {
-            self.dialer.add_seed(address);
-        }
+    fn on_resolved(&mut self, (name, addresses): Resolved) {
+        self.dialer.on_resolved(name, addresses);
         self.dial();
     }
 }

@@ -89,6 +89,37 @@ async fn srv_records_lead_to_nodes() {
     }
 }
 
+/// Only Linux answers at all of 127.0.0.0/8.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn all_addresses_of_a_host_name_are_dialed() {
+    // Nodes without a target dial no peer that they merely hear of.
+    let start = |host: u8, port: u16| {
+        let node = builder("hosts").listen([format!("/ip4/127.0.77.{host}/tcp/{port}")]);
+        node.configure(|config| config.limits.target_peers = 0)
+    };
+    let first = start(1, 0).spawn().await.unwrap();
+    let address = first.addresses().await.unwrap().remove(0).to_string();
+    let port = address.split('/').nth(4).unwrap().parse().unwrap();
+    let second = start(2, port).spawn().await.unwrap();
+    let records = (1..=3).map(|host| ("all", RData::A(A::new(127, 0, 77, host))));
+    let (_server, dns) = dns_server(records.collect()).await;
+    let seed = format!("/dns4/all.mesh.example/tcp/{port}");
+
+    // The name leads to this node too.
+    let third = start(3, port).dns_server(dns).seed(&seed).spawn().await.unwrap();
+    finds(&third, &first).await;
+    finds(&third, &second).await;
+    for sought in [&first, &second, &third] {
+        let seeker = builder("hosts").configure(|config| config.limits.target_peers = 0);
+        let seeker = seeker.dns_server(dns).seed(format!("{seed}/p2p/{}", sought.id()));
+        let seeker = seeker.spawn().await.unwrap();
+        finds(&seeker, sought).await;
+        seeker.shutdown().await;
+    }
+    shutdown(vec![first, second, third]).await;
+}
+
 /// Whether a non-loopback interface is up and supports multicast, as mDNS requires.
 fn has_lan() -> bool {
     let interfaces = std::fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
@@ -106,9 +137,9 @@ fn has_lan() -> bool {
     up && socket.is_ok_and(|socket| socket.send_to(b"", "224.0.0.251:9").is_ok())
 }
 
-/// Waits until a node has found another by mDNS.
+/// Waits until a node has found another.
 async fn finds(seeker: &Node, sought: &Node) {
-    until("a node to be found by mDNS", || async {
+    until("a node to be found", || async {
         let connections = seeker.status().await.unwrap().connections;
         connections.iter().any(|connection| connection.peer == sought.id())
     })

@@ -3,7 +3,7 @@
 use std::io;
 
 use libp2p::{
-    PeerId, TransportError,
+    PeerId, StreamProtocol, TransportError,
     core::ConnectedPoint,
     identify, kad, ping, relay, rendezvous,
     swarm::{ConnectionId, DialError},
@@ -18,6 +18,9 @@ use crate::{
         transport::WrongPeer,
     },
 };
+
+/// The protocol by which a peer is asked to test an address.
+const AUTONAT_SERVER: StreamProtocol = StreamProtocol::new("/libp2p/autonat/2/dial-request");
 
 impl Network {
     pub(super) fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -85,7 +88,7 @@ impl Network {
                 self.on_ping(&event);
             }
             BehaviourEvent::AutonatClient(event) => {
-                self.on_autonat_result(event.server, &event.tested_addr, event.result.is_ok());
+                self.on_autonat_result(event.tested_addr, event.result.is_ok());
             }
             BehaviourEvent::Mdns(Discovered(seen)) => self.on_discovered(seen.into_iter()),
             BehaviourEvent::RendezvousClient(event) => self.on_rendezvous(event),
@@ -183,7 +186,7 @@ impl Network {
         let (now, is_relayed) = (link.since, link.relayed);
         state.connections.insert(id, link);
         match endpoint {
-            ConnectedPoint::Dialer { address, .. } => self.dialer.on_dial_succeeded(address),
+            ConnectedPoint::Dialer { address, .. } => self.dialer.on_dial_succeeded(address, peer),
             // A direct connection next to a relayed one is normal.
             ConnectedPoint::Listener { .. } => {
                 self.probe(peer, |old| now >= old.since + SETTLE && (is_relayed || !old.relayed));
@@ -218,7 +221,6 @@ impl Network {
 
     fn on_dial_failed(&mut self, peer: Option<PeerId>, error: &DialError) {
         match error {
-            DialError::LocalPeerId { address } => self.dialer.on_dialed_self(address),
             DialError::Transport(errors) => {
                 tracing::debug!(?peer, %error, "dial failed");
                 self.warn_wrong_peer(peer, errors);
@@ -272,8 +274,9 @@ impl Network {
         let seen = link.as_ref().map(|link| discovery::scope(&link.address));
         let is_unsolicited = link.as_ref().is_some_and(|link| link.unsolicited);
         if let Some(link) = link.filter(|link| !link.relayed) {
-            link.observed_ip = external_addresses::ip(&info.observed_addr);
+            link.observed_ip = discovery::ip(&info.observed_addr);
             link.observed_port = external_addresses::udp_port(&info.observed_addr);
+            link.tests_addresses = link.dialed && info.protocols.contains(&AUTONAT_SERVER);
             if link.dialed && info.protocols.contains(&relay::HOP_PROTOCOL_NAME) {
                 let bare = discovery::split_peer(link.address.clone()).0;
                 self.relays.on_discovered(bare.with(Protocol::P2p(peer)));

@@ -7,19 +7,24 @@
 //! | observed address | once a peer has reached it (AutoNAT v2, or unsolicited), until no peer observes it |
 //! | relayed address | while the reservation lasts |
 //! | configured address | always |
+//!
+//! An address behind a [firewall](crate::discovery::inbound) doesn't make the node public, unless
+//! it is configured.
 
 use std::net::IpAddr;
 
 use libp2p::{core::ConnectedPoint, kad, relay, swarm::DialError};
 
 use super::*;
-use crate::discovery::nat::{self, PathKind};
+use crate::discovery::{
+    inbound::Inbound,
+    ip,
+    nat::{self, PathKind},
+};
 
-/// Number of peers that must report an address unreachable before it is withdrawn.
-const MIN_REPORTS: usize = 2;
-/// Maximum addresses for which such reports are tracked.
-const MAX_DENIED: usize = 64;
-
+/// The time after which a peer that tests addresses and hasn't got in counts as having failed.
+/// AutoNAT reports nothing if a firewall drops TCP: the request times out with the dial.
+const TEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Number of advertised addresses beyond which peer observations add no more.
 const MAX_ADVERTISED: usize = 8;
 
@@ -28,8 +33,7 @@ const MAX_ADVERTISED: usize = 8;
 pub(super) struct ExternalState {
     /// Whether this node is reachable without a relay.
     is_public: bool,
-    /// The peers that failed to reach each address.
-    denied: BTreeMap<Multiaddr, BTreeSet<PeerId>>,
+    inbound: Inbound,
     /// The NAT type inferred from peers' observations.
     nat: Reachability,
     /// The kinds of dials to public addresses that failed since the network last changed.
@@ -74,26 +78,55 @@ impl Network {
     }
 
     /// Handles the result of a peer's attempt to reach one of this node's addresses.
-    pub(super) fn on_autonat_result(&mut self, by: PeerId, address: &Multiaddr, is_reached: bool) {
-        // An inbound connection from the Internet outweighs reports of failure.
-        let links = self.peers.values().flat_map(|peer| peer.connections.values());
-        let comes_from_outside = |link: &Link| {
-            !link.dialed && !link.relayed && discovery::scope(&link.address) == Scope::Global
-        };
-        let is_reached = is_reached || links.into_iter().any(comes_from_outside);
-        let denied = &mut self.external.denied;
-        if is_reached || !denied.contains_key(address) && denied.len() >= MAX_DENIED {
-            denied.remove(address);
+    pub(super) fn on_autonat_result(&mut self, address: Multiaddr, is_reached: bool) {
+        let address = discovery::split_peer(address).0;
+        if is_reached {
+            self.external.inbound.on_reached(&address);
+            return self.on_addresses();
+        }
+        let is_advertised = self.swarm.external_addresses().any(|own| *own == address);
+        if !is_advertised || self.external.inbound.is_blocked(&address) {
             return;
         }
-        let reporters = denied.entry(address.clone()).or_default();
-        reporters.insert(by);
-        if reporters.len() >= MIN_REPORTS && !self.config.external.contains(address) {
-            denied.remove(address);
+        if self.has_inbound_link() {
+            self.external.inbound.on_reached(&address);
+        } else if self.external.inbound.on_failed(&address) {
             tracing::warn!(%address, "others can't reach this address: a firewall may be closed");
-            self.swarm.remove_external_address(address);
             self.on_addresses();
         }
+    }
+
+    /// Whether a peer has connected from the Internet. One from an address that this node knows
+    /// doesn't count: dials that cross get through a firewall.
+    fn has_inbound_link(&self) -> bool {
+        self.peers.iter().any(|(peer, state)| {
+            state.connections.values().any(|link| {
+                let is_inbound = !link.dialed && !link.relayed && !link.punched;
+                let is_known = self.dialer.addresses(peer).contains(&link.address);
+                is_inbound && !is_known && discovery::scope(&link.address) == Scope::Global
+            })
+        })
+    }
+
+    /// Counts the tests as failed that a peer has had the time for.
+    pub(super) fn expire_tests(&mut self, now: Time) {
+        let links = self.peers.values().flat_map(|peer| peer.connections.values());
+        let overdue = links.filter(|link| link.tests_addresses && now >= link.since + TEST_TIMEOUT);
+        let hosts: BTreeSet<IpAddr> = overdue.filter_map(|link| link.observed_ip).collect();
+        let is_tested = |address: &&Multiaddr| {
+            !discovery::is_relayed(address) && ip(address).is_some_and(|ip| hosts.contains(&ip))
+        };
+        let tested: Vec<_> = self.swarm.listeners().filter(is_tested).cloned().collect();
+        for address in tested {
+            self.on_autonat_result(address, false);
+        }
+    }
+
+    /// Whether peers can reach an advertised address without a relay, as far as is known.
+    fn is_open(&self, address: &Multiaddr) -> bool {
+        let is_blocked =
+            self.external.inbound.is_blocked(address) && !self.config.external.contains(address);
+        self.is_routable(address) && !discovery::is_relayed(address) && !is_blocked
     }
 
     /// Handles the address that an unsolicited inbound peer reports having dialed. AutoNAT only
@@ -111,8 +144,14 @@ impl Network {
         let advertised: Vec<&Multiaddr> = self.swarm.external_addresses().collect();
         let is_new = advertised.len() < MAX_ADVERTISED && !advertised.contains(&&address);
         if is_new && self.is_routable(&address) && (is_forwarded || alike.contains(&&address)) {
-            self.swarm.add_external_address(address);
-            self.on_addresses();
+            self.swarm.add_external_address(address.clone());
+        }
+        let was_blocked = self.external.inbound.is_blocked(&address);
+        if self.swarm.external_addresses().any(|own| ip(own) == Some(seen)) {
+            self.external.inbound.on_reached(&address);
+            if is_new || was_blocked {
+                self.on_addresses();
+            }
         }
     }
 
@@ -147,8 +186,8 @@ impl Network {
     /// On the Internet, a directly reachable node serves Kademlia queries and, unless disabled,
     /// acts as a relay. This is stricter than libp2p's rule, which also accepts a relayed address.
     pub(super) fn on_addresses(&mut self) {
-        let is_direct = |a: &Multiaddr| self.is_routable(a) && !discovery::is_relayed(a);
-        let is_public = self.swarm.external_addresses().any(is_direct);
+        self.external.inbound.retain(self.swarm.external_addresses());
+        let is_public = self.swarm.external_addresses().any(|address| self.is_open(address));
         if is_public != self.external.is_public {
             self.external.is_public = is_public;
             self.serve_as_public(is_public);
@@ -221,6 +260,7 @@ impl Network {
             since: self.clock.now(),
             observed_ip: None,
             observed_port: None,
+            tests_addresses: false,
             address,
         }
     }
@@ -277,8 +317,7 @@ impl Network {
 
     /// Returns the advertised addresses that a peer failed to reach.
     pub(super) fn doubtful(&self) -> Vec<Multiaddr> {
-        let advertised = self.swarm.external_addresses();
-        advertised.filter(|address| self.external.denied.contains_key(address)).cloned().collect()
+        self.external.inbound.failures().cloned().collect()
     }
 
     /// Returns the outbound traffic that the network permits.
@@ -314,11 +353,7 @@ impl Network {
     fn is_reached_by_all(&self) -> bool {
         let is_partial = |ip: IpAddr| ip.is_ipv6() || Some(ip) == self.external.shared;
         let mut addresses = self.swarm.external_addresses();
-        addresses.any(|address| {
-            self.is_routable(address)
-                && !discovery::is_relayed(address)
-                && !ip(address).is_some_and(is_partial)
-        })
+        addresses.any(|address| self.is_open(address) && !ip(address).is_some_and(is_partial))
     }
 
     /// Opens the relay listeners that are due and closes those no longer needed.
@@ -344,15 +379,6 @@ impl Network {
 pub(super) fn udp_port(address: &Multiaddr) -> Option<u16> {
     match address.iter().nth(1)? {
         Protocol::Udp(port) => Some(port),
-        _ => None,
-    }
-}
-
-/// Returns the IP address that a multiaddress starts with, if any.
-pub(super) fn ip(address: &Multiaddr) -> Option<IpAddr> {
-    match address.iter().next()? {
-        Protocol::Ip4(ip) => Some(ip.into()),
-        Protocol::Ip6(ip) => Some(ip.into()),
         _ => None,
     }
 }

@@ -37,7 +37,7 @@ impl Network {
 
 /// Returns the /16 prefix of a private IPv4 address. Hosts that share it may reach each other.
 fn lan_prefix(address: &Multiaddr) -> Option<[u8; 2]> {
-    match external_addresses::ip(address)? {
+    match discovery::ip(address)? {
         IpAddr::V4(ip) if ip.is_private() => Some([ip.octets()[0], ip.octets()[1]]),
         _ => None,
     }

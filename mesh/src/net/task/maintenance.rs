@@ -28,6 +28,9 @@ impl Network {
                     let options = DialOpts::peer_id(*peer).addresses(addresses.clone());
                     self.swarm.dial(options.condition(condition).build())
                 }
+                Dial::Address(address) if self.swarm.listeners().any(|own| own == address) => {
+                    continue;
+                }
                 Dial::Address(address) => self.swarm.dial(address.clone()),
             };
             // Another component is already dialing; the swarm will report the result.
@@ -57,6 +60,7 @@ impl Network {
         self.upgrade_relayed(now);
         self.trim();
         self.swarm.behaviour_mut().streams.on_tick();
+        self.expire_tests(now);
         self.listen_through_relays();
         self.republish();
         if now >= self.next_discovery {
@@ -83,15 +87,7 @@ impl Network {
     fn discover(&mut self) {
         self.bootstrap();
         self.restore_candidates();
-        for (name, peer) in self.names.clone() {
-            let (dns, found) = (self.dns.clone(), self.resolved.0.clone());
-            #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
-            tokio::spawn(async move {
-                let addresses = dns.resolve(&name, peer).await;
-                let _ = found.send(addresses).await;
-            });
-        }
-        self.probe_dns();
+        self.names.iter().for_each(|name| self.look_up(name.clone()));
         for address in self.config.rendezvous.clone() {
             if let (_, Some(point)) = discovery::split_peer(address)
                 && self.swarm.is_connected(&point)
@@ -101,21 +97,15 @@ impl Network {
         }
     }
 
-    /// Resolves the seeds' host names while isolated, since dials don't report why they fail.
-    fn probe_dns(&self) {
-        if !self.peers.is_empty() {
-            return;
-        }
-        for seed in self.config.seeds.iter().take(MAX_NAMES) {
-            let Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) =
-                seed.iter().next()
-            else {
-                continue;
-            };
-            let (dns, name) = (self.dns.clone(), name.into_owned());
-            #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
-            tokio::spawn(async move { dns.probe_host(&name).await });
-        }
+    /// Resolves a seed with a name in the background.
+    pub(super) fn look_up(&self, seed: Multiaddr) {
+        let dns = self.dns.clone();
+        let resolved = self.resolved.0.clone();
+        #[expect(clippy::disallowed_methods, reason = "ends by itself: lookups time out")]
+        tokio::spawn(async move {
+            let addresses = dns.resolve_seed(&seed).await;
+            let _ = resolved.send((seed, addresses)).await;
+        });
     }
 
     /// Feeds address book entries back to the dialer, which drops long-absent peers that may

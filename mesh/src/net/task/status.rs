@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use serde::{Deserialize, Serialize};
 
-use super::{Egress, Network, Reachability, external_addresses};
+use super::{Egress, Network, Reachability};
 use crate::{
     access::PeerAccess,
     discovery::{self, Scope, dns::NameServer},
@@ -77,7 +77,8 @@ pub struct NetworkStatus {
     /// This node's reachability. `None` for the presets `Local` and `Lan`, which expect no NAT.
     #[serde(default)]
     pub reachability: Option<Reachability>,
-    /// Own addresses that a peer failed to reach. They are withdrawn once two peers have failed.
+    /// Own addresses that a peer failed to reach, at hosts that none has reached. Unless they are
+    /// configured, the node doesn't count as public by them.
     #[serde(default)]
     pub doubtful: Vec<Multiaddr>,
     /// The outbound traffic that this node's network permits.
@@ -140,7 +141,7 @@ impl Network {
             doubtful: self.doubtful(),
             outward: self.egress(),
             has_ip6: self.swarm.listeners().any(|address| {
-                matches!(external_addresses::ip(address), Some(IpAddr::V6(_)))
+                matches!(discovery::ip(address), Some(IpAddr::V6(_)))
                     && discovery::scope(address) == Scope::Global
                     && !discovery::is_relayed(address)
             }),
