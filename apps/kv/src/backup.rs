@@ -164,7 +164,7 @@ impl Store {
                 store.submit(Op::Import(part?)).await?;
             }
             store.set_quota(quota).await?;
-            Ok(store.submit(Op::Leap(revision)).await?)
+            Ok(store.submit(Op::Advance(revision)).await?)
         };
         if let Err(error) = fill.await {
             Self::forget(node, name).await?;

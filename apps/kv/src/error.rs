@@ -1,11 +1,13 @@
 //! Errors of using a store.
 
 use aether_consensus::SubmitError;
+use aether_mesh::memory::Exhausted;
 
 use crate::machine::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 
-/// An error of a call to a store or a sharded map. Except for [`Group`](Self::Group) and
-/// [`Unavailable`](Self::Unavailable), the call changed nothing.
+/// An error of a call to a store or a sharded map. Except for [`Group`](Self::Group),
+/// [`Unavailable`](Self::Unavailable) and [`Unrecorded`](Self::Unrecorded), the call changed
+/// nothing.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -21,6 +23,9 @@ pub enum Error {
     /// A response would be too large.
     #[error("the response would be too large: read in pages, with a limit, and apart from writes")]
     LargeResponse,
+    /// The node lacks the memory for the request or its response.
+    #[error(transparent)]
+    Memory(#[from] Exhausted),
     /// A transaction has too many comparisons or operations.
     #[error("a transaction has at most {MAX_OPS} comparisons, and as many operations per branch")]
     TooManyOps,
@@ -60,8 +65,9 @@ pub enum Error {
     /// The request id was already used for another request.
     #[error("that request id was used for a different request")]
     ReusedId,
-    /// An earlier request with this id took effect, but its response was too large to keep.
-    #[error("the request has taken effect before, and its response was too large to keep")]
+    /// The request, or an earlier one with its id, took effect, but its response was too large to
+    /// keep.
+    #[error("the request has taken effect, but its response was too large to keep")]
     Unrecorded,
     /// The store holds only a part of a backup.
     #[error("restoring this store was interrupted: leave it by force, and restore it again")]

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::{
     error::Error,
     lease::Lease,
+    machine::meter::Cost,
     rpc::{
         Compare, KeyValue, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget, TxnRequest,
         TxnResponse,
@@ -184,7 +185,7 @@ impl Store {
         keys: [&Bytes; N],
         after: i64,
     ) -> Result<(), Error> {
-        let mut watcher = Watcher::new(self);
+        let mut watcher = Watcher::new(self, Cost::UNENCODED);
         for (id, key) in (0..).zip(keys) {
             let (key, start) = (key.clone(), after + 1);
             match watcher.add(id, Filter { key, start, skips_puts: true, ..Filter::default() }) {

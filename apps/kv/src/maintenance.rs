@@ -9,12 +9,13 @@ use std::{
 use aether_consensus::raft::RaftGroup;
 use aether_core::Time;
 use aether_mesh::Clock;
+use bytes::Bytes;
 use futures::future::join_all;
 
 use crate::{
     error::Error,
     machine::{
-        Command, Expiry, Machine, Op, has_garbage,
+        Command, Expiry, Machine, Op, Outcome, has_garbage,
         rows::{LeaseRow, Rows},
     },
     rpc::TxnResponse,
@@ -26,6 +27,9 @@ const LEASE_TICK: Duration = Duration::from_millis(200);
 const GRACE: Duration = Duration::from_secs(30);
 /// The interval at which the timers of revoked leases are dropped.
 const SWEEP: Duration = Duration::from_secs(60);
+/// The difference up to which a timer and the wall clock agree on the time that a lease has left.
+#[cfg(feature = "door")]
+const TOLERANCE: Duration = Duration::from_secs(1);
 /// The maximum leases expired per tick.
 const MAX_EXPIRIES: usize = 2048;
 /// The interval at which the history is checked.
@@ -34,7 +38,16 @@ const COMPACTION_TICK: Duration = Duration::from_secs(1);
 const STEPS: u32 = 12;
 
 pub(crate) async fn submit(group: &RaftGroup<Machine>, op: Op) -> Result<TxnResponse, Error> {
-    group.submit(&Command { op: Some(op), ..Command::default() }).await?.reply
+    Ok(submit_once(group, Bytes::new(), op).await?.response)
+}
+
+/// Submits an operation, at most once for an id that isn't empty.
+pub(crate) async fn submit_once(
+    group: &RaftGroup<Machine>,
+    once: Bytes,
+    op: Op,
+) -> Result<Outcome, Error> {
+    group.submit(&Command { once, op: Some(op), point: None, is_timed: true }).await?.reply
 }
 
 /// A timer for each lease, which every member runs on its own monotonic clock.
@@ -117,13 +130,33 @@ impl LeaseTimers {
         self.timers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the time that a lease has left by this member's timer.
+    /// Returns the time that a lease has left at least, whichever member leads when it ends.
+    ///
+    /// This member's timer started late if it was down or behind at the renewal. The time of that
+    /// is in the log, but by the leader's clock. So if the timer and this node's wall clock
+    /// disagree, a command without effect finds out the log's time.
     #[cfg(feature = "door")]
-    pub(crate) fn remaining(&self, id: i64, lease: &LeaseRow) -> Duration {
-        match self.lock().leases.get(&id).filter(|(timed, _)| timed == lease) {
-            Some((_, deadline)) => deadline.since(self.clock.now()),
-            None => ttl(lease),
+    pub(crate) async fn remaining(
+        &self,
+        group: &RaftGroup<Machine>,
+        id: i64,
+        lease: &LeaseRow,
+    ) -> Duration {
+        let timer = self.lock().leases.get(&id).filter(|(timed, _)| timed == lease).copied();
+        let by_timer = timer.map_or(ttl(lease), |(_, deadline)| deadline.since(self.clock.now()));
+        if lease.renewed_at == 0 {
+            return by_timer;
         }
+        let left_at = |time: u64| {
+            ttl(lease).saturating_sub(Duration::from_millis(time.saturating_sub(lease.renewed_at)))
+        };
+        let mut by_log = left_at(Clock::wall_millis());
+        if by_log.abs_diff(by_timer) > TOLERANCE {
+            // No lease has the renewal 0.
+            let nothing = submit_once(group, Bytes::new(), Op::Expire(Expiry::default())).await;
+            by_log = nothing.map_or(by_log, |outcome| left_at(outcome.time));
+        }
+        by_timer.min(by_log)
     }
 
     /// Runs until the member stops.

@@ -7,7 +7,7 @@ use aether_consensus::{
     raft::{self, OpenError, RaftGroup, Snapshot, Ticket},
 };
 use aether_core::PublicKey;
-use aether_mesh::{Closed, Node};
+use aether_mesh::{Closed, Node, memory::Reservation};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
@@ -15,7 +15,10 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use crate::{
     error::Error,
     machine::{
-        Command, MAX_REQUEST, Machine, Op, check_id, check_key, rows::Rows as _, txn, validate,
+        Extent, MAX_REQUEST, Machine, Op, check_id, check_key, extent,
+        meter::{Cost, Meter},
+        rows::Rows as _,
+        txn, validate,
     },
     maintenance::{self, LeaseTimers},
     rpc::{KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse},
@@ -138,7 +141,7 @@ impl Store {
         let group =
             RaftGroup::recover(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
         let store = Self::start(node, group, options);
-        store.submit(Op::Leap(0)).await.map_err(|_| OpenError::Closed)?;
+        store.submit(Op::Advance(0)).await.map_err(|_| OpenError::Closed)?;
         Ok(store)
     }
 
@@ -297,21 +300,7 @@ impl Store {
 
     /// Runs a transaction atomically. One that only reads is serializable if all its ranges are.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        if validate(&request)? {
-            return self.submit(Op::Txn(request)).await;
-        }
-        let ops = || request.success.iter().chain(&request.failure);
-        let all = |is: fn(&RangeRequest) -> bool| {
-            ops().all(|it| it.request_range.as_deref().is_some_and(is))
-        };
-        let snapshot = match ops().next().is_some() && all(|range| range.serializable) {
-            true => self.0.group.local_snapshot()?,
-            false => self.0.group.snapshot().await?,
-        };
-        let is_quick = all(|range| range.range_end.is_empty())
-            && request.compare.iter().all(|compare| compare.range_end.is_empty());
-        let read = move |snapshot: &Snapshot| snapshot.read(|view| txn::query(view, &request))?;
-        if is_quick { read(&snapshot) } else { self.read_blocking(snapshot, read).await }
+        Ok(self.transact(None, request, Cost::UNENCODED).await?.0)
     }
 
     /// Runs a transaction at most once for an id of up to 256 bytes, however often and through
@@ -322,9 +311,67 @@ impl Store {
         id: impl AsRef<[u8]>,
         request: TxnRequest,
     ) -> Result<TxnResponse, Error> {
-        match validate(&request)? {
-            true => self.submit_once(id.as_ref(), Op::Txn(request)).await,
-            false => self.txn(request).await,
+        Ok(self.transact(Some(id.as_ref()), request, Cost::UNENCODED).await?.0)
+    }
+
+    /// Runs a transaction, at most once if it has an id. Also returns the memory that is reserved
+    /// for encoding the response.
+    pub(crate) async fn transact(
+        &self,
+        id: Option<&[u8]>,
+        request: TxnRequest,
+        cost: Cost,
+    ) -> Result<(TxnResponse, Reservation), Error> {
+        if !validate(&request)? {
+            return self.query(request, cost).await;
+        }
+        let (request, memory) = self.admit(request, cost).await?;
+        let response = match id {
+            Some(id) => self.submit_once(id, Op::Txn(request)).await?,
+            None => self.submit(Op::Txn(request)).await?,
+        };
+        Ok((response, memory))
+    }
+
+    async fn query(
+        &self,
+        request: TxnRequest,
+        cost: Cost,
+    ) -> Result<(TxnResponse, Reservation), Error> {
+        let ops = || request.success.iter().chain(&request.failure);
+        let is_local = |op: &RequestOp| op.request_range.as_ref().is_some_and(|op| op.serializable);
+        let snapshot = match ops().next().is_some() && ops().all(is_local) {
+            true => self.0.group.local_snapshot()?,
+            false => self.0.group.snapshot().await?,
+        };
+        let is_slow = extent(&request) == Extent::Ranges;
+        let read = move |snapshot: &Snapshot| {
+            let mut meter = Meter::new(cost, txn::MAX_QUERY);
+            let response = snapshot.read(|view| txn::query(view, &request, &mut meter))??;
+            Ok((response, meter.into_memory()))
+        };
+        if is_slow { self.read_blocking(snapshot, read).await } else { read(&snapshot) }
+    }
+
+    /// Reserves the memory that a transaction which writes needs, judging by this member's state.
+    async fn admit(
+        &self,
+        request: TxnRequest,
+        cost: Cost,
+    ) -> Result<(TxnRequest, Reservation), Error> {
+        let extent = extent(&request);
+        if extent == Extent::Nothing {
+            return Ok((request, Reservation::default()));
+        }
+        let estimate = move |snapshot: &Snapshot| {
+            let mut meter = Meter::new(cost, txn::MAX_UPDATE);
+            snapshot.read(|view| txn::estimate(view, &request, &mut meter))??;
+            Ok((request, meter.into_memory()))
+        };
+        let snapshot = self.0.group.local_snapshot()?;
+        match extent {
+            Extent::Ranges => self.read_blocking(snapshot, estimate).await,
+            _ => estimate(&snapshot),
         }
     }
 
@@ -361,8 +408,7 @@ impl Store {
 
     async fn submit_once(&self, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
         check_id(id)?;
-        let command = Command { once: Bytes::copy_from_slice(id), op: Some(op), point: None };
-        self.0.group.submit(&command).await?.reply
+        Ok(maintenance::submit_once(&self.0.group, Bytes::copy_from_slice(id), op).await?.response)
     }
 
     /// Reads a snapshot on a thread that may block for long.

@@ -2,12 +2,14 @@
 //!
 //! Nothing is queued for a watch. The [`Hub`] notes only the first revision that a watch has yet to
 //! see, and the watch reads on from there when its consumer is ready: from the hub's cache, or else
-//! from the history. A slow consumer thus costs no memory and delays nobody.
+//! from the history. A slow consumer thus holds one batch at most, and delays nobody. While the
+//! node is short of memory, batches shrink to one revision, and then wait.
 
 mod hub;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Borrow, collections::BTreeMap, sync::Arc, time::Duration};
 
+use aether_mesh::memory::{Exhausted, Reservation};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Notify;
@@ -16,13 +18,20 @@ use self::hub::WatchKey;
 pub(crate) use self::hub::{Hub, read_history};
 use crate::{
     error::Error,
-    machine::rows::Rows as _,
+    machine::{
+        meter::{Cost, Meter},
+        rows::Rows as _,
+    },
     rpc::{Event, EventType, RangeRequest},
     store::Store,
 };
 
 /// The size at which a batch of events is full. It still ends with a whole revision.
 const FULL_BATCH: usize = 1 << 20;
+/// The maximum bytes of one revision's events for one watch.
+pub(crate) const MAX_REVISION: u64 = 256 << 20;
+/// The delay after which a watch asks for memory again.
+const MEMORY_RETRY: Duration = Duration::from_millis(100);
 
 /// Whether one of etcd's ranges contains a key.
 pub(crate) fn covers(start: &[u8], end: &[u8], key: &[u8]) -> bool {
@@ -35,6 +44,46 @@ pub(crate) fn covers(start: &[u8], end: &[u8], key: &[u8]) -> bool {
 
 pub(crate) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+/// Ends a batch before a revision that doesn't fit, and returns the revision through which it is
+/// complete. One that can never fit counts as compacted, so that the client reads the state again.
+fn cut_before<E: Borrow<Event>>(
+    mut events: Vec<E>,
+    revision: i64,
+    error: Error,
+) -> Result<(Vec<E>, i64), Error> {
+    events.truncate(events.partition_point(|event| revision_of(event.borrow()) < revision));
+    match error {
+        _ if !events.is_empty() => Ok((events, revision - 1)),
+        Error::Memory(Exhausted::Busy { .. }) => Err(error),
+        _ => Err(Error::Compacted { revision: revision + 1 }),
+    }
+}
+
+/// Returns a watch's next batch of the events that are complete through a revision.
+fn next_batch(
+    (found, through): (Vec<Arc<Event>>, i64),
+    filter: &Filter,
+    meter: &mut Meter,
+) -> Result<(Vec<Event>, i64), Error> {
+    let mut events = Vec::new();
+    let mut len = 0;
+    for event in found.iter().filter(|event| filter.wants(event)) {
+        let last = events.last().map_or(0, revision_of);
+        if len >= FULL_BATCH && revision_of(event) > last {
+            return Ok((events, last));
+        }
+        let prev_kv = event.prev_kv.clone().filter(|_| filter.prev_kv);
+        let event = Event { prev_kv, ..Event::clone(event) };
+        len += event.encoded_len();
+        let mut kvs = event.kv.iter().chain(&event.prev_kv);
+        if let Err(error) = kvs.try_for_each(|kv| meter.add(kv.encoded_len() as u64)) {
+            return cut_before(events, revision_of(&event), error);
+        }
+        events.push(event);
+    }
+    Ok((events, through))
 }
 
 /// The events that a watch wants.
@@ -67,7 +116,7 @@ impl Filter {
 #[cfg_attr(not(feature = "door"), expect(dead_code, reason = "only the door reads all fields"))]
 pub(crate) enum Update {
     /// Whole revisions for a watch, which has now seen everything through `revision`.
-    Events { id: i64, events: Vec<Event>, revision: i64 },
+    Events { id: i64, events: Vec<Event>, revision: i64, memory: Reservation },
     /// A watch needs compacted revisions, and has ended.
     Compacted { id: i64, revision: i64 },
     /// All watches have seen everything through this revision, as was asked.
@@ -78,6 +127,8 @@ pub(crate) enum Update {
 #[derive(Debug)]
 pub(crate) struct Watcher {
     store: Store,
+    /// What the consumer's encoding of events costs.
+    cost: Cost,
     /// The number of this set in the hub.
     number: u64,
     wake: Arc<Notify>,
@@ -89,10 +140,10 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) fn new(store: &Store) -> Self {
+    pub(crate) fn new(store: &Store, cost: Cost) -> Self {
         let (number, wake) = store.0.hub.register();
         let (store, filters) = (store.clone(), BTreeMap::new());
-        Self { store, number, wake, filters, served: i64::MIN, progress: None }
+        Self { store, cost, number, wake, filters, served: i64::MIN, progress: None }
     }
 
     /// Adds a watch under an unused id. A start of 0 means the next revision. Returns the current.
@@ -134,8 +185,15 @@ impl Watcher {
             match hub.next_pending(self.number, self.served, self.progress.is_some()) {
                 Ok((id, from)) => {
                     self.served = id;
-                    if let Some(update) = self.read(id, from)? {
-                        return Ok(update);
+                    match self.read(id, from) {
+                        Ok(Some(update)) => return Ok(update),
+                        Ok(None) => {}
+                        Err(Error::Compacted { revision }) => {
+                            self.remove(id);
+                            return Ok(Update::Compacted { id, revision });
+                        }
+                        Err(Error::Memory(_)) => tokio::time::sleep(MEMORY_RETRY).await,
+                        Err(error) => return Err(error),
                     }
                 }
                 Err(through) if self.progress.take_if(|it| *it <= through).is_some() => {
@@ -150,37 +208,20 @@ impl Watcher {
     }
 
     /// Reads some events of a watch. If more remain, the watch is pending again.
-    fn read(&mut self, id: i64, from: i64) -> Result<Option<Update>, Error> {
+    fn read(&self, id: i64, from: i64) -> Result<Option<Update>, Error> {
         let (hub, filter) = (&self.store.0.hub, &self.filters[&id]);
         let from = from.max(filter.start);
-        let (found, mut revision) = match hub.read_cached(from, filter) {
-            Ok(cached) => cached,
-            Err(through) => {
-                let read = |_: &_, view: &aether_consensus::View<'_>| {
-                    read_history(view, from..=through, Some(filter))
-                };
-                match self.store.0.group.query_local(read)? {
-                    Err(Error::Compacted { revision }) => {
-                        self.remove(id);
-                        return Ok(Some(Update::Compacted { id, revision }));
-                    }
-                    read => read?,
-                }
-            }
-        };
-        let (mut events, mut len) = (Vec::<Event>::new(), 0);
-        for event in found.iter().filter(|event| filter.wants(event)) {
-            let last = events.last().map_or(0, revision_of);
-            if len >= FULL_BATCH && revision_of(event) > last {
-                revision = last;
-                break;
-            }
-            let prev_kv = event.prev_kv.clone().filter(|_| filter.prev_kv);
-            events.push(Event { prev_kv, ..Event::clone(event) });
-            len += event.encoded_len();
-        }
+        let found = hub.read_cached(from, filter).or_else(|through| {
+            // It is counted again as a batch, at a cost that isn't lower.
+            let mut loaded = Meter::new(Cost::UNENCODED, MAX_REVISION);
+            let snapshot = self.store.0.group.local_snapshot()?;
+            snapshot.read(|view| read_history(view, from..=through, Some(filter), &mut loaded))?
+        })?;
+        let mut meter = Meter::new(self.cost, MAX_REVISION);
+        let (events, revision) = next_batch(found, filter, &mut meter)?;
         hub.resume(self.key(id), revision + 1);
-        Ok((!events.is_empty()).then_some(Update::Events { id, events, revision }))
+        let memory = meter.into_memory();
+        Ok((!events.is_empty()).then_some(Update::Events { id, events, revision, memory }))
     }
 }
 
@@ -208,7 +249,7 @@ impl Store {
     /// The revision is compacted, or the member has stopped.
     pub fn watch(&self, range: RangeRequest) -> Result<Watch, Error> {
         let RangeRequest { key, range_end, revision: start, .. } = range;
-        let mut watcher = Watcher::new(self);
+        let mut watcher = Watcher::new(self, Cost::UNENCODED);
         watcher.add(0, Filter { key, range_end, start, prev_kv: true, ..Filter::default() })?;
         Ok(Watch(watcher))
     }

@@ -88,6 +88,11 @@ pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, S
     })
 }
 
+/// Whether the alarm `NOSPACE` is raised.
+pub(super) const fn is_full(status: &crate::Status) -> bool {
+    status.size > status.quota / 16 * 15
+}
+
 /// Reports whether the store is nearly full. That alarm ends by itself when there is room.
 pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse, Status> {
     if request.action == ACTIVATE {
@@ -95,7 +100,7 @@ pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<Alarm
     }
     let status = caller.store.status()?;
     let full = AlarmMember { member_id: status.group.me.incarnation, alarm: NO_SPACE };
-    let alarms = (status.size > status.quota / 16 * 15).then_some(full).into_iter().collect();
+    let alarms = is_full(&status).then_some(full).into_iter().collect();
     Ok(AlarmResponse { header: caller.header_at(status.revision), alarms })
 }
 

@@ -2,9 +2,12 @@
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tonic::Status;
+use tonic::{Code, Status};
 
-use super::exchange::{Caller, Messages};
+use super::{
+    exchange::{Caller, Messages},
+    status::etcd,
+};
 use crate::{
     error::Error,
     lock::{Fence, contender, proclamation},
@@ -20,12 +23,16 @@ use crate::{
 /// The time to live of the lease that a request without one gets, in seconds, as in etcd.
 const DEFAULT_TTL: i64 = 60;
 
-async fn acquire(caller: &Caller, request: CampaignRequest) -> Result<LeaderKey, Error> {
+async fn acquire(caller: &Caller, request: CampaignRequest) -> Result<LeaderKey, Status> {
     let CampaignRequest { name, mut lease, value } = request;
     if lease == 0 {
         lease = caller.store.grant(0, DEFAULT_TTL).await?.0.id;
     }
-    let Fence { key, token } = caller.store.acquire(&name, &value, lease).await?.keep();
+    let Fence { key, token } = match caller.store.acquire(&name, &value, lease).await {
+        // These services of etcd pass the error on without its code.
+        Err(Error::LeaseNotFound) => return Err(etcd(Code::Unknown, "requested lease not found")),
+        claim => claim?.keep(),
+    };
     Ok(LeaderKey { name, key, rev: token, lease })
 }
 

@@ -1,15 +1,17 @@
 //! The services `KV` and `Lease`.
 
+use aether_consensus::View;
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::Status;
 
 use super::exchange::{Caller, Messages};
 use crate::{
     error::Error,
-    machine::{Op, rows::Rows as _},
+    machine::{Op, meter::Meter, rows::Rows as _, txn::MAX_QUERY},
     rpc::{
         DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
-        RangeResponse, TxnRequest, TxnResponse,
+        RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
         door::{
             Done, Empty, LeaseGrantRequest, LeaseLeasesResponse, LeaseRequest, LeaseResponse,
             RevisionRequest,
@@ -21,7 +23,8 @@ use crate::{
 const MAX_RENEWALS: usize = 256;
 
 pub(super) async fn range(caller: Caller, request: RangeRequest) -> Result<RangeResponse, Status> {
-    let mut response = caller.store.range(request).await?;
+    let mut done = caller.txn(TxnRequest::new([], [request.into()])).await?;
+    let mut response = *done.responses.pop().and_then(|op| op.response_range).unwrap_or_default();
     caller.complete(&mut response.header);
     Ok(response)
 }
@@ -47,7 +50,16 @@ pub(super) async fn delete_range(
 pub(super) async fn txn(caller: Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
     let mut response = caller.txn(request).await?;
     caller.complete(&mut response.header);
+    clear_nested_headers(&mut response);
     Ok(response)
+}
+
+/// Empties the headers of nested transactions, as etcd has them.
+fn clear_nested_headers(response: &mut TxnResponse) {
+    for nested in response.responses.iter_mut().filter_map(|op| op.response_txn.as_mut()) {
+        nested.header = Some(ResponseHeader::default());
+        clear_nested_headers(nested);
+    }
 }
 
 pub(super) async fn compact(caller: Caller, request: RevisionRequest) -> Result<Done, Status> {
@@ -95,12 +107,19 @@ pub(super) async fn time_to_live(
     LeaseRequest { id, keys }: LeaseRequest,
 ) -> Result<LeaseResponse, Status> {
     let store = &caller.store.0;
+    let mut meter = Meter::new(caller.cost, MAX_QUERY);
     let read = store.group.query(|_, view| {
-        let keys = if keys { view.attached(id).collect() } else { Vec::new() };
+        let add = |key: Bytes| meter.add(key.len() as u64).map(|()| key);
+        let keys = if keys { view.attached(id).map(add).collect() } else { Ok(Vec::new()) };
         (view.meta().revision, view.lease(id), keys)
     });
     let (revision, lease, keys) = read.await.map_err(Error::from)?;
-    let remaining = lease.map(|lease| store.timers.remaining(id, &lease));
+    let keys = keys?;
+    caller.hold(meter.into_memory());
+    let remaining = match &lease {
+        Some(lease) => Some(store.timers.remaining(&store.group, id, lease).await),
+        None => None,
+    };
     // A lease that was just renewed has slightly less than its whole time.
     let seconds =
         |left: std::time::Duration| (left.as_millis().saturating_sub(1) / 1000).try_into();
@@ -110,8 +129,10 @@ pub(super) async fn time_to_live(
 }
 
 pub(super) async fn leases(caller: Caller, _: Empty) -> Result<LeaseLeasesResponse, Status> {
-    let item = |(id, _)| LeaseRequest { id, keys: false };
-    let read = caller.store.0.group.query(|_, view| view.leases().map(item).collect());
-    let leases = read.await.map_err(Error::from)?;
+    let mut meter = Meter::new(caller.cost, MAX_QUERY);
+    let item = |(id, _)| meter.add(0).map(|()| LeaseRequest { id, keys: false });
+    let list = |_: &_, view: &View<'_>| view.leases().map(item).collect::<Result<_, _>>();
+    let leases = caller.store.0.group.query(list).await.map_err(Error::from)??;
+    caller.hold(meter.into_memory());
     Ok(LeaseLeasesResponse { header: caller.header()?, leases })
 }

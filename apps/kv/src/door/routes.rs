@@ -3,19 +3,21 @@
 use std::net::SocketAddr;
 
 use futures::FutureExt as _;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use serde_json::json;
 use tonic::{Code, Status, body::Body};
 
 use super::{
     cluster, election,
-    exchange::{Caller, Exchange, json_response, refusal},
-    kv,
+    exchange::{CallMemory, Caller, Exchange},
+    health, kv,
+    responses::{json_response, refusal},
     status::{etcd, no_leader},
     watch,
 };
 use crate::{
+    machine::meter::Cost,
     rpc::door::{Done, Empty},
     store::Store,
 };
@@ -63,9 +65,13 @@ const GATEWAY: &[(&str, &str)] = &[
     ("auth/authenticate", "Authenticate"),
 ];
 
-/// Returns the name of the method that a path stands for. Names are unique across services.
+/// Returns the name of the method that a path stands for. Names are unique across etcd's services.
 fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
     let (first, rest) = path.strip_prefix('/')?.split_once('/')?;
+    if is_grpc && first == "grpc.health.v1.Health" {
+        let methods = [("Check", "HealthCheck"), ("Watch", "HealthWatch")];
+        return methods.into_iter().find_map(|(name, method)| (name == rest).then_some(method));
+    }
     if is_grpc {
         let package = first.split('.').next()?;
         return ["etcdserverpb", "v3lockpb", "v3electionpb"].contains(&package).then_some(rest);
@@ -86,28 +92,33 @@ pub(super) async fn route(
         return refusal(Status::permission_denied("requests from web pages are refused"), is_grpc);
     }
     let path = head.uri.path();
-    match path {
-        "/version" => {
-            return json_response(&json!({"etcdserver": VERSION, "etcdcluster": "3.5.0"}));
-        }
-        "/health" | "/readyz" | "/livez" => {
-            let is_local = path == "/livez" || head.uri.query() == Some("serializable=true");
-            return Box::pin(health(store, is_local)).await;
-        }
-        _ => {}
+    if path == "/version" {
+        return json_response(&json!({"etcdserver": VERSION, "etcdcluster": "3.5.0"}));
     }
-    let Some(method) = method_of(path, is_grpc).filter(|_| head.method == Method::POST) else {
+    if let Some(probe) = health::Probe::of(&head.uri) {
+        let response = Box::pin(probe.answer(store)).await;
+        return response.map(|body| if head.method == Method::HEAD { Body::empty() } else { body });
+    }
+    let Some(method) = method_of(path, is_grpc) else {
         let code = if is_grpc { Code::Unimplemented } else { Code::NotFound };
         let text =
             format!("{} {path} is no call of etcd's v3 API that is offered here", head.method);
         return refusal(Status::new(code, text), is_grpc);
     };
+    if head.method != Method::POST {
+        return wrong_method(&head.method, is_grpc);
+    }
+    if let Some(name) = text("grpc-encoding").filter(|name| is_grpc && *name != "identity") {
+        let text = format!("messages compressed with {name} are not accepted: send them plain");
+        return refusal(Status::unimplemented(text), is_grpc);
+    }
     let store = match store {
         Ok(store) => store,
         Err(reason) => return refusal(etcd(Code::Unavailable, reason), is_grpc),
     };
-    let needs_leader =
-        text("hasleader").or_else(|| text("grpc-metadata-hasleader")) == Some("true");
+    let needs_leader = text("hasleader").or_else(|| text("grpc-metadata-hasleader"))
+        == Some("true")
+        && !method.starts_with("Health");
     if needs_leader && store.0.group.status().is_ok_and(|it| it.leader.is_none()) {
         return refusal(no_leader(), is_grpc);
     }
@@ -119,8 +130,17 @@ pub(super) async fn route(
         format!("{scheme}://{}", host.map_or_else(|| local.to_string(), str::to_owned))
     });
     let once = head.headers.get("idempotency-key").cloned();
-    call(method, Exchange { caller: Caller { store, url, needs_leader, once }, is_grpc, body })
-        .await
+    let cost = if is_grpc { Cost::PROTOBUF } else { Cost::JSON };
+    let caller = Caller { store, url, needs_leader, once, cost, memory: CallMemory::default() };
+    call(method, Exchange { caller, is_grpc, body }).await
+}
+
+fn wrong_method(method: &Method, is_grpc: bool) -> Response<Body> {
+    let text = format!("{method} is not allowed: send calls by POST");
+    let mut response = refusal(Status::unimplemented(text), is_grpc);
+    *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
+    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+    response
 }
 
 async fn call(method: &str, exchange: Exchange) -> Response<Body> {
@@ -131,10 +151,10 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         "DeleteRange" => exchange.unary(kv::delete_range).boxed(),
         "Txn" => exchange.unary(kv::txn).boxed(),
         "Compact" => exchange.unary(kv::compact).boxed(),
-        "Watch" => return exchange.streaming(watch::serve),
+        "Watch" => exchange.streaming(watch::serve).boxed(),
         "LeaseGrant" => exchange.unary(kv::grant).boxed(),
         "LeaseRevoke" => exchange.unary(kv::revoke).boxed(),
-        "LeaseKeepAlive" => return exchange.streaming(kv::keep_alive),
+        "LeaseKeepAlive" => exchange.streaming(kv::keep_alive).boxed(),
         "LeaseTimeToLive" => exchange.unary(kv::time_to_live).boxed(),
         "LeaseLeases" => exchange.unary(kv::leases).boxed(),
         "Lock" => exchange.unary(election::lock).boxed(),
@@ -142,15 +162,17 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         "Campaign" => exchange.unary(election::campaign).boxed(),
         "Proclaim" => exchange.unary(election::proclaim).boxed(),
         "Leader" => exchange.unary(election::leader).boxed(),
-        "Observe" => return exchange.streaming(election::observe),
+        "Observe" => exchange.streaming(election::observe).boxed(),
         "Resign" => exchange.unary(election::resign).boxed(),
         "MemberList" => exchange.unary(cluster::member_list).boxed(),
         "MemberRemove" => exchange.unary(cluster::member_remove).boxed(),
         "Status" => exchange.unary(cluster::status).boxed(),
         "Alarm" => exchange.unary(cluster::alarm).boxed(),
         "Hash" | "HashKV" => exchange.unary(cluster::hash).boxed(),
-        "Snapshot" => return exchange.streaming(cluster::snapshot),
+        "Snapshot" => exchange.streaming(cluster::snapshot).boxed(),
         "MoveLeader" => exchange.unary(cluster::move_leader).boxed(),
+        "HealthCheck" => exchange.unary(health::check).boxed(),
+        "HealthWatch" => exchange.streaming(health::watch).boxed(),
         // The engine reclaims space by itself, and authentication is always off.
         "Defragment" => exchange.unary(|_, _: Empty| async { Ok(Done::default()) }).boxed(),
         "AuthStatus" => exchange.unary(cluster::done).boxed(),
@@ -168,21 +190,4 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         _ => return refuse(exchange, Code::Unimplemented, "this call is not offered here"),
     };
     answer.await
-}
-
-/// Reports whether the member can serve a linearizable read, or only a local one.
-async fn health(store: Result<Store, String>, is_local: bool) -> Response<Body> {
-    let check = async {
-        let group = &store?.0.group;
-        let read = if is_local { group.local_snapshot() } else { group.snapshot().await };
-        read.map_err(|error| error.to_string())
-    };
-    let reason = check.await.err();
-    let health = reason.is_none().to_string();
-    let mut response =
-        json_response(&json!({"health": health, "reason": reason.as_deref().unwrap_or("")}));
-    if reason.is_some() {
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    }
-    response
 }

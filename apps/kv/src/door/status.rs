@@ -34,7 +34,7 @@ impl From<Error> for Status {
             Error::LongLease => (Code::OutOfRange, "too large lease TTL"),
             Error::Stale => return Self::unknown("election: not leader"),
             Error::Unrecorded | Error::Incomplete => return etcd(Code::FailedPrecondition, error),
-            Error::LargeResponse => return etcd(Code::ResourceExhausted, error),
+            Error::LargeResponse | Error::Memory(_) => return etcd(Code::ResourceExhausted, error),
             Error::LongKey | Error::Invalid(_) | Error::ReusedId | Error::Type { .. } => {
                 return etcd(Code::InvalidArgument, error);
             }

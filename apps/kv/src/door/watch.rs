@@ -2,9 +2,11 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::LazyLock,
     time::Duration,
 };
 
+use aether_mesh::memory::{Budget, Reservation};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -31,6 +33,11 @@ const MAX_WATCHES: usize = 100_000;
 /// The interval at which watches that asked for it are told how far they are. etcd's default is ten
 /// minutes, and Kubernetes sets five seconds.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The memory that a watch takes besides its keys.
+const WATCH_OVERHEAD: usize = 512;
+
+/// The memory for all watches. They last, so they are kept apart from the memory for requests.
+static WATCHES: LazyLock<Budget> = LazyLock::new(|| Budget::new(Budget::global().capacity() / 4));
 
 /// What the stream knows of a watch besides its filter.
 struct Settings {
@@ -39,6 +46,7 @@ struct Settings {
     wants_fragments: bool,
     /// Whether it has had events since the last interval.
     has_events: bool,
+    _memory: Reservation,
 }
 
 struct Session {
@@ -49,6 +57,8 @@ struct Session {
     watches: BTreeMap<i64, Settings>,
     next_id: i64,
     responses: VecDeque<WatchResponse>,
+    /// The memory of the events in `responses`.
+    memory: Reservation,
     ticks: Interval,
     /// Whether progress is due for the whole stream, and for the watches that want it regularly.
     progress: (bool, bool),
@@ -59,12 +69,13 @@ pub(super) fn serve(caller: Caller, requests: Messages<WatchRequest>) -> Message
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.reset();
     let session = Session {
-        watcher: Watcher::new(&caller.store),
+        watcher: Watcher::new(&caller.store, caller.cost),
         caller,
         requests: Some(requests),
         watches: BTreeMap::new(),
         next_id: 0,
         responses: VecDeque::new(),
+        memory: Reservation::default(),
         ticks,
         progress: (false, false),
     };
@@ -77,6 +88,9 @@ impl Session {
     async fn next(&mut self) -> Result<WatchResponse, Status> {
         loop {
             if let Some(response) = self.responses.pop_front() {
+                if self.responses.is_empty() {
+                    self.caller.hold(std::mem::take(&mut self.memory));
+                }
                 return Ok(response);
             }
             let request = async { Some(self.requests.as_mut()?.try_next().await) };
@@ -114,7 +128,8 @@ impl Session {
         Ok(())
     }
 
-    fn check(&self, request: &WatchCreateRequest) -> Result<(), &'static str> {
+    /// Returns the memory for a new watch, or the reason to refuse it.
+    fn admit(&self, request: &WatchCreateRequest) -> Result<Reservation, &'static str> {
         let WatchCreateRequest { key, range_end: end, watch_id, .. } = request;
         if !matches!(end[..], [] | [0]) && key >= end {
             Err("mvcc: watcher range is empty")
@@ -125,22 +140,26 @@ impl Session {
         } else if self.watches.len() >= MAX_WATCHES {
             Err("a stream has at most 100,000 watches")
         } else {
-            Ok(())
+            let memory = WATCHES.reserve(WATCH_OVERHEAD + key.len() + end.len());
+            memory.map_err(|_| "this node has no memory for more watches: ask another")
         }
     }
 
+    fn refuse(&mut self, reason: &str) -> Result<(), Error> {
+        self.responses.push_back(WatchResponse {
+            created: true,
+            canceled: true,
+            cancel_reason: reason.to_owned(),
+            ..self.response(NO_WATCH, self.caller.store.status()?.revision)
+        });
+        Ok(())
+    }
+
     fn create(&mut self, request: WatchCreateRequest) -> Result<(), Error> {
-        if let Err(reason) = self.check(&request) {
-            let response = self.response(NO_WATCH, self.caller.store.status()?.revision);
-            let (created, canceled, cancel_reason) = (true, true, reason.to_owned());
-            self.responses.push_back(WatchResponse {
-                created,
-                canceled,
-                cancel_reason,
-                ..response
-            });
-            return Ok(());
-        }
+        let memory = match self.admit(&request) {
+            Ok(memory) => memory,
+            Err(reason) => return self.refuse(reason),
+        };
         let WatchCreateRequest { key, range_end, start_revision: start, prev_kv, .. } = request;
         let mut id = request.watch_id;
         if id == 0 {
@@ -162,14 +181,19 @@ impl Session {
         };
         let (wants_progress, wants_fragments) = (request.progress_notify, request.fragment);
         let start = if start > 0 { start } else { revision + 1 };
-        self.watches
-            .insert(id, Settings { start, wants_progress, wants_fragments, has_events: false });
+        self.watches.insert(
+            id,
+            Settings { start, wants_progress, wants_fragments, has_events: false, _memory: memory },
+        );
         Ok(())
     }
 
     fn on_update(&mut self, update: Update) -> Result<(), Error> {
         match update {
-            Update::Events { id, events, revision } => self.on_events(id, events, revision),
+            Update::Events { id, events, revision, memory } => {
+                self.memory.merge(memory);
+                self.on_events(id, events, revision);
+            }
             Update::Compacted { id, revision: compact_revision } => {
                 self.watches.remove(&id);
                 let response = self.response(id, self.caller.store.status()?.revision);

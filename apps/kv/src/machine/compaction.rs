@@ -11,6 +11,12 @@ const PURGE: (usize, u64) = (1024, 8 << 20);
 const REMEMBERED: u64 = 3_600_000;
 /// The revisions skipped after a restore if the clock is behind: more than a store makes in a day.
 const LEAP: i64 = 1 << 34;
+/// The time from which a restore counts revisions, 2025-01-01, and their number per millisecond:
+/// more than a store makes for long, and few enough for 14 digits until 2056.
+const EPOCH: u64 = 1_735_689_600_000;
+const PER_MILLISECOND: u64 = 100;
+/// A revision that only [`leap`] has got beyond.
+const LEAPT: i64 = 1_000_000_000_000_000;
 
 pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), Error> {
     writer.meta.check(revision)?;
@@ -22,11 +28,25 @@ pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), 
 }
 
 /// Makes every revision that a client may have seen a compacted one, so that caches are reloaded.
-/// The revision becomes the time in microseconds, which also lies beyond an earlier restore of the
-/// same backup.
+///
+/// The revision is taken from a clock that runs faster than any store writes, so it also lies
+/// beyond an earlier restore of the same backup. It has at most 14 digits, which is all that Lua
+/// prints of a number, unless the store has more already.
+pub(super) fn advance(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
+    match writer.meta.revision.max(past) {
+        LEAPT.. => leap(writer, past, time),
+        _ => move_to(writer, past, time.saturating_sub(EPOCH).saturating_mul(PER_MILLISECOND)),
+    }
+}
+
+/// Like [`advance`], with the time in microseconds as the clock.
 pub(super) fn leap(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
+    move_to(writer, past, time.saturating_mul(1000));
+}
+
+fn move_to(writer: &mut Writer<'_, '_>, past: i64, clock: u64) {
     let least = writer.meta.revision.max(past);
-    let now = i64::try_from(time.saturating_mul(1000)).ok().filter(|now| *now > least);
+    let now = i64::try_from(clock).ok().filter(|now| *now > least);
     writer.meta.revision = now.unwrap_or(least.saturating_add(LEAP));
     (writer.meta.compacted, writer.meta.is_restoring) = (writer.meta.revision, false);
 }

@@ -21,7 +21,8 @@ pub(super) fn grant(writer: &mut Writer<'_, '_>, Grant { id, ttl }: Grant) -> Re
 fn start(writer: &mut Writer<'_, '_>, id: i64, ttl: i64) {
     let renewal = writer.next_serial();
     writer.state.put(&renewal_key(renewal), id.to_be_bytes().to_vec());
-    writer.state.put(&lease_key(id), LeaseRow { ttl, renewal }.encode_to_vec());
+    let lease = LeaseRow { ttl, renewal, renewed_at: writer.time };
+    writer.state.put(&lease_key(id), lease.encode_to_vec());
 }
 
 pub(super) fn renew(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> {

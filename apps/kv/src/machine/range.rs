@@ -1,8 +1,13 @@
 //! Reading ranges.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
-use super::rows::{OVERHEAD, Rows, Version};
+use super::{
+    meter::Meter,
+    rows::{OVERHEAD, Rows, Version},
+};
 use crate::{
     error::Error,
     rpc::{RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget},
@@ -28,53 +33,112 @@ fn passes_filters(request: &RangeRequest, version: &Version) -> bool {
         && within(version.create_revision, request.min_create_revision, request.max_create_revision)
 }
 
-/// Reads a range whose revision has been checked. Values are read only for the keys returned, but
-/// counting visits every key.
-pub(crate) fn read(
-    rows: &impl Rows,
-    request: &RangeRequest,
-    budget: &mut u64,
-) -> Result<RangeResponse, Error> {
-    let (target, is_descending) =
-        (request.sort_target(), request.sort_order() == SortOrder::Descend);
-    let limit = usize::try_from(request.limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
-    let is_in_order = target == SortTarget::Key && !is_descending;
-    let (mut found, mut count) = (Vec::new(), 0);
-    for (key, version) in live(rows, (&request.key, &request.range_end), request.revision) {
-        count += 1;
-        let has_enough = request.count_only || (is_in_order && found.len() > limit);
-        if !has_enough && passes_filters(request, &version) {
-            found.push((key, version));
-        }
-    }
-    match target {
-        SortTarget::Key => {}
-        SortTarget::Version => found.sort_by_key(|(_, it)| it.version),
-        SortTarget::Create => found.sort_by_key(|(_, it)| it.create_revision),
-        SortTarget::Mod => found.sort_by_key(|(_, it)| it.mod_revision),
-        SortTarget::Value => {
-            spend(&mut { *budget }, &found, false)?;
-            found.sort_by_cached_key(|(_, it)| rows.record(it).map(|record| record.value));
-        }
-    }
-    if is_descending {
-        found.reverse();
-    }
-    let more = found.len() > limit;
-    found.truncate(limit);
-    spend(budget, &found, request.keys_only)?;
-    let kvs = match request.keys_only {
-        true => found.into_iter().map(|(key, it)| it.with(key, Bytes::new())).collect(),
-        false => found.into_iter().map(|(key, it)| rows.load(key, &it)).collect(),
-    };
-    Ok(RangeResponse { header: ResponseHeader::at(rows.meta().revision), kvs, more, count })
+/// The order of keys that a descending sort finds equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ties {
+    /// As in etcd.
+    Ascending,
+    /// For a response that is remembered: it is part of the state, so its order can never change.
+    Descending,
 }
 
-/// Takes the size of some keys, with or without their values, from a budget.
-fn spend(budget: &mut u64, found: &[(Bytes, Version)], keys_only: bool) -> Result<(), Error> {
-    let size: u64 = found.iter().map(|(key, version)| size_of_one(key, version, keys_only)).sum();
-    *budget = budget.checked_sub(size).ok_or(Error::LargeResponse)?;
-    Ok(())
+/// A key of a range. It has its value only while the range is sorted by that.
+struct Found {
+    key: Bytes,
+    version: Version,
+    value: Bytes,
+}
+
+/// The keys that a range returns, before their values are loaded.
+pub(super) struct Selection {
+    found: Vec<Found>,
+    more: bool,
+    count: i64,
+}
+
+fn compare(request: &RangeRequest, ties: Ties, one: &Found, other: &Found) -> Ordering {
+    let by_key = one.key.cmp(&other.key);
+    let by_target = match request.sort_target() {
+        SortTarget::Key => by_key,
+        SortTarget::Version => one.version.version.cmp(&other.version.version),
+        SortTarget::Create => one.version.create_revision.cmp(&other.version.create_revision),
+        SortTarget::Mod => one.version.mod_revision.cmp(&other.version.mod_revision),
+        SortTarget::Value => one.value.cmp(&other.value),
+    };
+    match (request.sort_order(), ties) {
+        (SortOrder::Descend, Ties::Ascending) => by_target.reverse().then(by_key),
+        (SortOrder::Descend, Ties::Descending) => by_target.then(by_key).reverse(),
+        _ => by_target.then(by_key),
+    }
+}
+
+/// Finds the keys of a range whose revision has been checked, and adds them to the meter. Counting
+/// visits every key, but no more than twice the limit are held.
+pub(super) fn select(
+    rows: &impl Rows,
+    request: &RangeRequest,
+    ties: Ties,
+    meter: &mut Meter,
+) -> Result<Selection, Error> {
+    let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
+    let is_by_value = request.sort_target() == SortTarget::Value;
+    let is_in_order =
+        request.sort_target() == SortTarget::Key && request.sort_order() != SortOrder::Descend;
+    // Whether a key is known to be returned as soon as it is found.
+    let is_final = is_in_order || (limit.is_none() && !is_by_value);
+    let limit = limit.unwrap_or(usize::MAX);
+    let size = |found: &Found, keys_only| size_of_one(&found.key, &found.version, keys_only);
+    let keep_best = |found: &mut Vec<Found>| {
+        found.sort_by(|one, other| compare(request, ties, one, other));
+        found.truncate(limit);
+    };
+    let mut selection = Selection { found: Vec::new(), more: false, count: 0 };
+    let mut sorting = meter.for_sorting();
+    for (key, version) in live(rows, (&request.key, &request.range_end), request.revision) {
+        selection.count += 1;
+        if request.count_only || !passes_filters(request, &version) {
+            continue;
+        }
+        selection.more |= selection.found.len() >= limit;
+        if selection.more && is_in_order {
+            continue;
+        }
+        let mut found = Found { key, version, value: Bytes::new() };
+        match is_final {
+            true => meter.add(size(&found, request.keys_only))?,
+            false => sorting.add(size(&found, !is_by_value))?,
+        }
+        if is_by_value {
+            found.value = rows.load(Bytes::new(), &version).value;
+        }
+        selection.found.push(found);
+        if selection.found.len() / 2 >= limit {
+            keep_best(&mut selection.found);
+            sorting = meter.for_sorting();
+            selection.found.iter().try_for_each(|found| sorting.add(size(found, !is_by_value)))?;
+        }
+    }
+    if !is_in_order {
+        keep_best(&mut selection.found);
+    }
+    if !is_final {
+        selection.found.iter_mut().for_each(|found| found.value = Bytes::new());
+        drop(sorting);
+        selection.found.iter().try_for_each(|found| meter.add(size(found, request.keys_only)))?;
+    }
+    Ok(selection)
+}
+
+impl Selection {
+    pub(super) fn load(self, rows: &impl Rows, request: &RangeRequest) -> RangeResponse {
+        let Self { found, more, count } = self;
+        let load = |Found { key, version, .. }| match request.keys_only {
+            true => version.with(key, Bytes::new()),
+            false => rows.load(key, &version),
+        };
+        let header = ResponseHeader::at(rows.meta().revision);
+        RangeResponse { header, kvs: found.into_iter().map(load).collect(), more, count }
+    }
 }
 
 const fn size_of_one(key: &[u8], version: &Version, keys_only: bool) -> u64 {

@@ -163,6 +163,9 @@ pub(crate) struct LeaseRow {
     /// The number of the latest renewal.
     #[prost(uint64)]
     pub(crate) renewal: u64,
+    /// The log's time of that renewal, or 0 if it is unknown. It only informs clients.
+    #[prost(uint64)]
+    pub(crate) renewed_at: u64,
 }
 
 pub(super) fn index_key(key: &[u8]) -> Vec<u8> {
@@ -280,6 +283,8 @@ impl Rows for View<'_> {
 pub(crate) struct Writer<'s, 'a> {
     pub(super) state: &'s mut State<'a>,
     pub(super) meta: Meta,
+    /// The time that leases note, or 0 for none.
+    pub(super) time: u64,
     /// The number of keys changed so far.
     changes: u64,
 }
@@ -299,8 +304,8 @@ impl Rows for Writer<'_, '_> {
 }
 
 impl<'s, 'a> Writer<'s, 'a> {
-    pub(super) fn new(state: &'s mut State<'a>) -> Self {
-        Self { meta: Meta::from_row(state.get(META)), state, changes: 0 }
+    pub(super) fn new(state: &'s mut State<'a>, time: u64) -> Self {
+        Self { meta: Meta::from_row(state.get(META)), state, time, changes: 0 }
     }
 
     pub(super) fn finish(self) {

@@ -2,13 +2,17 @@
 //!
 //! Changes can't be rolled back. A transaction is therefore planned first: the comparisons choose
 //! the branches, and every operation on that path is checked against the state before it.
+//!
+//! What a transaction changes depends only on the state and on fixed limits. A member that lacks
+//! the memory for the response leaves that out, and makes the same changes.
 
 use std::{cmp::Ordering, ops::Range};
 
 use bytes::Bytes;
 
 use super::{
-    range::{self, live},
+    meter::Meter,
+    range::{self, Selection, Ties, live},
     rows::{Meta, RowIter, Rows, Version, Writer},
     validate::MAX_REQUEST,
 };
@@ -16,7 +20,8 @@ use crate::{
     error::Error,
     rpc::{
         Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-        PutResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+        PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp,
+        TxnRequest, TxnResponse,
     },
 };
 
@@ -46,15 +51,21 @@ const fn branch(request: &TxnRequest, succeeded: bool) -> &Vec<RequestOp> {
 }
 
 /// The maximum bytes in the response of a transaction that only reads.
-const MAX_QUERY: u64 = 1 << 30;
-/// The same for one that may write, whose response every member builds.
-const MAX_UPDATE: u64 = 128 << 20;
+pub(crate) const MAX_QUERY: u64 = 1 << 30;
+/// The same for one that may write. It decides whether a command in the log takes effect.
+pub(crate) const MAX_UPDATE: u64 = 128 << 20;
+/// The memory that a changed key takes besides its bytes, until it is on disk.
+const CHANGE_OVERHEAD: u64 = 512;
+/// The copies that are made of a changed key or value until then.
+const CHANGE_COPIES: u64 = 4;
 
 /// The way through a transaction.
 #[derive(Default)]
-struct Plan {
+struct Plan<'a> {
     /// The outcome of each transaction on the way, outermost first.
     outcomes: Vec<bool>,
+    /// The operations on the way, other than transactions.
+    ops: Vec<&'a RequestOp>,
     /// The bytes that its puts add.
     written: u64,
     /// An upper bound on the bytes in its response, if it may write. That takes a pass over each
@@ -62,8 +73,8 @@ struct Plan {
     read: Option<u64>,
 }
 
-impl Plan {
-    fn new(rows: &impl Rows, request: &TxnRequest, may_write: bool) -> Result<Self, Error> {
+impl<'a> Plan<'a> {
+    fn new(rows: &impl Rows, request: &'a TxnRequest, may_write: bool) -> Result<Self, Error> {
         if rows.meta().is_restoring {
             return Err(Error::Incomplete);
         }
@@ -71,10 +82,11 @@ impl Plan {
         plan.extend(rows, request).map(|()| plan)
     }
 
-    fn extend(&mut self, rows: &impl Rows, request: &TxnRequest) -> Result<(), Error> {
+    fn extend(&mut self, rows: &impl Rows, request: &'a TxnRequest) -> Result<(), Error> {
         let succeeded = request.compare.iter().all(|compare| holds(rows, compare));
         self.outcomes.push(succeeded);
         for op in branch(request, succeeded) {
+            self.ops.extend(op.request_txn.is_none().then_some(op));
             if let Some(range) = &op.request_range {
                 rows.meta().check(range.revision)?;
                 self.count(|| range::size_bound(rows, range))?;
@@ -113,9 +125,11 @@ impl Plan {
     }
 }
 
-/// The target of a transaction: a [`Writer`], or a snapshot if no branch writes.
+/// The target of a transaction: an [`Update`], or a [`Query`] if no branch writes.
 trait Target {
-    fn rows(&self) -> &impl Rows;
+    fn revision(&self) -> i64;
+
+    fn read(&mut self, request: &RangeRequest) -> RangeResponse;
 
     fn write(&mut self, op: &RequestOp) -> ResponseOp;
 }
@@ -137,9 +151,19 @@ impl<R: Rows> Rows for ReadOnly<'_, R> {
     }
 }
 
-impl<R: Rows> Target for ReadOnly<'_, R> {
-    fn rows(&self) -> &impl Rows {
-        self
+/// A snapshot, and the keys that each range on the way returns.
+struct Query<'a, R> {
+    rows: ReadOnly<'a, R>,
+    selections: std::vec::IntoIter<Selection>,
+}
+
+impl<R: Rows> Target for Query<'_, R> {
+    fn revision(&self) -> i64 {
+        self.rows.meta().revision
+    }
+
+    fn read(&mut self, request: &RangeRequest) -> RangeResponse {
+        self.selections.next().expect("each range was selected").load(&self.rows, request)
     }
 
     fn write(&mut self, _: &RequestOp) -> ResponseOp {
@@ -147,18 +171,63 @@ impl<R: Rows> Target for ReadOnly<'_, R> {
     }
 }
 
-impl Target for Writer<'_, '_> {
-    fn rows(&self) -> &impl Rows {
-        self
+/// The state during a command. Once the meter refuses, the response is incomplete.
+struct Update<'w, 's, 'a> {
+    writer: &'w mut Writer<'s, 'a>,
+    meter: &'w mut Meter,
+    ties: Ties,
+}
+
+impl Target for Update<'_, '_, '_> {
+    fn revision(&self) -> i64 {
+        self.writer.meta.revision
+    }
+
+    fn read(&mut self, request: &RangeRequest) -> RangeResponse {
+        let selected = range::select(self.writer, request, self.ties, self.meter);
+        let selection = selected.map_err(|error| self.meter.fail(error));
+        selection.map(|selection| selection.load(self.writer, request)).unwrap_or_default()
     }
 
     fn write(&mut self, op: &RequestOp) -> ResponseOp {
-        let (put, delete) = (op.request_put.as_deref(), op.request_delete_range.as_deref());
+        let put = op.request_put.as_deref();
+        let delete = op.request_delete_range.as_deref();
         ResponseOp {
-            response_put: put.map(|request| Box::new(self::put(self, request))),
-            response_delete_range: delete.map(|request| Box::new(self::delete(self, request))),
+            response_put: put.map(|request| Box::new(self.put(request))),
+            response_delete_range: delete.map(|request| Box::new(self.delete(request))),
             ..ResponseOp::default()
         }
+    }
+}
+
+impl Update<'_, '_, '_> {
+    fn put(&mut self, request: &PutRequest) -> PutResponse {
+        let Self { writer, meter, .. } = self;
+        let previous = writer.version(&request.key);
+        let live = previous.filter(Version::is_live);
+        let is_returned = request.prev_kv && live.is_some_and(|old| meter.add(old.size).is_ok());
+        let old = live.filter(|_| is_returned || request.ignore_value);
+        let old = old.map(|version| writer.load(request.key.clone(), &version));
+        let value =
+            old.as_ref().filter(|_| request.ignore_value).map_or(&request.value, |old| &old.value);
+        let lease = live.filter(|_| request.ignore_lease).map_or(request.lease, |old| old.lease);
+        writer.put(request.key.clone(), value.clone(), lease, previous);
+        let header = ResponseHeader::at(writer.meta.revision);
+        PutResponse { header, prev_kv: old.filter(|_| is_returned) }
+    }
+
+    fn delete(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
+        let Self { writer, meter, .. } = self;
+        let found: Vec<_> = live(&**writer, (&request.key, &request.range_end), 0).collect();
+        let mut response = DeleteRangeResponse::default();
+        for (key, version) in found {
+            response.deleted += 1;
+            if request.prev_kv && meter.add(version.size).is_ok() {
+                response.prev_kvs.push(writer.load(key.clone(), &version));
+            }
+            writer.delete(key, version);
+        }
+        DeleteRangeResponse { header: ResponseHeader::at(writer.meta.revision), ..response }
     }
 }
 
@@ -166,65 +235,76 @@ fn run(
     target: &mut impl Target,
     request: &TxnRequest,
     outcomes: &mut impl Iterator<Item = bool>,
-    budget: &mut u64,
-) -> Result<TxnResponse, Error> {
-    let (succeeded, mut responses) = (outcomes.next().unwrap_or_default(), Vec::new());
+) -> TxnResponse {
+    let succeeded = outcomes.next().unwrap_or_default();
+    let mut responses = Vec::new();
     for op in branch(request, succeeded) {
         responses.push(if let Some(range) = &op.request_range {
-            let response_range = Some(Box::new(range::read(target.rows(), range, budget)?));
+            let response_range = Some(Box::new(target.read(range)));
             ResponseOp { response_range, ..ResponseOp::default() }
         } else if let Some(nested) = &op.request_txn {
-            let response_txn = Some(Box::new(run(target, nested, outcomes, budget)?));
+            let response_txn = Some(Box::new(run(target, nested, outcomes)));
             ResponseOp { response_txn, ..ResponseOp::default() }
         } else {
             target.write(op)
         });
     }
-    let header = ResponseHeader::at(target.rows().meta().revision);
-    Ok(TxnResponse { header, succeeded, responses })
+    TxnResponse { header: ResponseHeader::at(target.revision()), succeeded, responses }
 }
 
-/// Runs a transaction that has no writes in any branch.
-pub(crate) fn query(rows: &impl Rows, request: &TxnRequest) -> Result<TxnResponse, Error> {
-    let mut rows = ReadOnly(rows, rows.meta());
-    let (plan, mut budget) = (Plan::new(&rows, request, false)?, MAX_QUERY);
-    run(&mut rows, request, &mut plan.outcomes.into_iter(), &mut budget)
+/// Runs a transaction that has no writes in any branch. No value is loaded unless all fit.
+pub(crate) fn query(
+    rows: &impl Rows,
+    request: &TxnRequest,
+    meter: &mut Meter,
+) -> Result<TxnResponse, Error> {
+    let rows = ReadOnly(rows, rows.meta());
+    let plan = Plan::new(&rows, request, false)?;
+    let ranges = plan.ops.iter().filter_map(|op| op.request_range.as_deref());
+    let selections = ranges.map(|range| range::select(&rows, range, Ties::Ascending, meter));
+    let selections = selections.collect::<Result<Vec<_>, _>>()?.into_iter();
+    Ok(run(&mut Query { rows, selections }, request, &mut plan.outcomes.into_iter()))
 }
 
+/// Adds to the meter what a transaction would return and change in this state, so that its
+/// submitter can refuse it while that changes nothing. Other errors are for the log to decide.
+pub(crate) fn estimate(
+    rows: &impl Rows,
+    request: &TxnRequest,
+    meter: &mut Meter,
+) -> Result<(), Error> {
+    let rows = ReadOnly(rows, rows.meta());
+    let Ok(plan) = Plan::new(&rows, request, false) else { return Ok(()) };
+    meter.reserve(CHANGE_COPIES * plan.written.saturating_sub(MAX_REQUEST as u64))?;
+    for op in plan.ops {
+        if let Some(range) = &op.request_range {
+            range::select(&rows, range, Ties::Ascending, meter)?;
+        } else if let Some(put) = op.request_put.as_ref().filter(|put| put.prev_kv) {
+            rows.version(&put.key).map_or(Ok(()), |version| meter.add(version.size))?;
+        } else if let Some(delete) = &op.request_delete_range {
+            for (key, version) in live(&rows, (&delete.key, &delete.range_end), 0) {
+                meter.reserve(CHANGE_OVERHEAD + CHANGE_COPIES * key.len() as u64)?;
+                if delete.prev_kv {
+                    meter.add(version.size)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs a transaction of the log. If the meter is short afterwards, the response is incomplete.
 pub(super) fn execute(
     writer: &mut Writer<'_, '_>,
     request: &TxnRequest,
+    ties: Ties,
+    meter: &mut Meter,
 ) -> Result<TxnResponse, Error> {
-    // The plan has bounded the response, and running must not fail.
-    let (plan, mut budget) = (Plan::new(writer, request, true)?, u64::MAX);
+    let plan = Plan::new(writer, request, true)?;
     if plan.written > 0 {
         writer.meta.admit(plan.written)?;
     }
-    run(writer, request, &mut plan.outcomes.into_iter(), &mut budget)
-}
-
-fn put(writer: &mut Writer<'_, '_>, request: &PutRequest) -> PutResponse {
-    let previous = writer.version(&request.key);
-    let live = previous.filter(Version::is_live);
-    let is_needed = request.prev_kv || request.ignore_value;
-    let old = live.filter(|_| is_needed).map(|it| writer.load(request.key.clone(), &it));
-    let value =
-        old.as_ref().filter(|_| request.ignore_value).map_or(&request.value, |it| &it.value);
-    let lease = live.filter(|_| request.ignore_lease).map_or(request.lease, |it| it.lease);
-    writer.put(request.key.clone(), value.clone(), lease, previous);
-    let header = ResponseHeader::at(writer.meta.revision);
-    PutResponse { header, prev_kv: old.filter(|_| request.prev_kv) }
-}
-
-fn delete(writer: &mut Writer<'_, '_>, request: &DeleteRangeRequest) -> DeleteRangeResponse {
-    let found: Vec<_> = live(writer, (&request.key, &request.range_end), 0).collect();
-    let mut response = DeleteRangeResponse::default();
-    for (key, version) in found {
-        response.deleted += 1;
-        response.prev_kvs.extend(request.prev_kv.then(|| writer.load(key.clone(), &version)));
-        writer.delete(key, version);
-    }
-    DeleteRangeResponse { header: ResponseHeader::at(writer.meta.revision), ..response }
+    Ok(run(&mut Update { writer, meter, ties }, request, &mut plan.outcomes.into_iter()))
 }
 
 /// Adds bytes to the end of a key's value, and keeps its lease.

@@ -1,6 +1,6 @@
 //! The checks of a request that need no state, made before it is submitted.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use prost::Message as _;
 
@@ -48,21 +48,56 @@ pub(crate) fn validate(request: &TxnRequest) -> Result<bool, Error> {
     Ok(!writes.puts.is_empty() || !writes.deletes.is_empty())
 }
 
+/// How much of the state a transaction may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    /// It neither returns nor copies a value.
+    Nothing,
+    Keys,
+    /// It may take long.
+    Ranges,
+}
+
+pub(crate) fn extent(request: &TxnRequest) -> Extent {
+    let of = |range_end: &[u8], reads_value: bool| match (range_end, reads_value) {
+        ([], false) => Extent::Nothing,
+        ([], true) => Extent::Keys,
+        _ => Extent::Ranges,
+    };
+    let of_op = |op: &RequestOp| {
+        let range = op.request_range.as_ref().map(|range| of(&range.range_end, true));
+        let put = op.request_put.as_ref().map(|put| of(&[], put.prev_kv || put.ignore_value));
+        let delete = op.request_delete_range.as_ref();
+        let delete = delete.map(|delete| of(&delete.range_end, delete.prev_kv));
+        range.or(put).or(delete).or_else(|| op.request_txn.as_deref().map(extent))
+    };
+    let compared = request.compare.iter().map(|compare| of(&compare.range_end, false));
+    let ops = request.success.iter().chain(&request.failure).filter_map(of_op);
+    compared.chain(ops).max().unwrap_or(Extent::Nothing)
+}
+
 /// What a part of a transaction may change.
 #[derive(Default)]
 struct Writes<'a> {
-    puts: BTreeSet<&'a [u8]>,
+    /// The keys that are put, and whether one of the puts needs the key to exist.
+    puts: BTreeMap<&'a [u8], bool>,
     deletes: Vec<&'a DeleteRangeRequest>,
 }
 
 impl Writes<'_> {
+    /// As in etcd, a deletion from a key to the end doesn't count, unless the put needs the key.
     fn deletes_any_put_of(&self, other: &Self) -> bool {
-        let is_deleted = |key| self.deletes.iter().any(|it| covers(&it.key, &it.range_end, key));
-        other.puts.iter().copied().any(is_deleted)
+        other.puts.iter().any(|(key, needs_key)| {
+            let counts = |delete: &&&DeleteRangeRequest| *needs_key || delete.range_end[..] != [0];
+            let mut deletes = self.deletes.iter().filter(counts);
+            deletes.any(|delete| covers(&delete.key, &delete.range_end, key))
+        })
     }
 
     fn extend(&mut self, other: Self) {
-        self.puts.extend(other.puts);
+        for (key, needs_key) in other.puts {
+            *self.puts.entry(key).or_default() |= needs_key;
+        }
         self.deletes.extend(other.deletes);
     }
 }
@@ -88,7 +123,9 @@ fn check_branch(ops: &[RequestOp], max_ops: usize, depth: usize) -> Result<Write
         let mut one = Writes::default();
         match (&op.request_range, &op.request_put, &op.request_delete_range, &op.request_txn) {
             (Some(range), None, None, None) => check_range(range)?,
-            (None, Some(put), None, None) => _ = one.puts.insert(check_put(put)?),
+            (None, Some(put), None, None) => {
+                one.puts.insert(check_put(put)?, put.ignore_value || put.ignore_lease);
+            }
             (None, None, Some(delete), None) => {
                 check_key(&delete.key)?;
                 one.deletes.push(delete);
@@ -96,7 +133,7 @@ fn check_branch(ops: &[RequestOp], max_ops: usize, depth: usize) -> Result<Write
             (None, None, None, Some(txn)) => one = check_txn(txn, max_ops, depth - 1)?,
             _ => return Err(Error::Invalid("an operation is one of range, put, delete and txn")),
         }
-        let is_put_twice = !all.puts.is_disjoint(&one.puts);
+        let is_put_twice = one.puts.keys().any(|key| all.puts.contains_key(key));
         if is_put_twice || all.deletes_any_put_of(&one) || one.deletes_any_put_of(&all) {
             return Err(Error::DuplicateKey);
         }

@@ -172,6 +172,15 @@ messages! {
         value: Bytes = [bytes = "bytes"],
     }
 
+    /// A request of gRPC's health service.
+    pub(crate) HealthRequest {
+        service: String = [string],
+    }
+
+    pub(crate) HealthResponse {
+        status: i32 = [int32] in ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"],
+    }
+
     pub(crate) LeaderResponse {
         header: Option<ResponseHeader> = [message, optional],
         kv: Option<KeyValue> = [message, optional],

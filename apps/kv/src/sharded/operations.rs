@@ -138,7 +138,8 @@ impl ShardedMap {
     async fn write(&self, point: u32, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
         check_id(id)?;
         let once = [&point.to_be_bytes(), id].concat().into();
-        let write = Request::Write(Command { once, op: Some(op), point: Some(point) });
+        let write =
+            Request::Write(Command { once, op: Some(op), point: Some(point), is_timed: false });
         Ok(self.router().call(Target::Owner(point), write).await?.txn)
     }
 

@@ -14,6 +14,7 @@ use crate::{
     error::Error,
     machine::{
         Command, Machine,
+        meter::{Cost, Meter},
         range::live,
         rows::{Meta, Rows as _},
         shard::{POINT_LEN, POINTS, first_key, point_in},
@@ -21,7 +22,7 @@ use crate::{
     },
     maintenance,
     rpc::{Event, KeyValue, TxnRequest, TxnResponse},
-    watch::{Filter, read_history, revision_of},
+    watch::{Filter, MAX_REVISION, read_history, revision_of},
 };
 
 /// The keys visited, and the bytes found, at which a page of keys or events is full.
@@ -119,11 +120,13 @@ impl Replica {
     pub(super) async fn serve(&self, request: &Request) -> Result<Response, Error> {
         let (txn, if_large) = match request {
             Request::Write(command) => {
-                (self.group.submit(command).await?.reply?, Error::Unrecorded)
+                (self.group.submit(command).await?.reply?.response, Error::Unrecorded)
             }
             Request::Read(Read { point, txn }) => {
                 let read = |_: &_, view: &View<'_>| {
-                    view.meta().check_owner(*point).and_then(|()| txn::query(view, txn))
+                    // A key's size counts its bytes twice.
+                    let mut meter = Meter::new(Cost::PROTOBUF, 3 * MAX_RESPONSE as u64);
+                    view.meta().check_owner(*point).and_then(|()| txn::query(view, txn, &mut meter))
                 };
                 (self.group.query(read).await??, Error::LargeResponse)
             }
@@ -177,6 +180,7 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
     let end = meta.points.filter(|_| !request.is_tagged).map_or(u64::from(point) + 1, |it| it.end);
     let is_last = request.is_tagged || end == POINTS;
     let (mut page, mut len) = (Response::default(), 0);
+    let mut meter = Meter::new(Cost::PROTOBUF, u64::MAX);
     page.next = (!is_last).then(|| first_key(end).into());
     for (count, (key, version)) in live(view, (&request.from, &first_key(end)), 0).enumerate() {
         if count >= FULL_PAGE.0 || len >= FULL_PAGE.1 {
@@ -184,6 +188,7 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
             break;
         }
         if has_prefix(&key, &request.prefix) {
+            meter.add(version.size)?;
             let kv = view.load(key, &version);
             len += kv.encoded_len();
             page.kvs.push(kv);
@@ -197,7 +202,8 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
 fn events(view: &View<'_>, after: i64, prefix: &[u8]) -> Result<Response, Error> {
     let Meta { revision, inherited, .. } = view.meta();
     let all = Filter { range_end: Bytes::from_static(&[0]), ..Filter::default() };
-    let (found, revision) = read_history(view, after + 1..=revision, Some(&all))?;
+    let mut meter = Meter::new(Cost::PROTOBUF, MAX_REVISION);
+    let (found, revision) = read_history(view, after + 1..=revision, Some(&all), &mut meter)?;
     let (mut page, mut len) = (Response { revision, inherited, ..Response::default() }, 0);
     for event in found.iter().filter(|it| it.kv.iter().all(|kv| has_prefix(&kv.key, prefix))) {
         let last = page.events.last().map_or(0, revision_of);

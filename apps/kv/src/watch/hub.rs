@@ -11,17 +11,19 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Notify;
 
-use super::{Filter, covers, revision_of};
+use super::{Filter, covers, cut_before, revision_of};
 use crate::{
     error::Error,
-    machine::{Machine, rows::Rows},
+    machine::{
+        Machine,
+        meter::{Cost, Meter},
+        rows::Rows,
+    },
     rpc::{Event, EventType},
 };
 
 /// The records, and their bytes, after which a read of the history stops at the next revision.
 const FULL_READ: (usize, u64) = (1024, 4 << 20);
-/// The maximum bytes of one revision's events for one watch.
-const MAX_REVISION: u64 = 256 << 20;
 /// The maximum events, and their bytes, in the cache.
 const MAX_CACHED: (usize, usize) = (8192, 16 << 20);
 
@@ -31,18 +33,17 @@ pub(super) type WatchKey = (u64, i64);
 /// Events, and the revision through which they are complete.
 type Events = (Vec<Arc<Event>>, i64);
 
-/// Reads some of the events in a range of revisions, for one watch or for the cache. A revision
-/// that is too large for that counts as compacted, so that a watcher reads the state again.
+/// Reads some of the events in a range of revisions, for one watch or for the cache.
 pub(crate) fn read_history(
     rows: &impl Rows,
     revisions: RangeInclusive<i64>,
     filter: Option<&Filter>,
+    meter: &mut Meter,
 ) -> Result<Events, Error> {
     let (from, through, compacted) = (*revisions.start(), *revisions.end(), rows.meta().compacted);
     if from < compacted {
         return Err(Error::Compacted { revision: compacted });
     }
-    let max_loaded = if filter.is_some() { MAX_REVISION } else { MAX_CACHED.1 as u64 };
     let (mut events, mut last, mut scanned, mut loaded) = (Vec::new(), from, 0, 0);
     for (count, record) in rows.records((from, 0), through + 1).enumerate() {
         let revision = record.version.mod_revision;
@@ -55,9 +56,10 @@ pub(crate) fn read_history(
         }
         let previous =
             record.previous.filter(|it| it.is_live() && filter.is_none_or(|it| it.prev_kv));
-        loaded += record.version.size + previous.map_or(0, |version| version.size);
-        if loaded > max_loaded {
-            return Err(Error::Compacted { revision: revision + 1 });
+        let size = record.version.size + previous.map_or(0, |version| version.size);
+        loaded += size;
+        if let Err(error) = meter.add(size) {
+            return cut_before(events, revision, error);
         }
         let prev_kv = previous.map(|version| rows.load(record.key.clone(), &version));
         let kind = if record.version.is_live() { EventType::Put } else { EventType::Delete };
@@ -167,7 +169,9 @@ impl Hub {
         if from > newest {
             return None;
         }
-        let read = || snapshot.read(|view| read_history(view, from..=newest, None)).ok()?.ok();
+        let mut meter = Meter::new(Cost::FREE, MAX_CACHED.1 as u64);
+        let mut read =
+            || snapshot.read(|view| read_history(view, from..=newest, None, &mut meter)).ok()?.ok();
         let (events, mut state) = (if is_idle { None } else { read() }, self.lock());
         match events {
             Some(events) => state.dispatch(events),

@@ -44,10 +44,11 @@ async fn a_restored_store_has_the_same_keys_and_later_revisions() {
     restored.txn(TxnRequest::new([], [RequestOp::put_leased("e", "", lease.id())])).await.unwrap();
     assert!(matches!(restore(&file).await, Err(RestoreError::Open(_))));
 
-    // The clock's resolution is a millisecond, which stands for a thousand revisions.
+    // The clock's resolution is a millisecond, which stands for a hundred revisions.
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     let again = Store::restore(&node, ("again", 1), Cursor::new(file), options()).await.unwrap();
     assert!(is_compacted(&again, restored.status().unwrap().revision + 1));
+    assert!(again.status().unwrap().revision.to_string().len() <= 14);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,4 +59,5 @@ async fn a_recovered_store_makes_watchers_start_over() {
     let recovered = Store::recover(&members[0].0, "test", options()).await.unwrap();
     assert_eq!(recovered.get("a").await.unwrap().unwrap().mod_revision, revision);
     assert!(is_compacted(&recovered, revision + 1));
+    assert!(recovered.status().unwrap().revision.to_string().len() <= 14);
 }

@@ -1,6 +1,8 @@
 //! The door, by JSON. etcd's own clients judge it in `tests/judges`.
 
-use aether_kv::Door;
+use std::time::Duration;
+
+use aether_kv::{Door, Store};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -8,7 +10,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::support::{single, soon, until};
+use crate::support::{cluster, node, options, single, soon, until};
 
 struct Client {
     address: std::net::SocketAddr,
@@ -26,9 +28,13 @@ impl Client {
 
     /// Sends a request by HTTP/1.0, whose responses are not chunked. Returns its status and body.
     async fn send(&self, path: &str, head: &str, body: &str) -> (u16, BufReader<TcpStream>) {
+        self.request(&format!("POST {path}"), head, body).await
+    }
+
+    async fn request(&self, target: &str, head: &str, body: &str) -> (u16, BufReader<TcpStream>) {
         let mut stream = BufReader::new(TcpStream::connect(self.address).await.unwrap());
         let request =
-            format!("POST {path} HTTP/1.0\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len());
+            format!("{target} HTTP/1.0\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
@@ -45,6 +51,25 @@ impl Client {
         value.as_object_mut().unwrap().remove("header");
         (status, value)
     }
+}
+
+/// Returns the status of a probe, which is the same for GET and HEAD, and the reason it gives.
+async fn probe(client: &Client, path: &str) -> (u16, String) {
+    let (status, mut stream) = client.request(&format!("GET {path}"), "", "").await;
+    assert_eq!(client.request(&format!("HEAD {path}"), "", "").await.0, status);
+    let mut text = String::new();
+    soon("a body", stream.read_to_string(&mut text)).await.unwrap();
+    let body: Value = serde_json::from_str(&text).unwrap();
+    (status, body["reason"].as_str().unwrap().to_owned())
+}
+
+/// Returns the first message of a method of gRPC's health service, with its prefix.
+async fn grpc_health(client: &Client, method: &str) -> [u8; 7] {
+    let path = format!("/grpc.health.v1.Health/{method}");
+    let mut stream = client.send(&path, "Content-Type: application/grpc\r\n", "\0\0\0\0\0").await.1;
+    let mut message = [0; 7];
+    soon("a message", stream.read_exact(&mut message)).await.unwrap();
+    message
 }
 
 async fn next(stream: &mut BufReader<TcpStream>) -> Value {
@@ -82,11 +107,28 @@ async fn calls_have_the_shapes_of_etcds_gateway() {
         ("lease/revoke", r#"{"ID": 8}"#, 404, error(5, "etcdserver: requested lease not found")),
         ("kv/put", "{}", 400, error(3, "etcdserver: key is not provided")),
         ("kv/put", r#"{"key": "a b"}"#, 400, error(3, "key: keys and values are sent in base64")),
+        (
+            "kv/txn",
+            r#"{"success": [{"request_txn": {}}]}"#,
+            200,
+            json!({
+                "succeeded": true,
+                "responses": [{"response_txn": {"header": {}, "succeeded": true}}],
+            }),
+        ),
+        (
+            "lock/lock",
+            r#"{"name": "YQ==", "lease": 8}"#,
+            500,
+            error(2, "etcdserver: requested lease not found"),
+        ),
+        ("watch", r#"{"create_request": 1}"#, 400, error(3, "create_request: expected an object")),
         ("auth/authenticate", "{}", 400, error(9, "etcdserver: authentication is not enabled")),
     ] {
         assert_eq!(client.call(&format!("/v3/{path}"), body).await, (status, expected), "{path}");
     }
     assert_eq!(client.call("/v3/kv/put", "{\"key\": ").await.0, 400);
+    assert_eq!(client.request("GET /v3/kv/range", "", "").await.0, 405);
     assert_eq!(client.call("/v2/keys", "").await.0, 404);
     assert_eq!(client.send("/v3/kv/put", "Origin: http://a.example\r\n", "{}").await.0, 403);
 }
@@ -129,7 +171,68 @@ async fn a_door_without_a_store_says_why() {
     let client = Client::new(Door::to(|| Err("not yet".to_owned()))).await;
     let (status, body) = client.call("/v3/kv/range", "{}").await;
     assert_eq!((status, &body["message"]), (503, &json!("etcdserver: not yet")));
-    assert_eq!(client.call("/health", "").await.0, 503);
+    assert_eq!(probe(&client, "/health").await, (503, "not yet".to_owned()));
+    assert_eq!(probe(&client, "/livez").await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_store_is_unhealthy_unless_the_alarm_is_excluded() {
+    let store = single().await;
+    let client = Client::new(Door::new(store.clone())).await;
+    store.put("a", "1").await.unwrap();
+    assert_eq!(probe(&client, "/health").await.0, 200);
+    store.set_quota(1).await.unwrap();
+    assert_eq!(probe(&client, "/health").await, (503, "ALARM NOSPACE".to_owned()));
+    for path in ["/health?exclude=NOSPACE", "/livez", "/readyz"] {
+        assert_eq!(probe(&client, path).await.0, 200, "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_majority_a_member_is_alive_but_not_ready_and_ends_its_streams() {
+    let mut members = cluster(2, options()).await;
+    let store = members[0].1.clone();
+    let client = Client::new(Door::new(store.clone())).await;
+    let needs_leader = "Grpc-Metadata-hasleader: true\r\n";
+    let (status, mut stream) = client.send("/v3/watch", needs_leader, "").await;
+    assert_eq!(status, 200);
+    members.pop().unwrap().1.shutdown().await;
+
+    let mut line = String::new();
+    soon("the end", stream.read_line(&mut line)).await.unwrap();
+    let error = serde_json::from_str::<Value>(&line).unwrap()["error"].take();
+    assert_eq!(error["http_code"], 503);
+    assert_eq!(error["http_status"], "Service Unavailable");
+    for path in ["/health", "/health?exclude=NOSPACE", "/readyz"] {
+        assert_eq!(probe(&client, path).await, (503, "RAFT NO LEADER".to_owned()), "{path}");
+    }
+    for path in [
+        "/livez",
+        "/livez?verbose",
+        "/health?serializable=true",
+        "/health?exclude=NOSPACE&serializable=true",
+        "/readyz?exclude=linearizable_read",
+    ] {
+        assert_eq!(probe(&client, path).await.0, 200, "{path}");
+    }
+    for method in ["Check", "Watch"] {
+        assert_eq!(grpc_health(&client, method).await, [0, 0, 0, 0, 2, 8, 1], "serving");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_member_counts_the_time_that_a_lease_has_used() {
+    let node = node().await;
+    let store = Store::create(&node, "test", 1, options()).await.unwrap();
+    let client = Client::new(Door::new(store.clone())).await;
+    client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
+    store.shutdown().await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+
+    let client = Client::new(Door::new(Store::open(&node, "test", options()).await.unwrap())).await;
+    let lease = client.call("/v3/lease/timetolive", r#"{"ID": 7}"#).await.1;
+    let left: u64 = lease["TTL"].as_str().unwrap().parse().unwrap();
+    assert!((1..597).contains(&left), "{left}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

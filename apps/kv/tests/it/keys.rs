@@ -213,3 +213,43 @@ async fn no_request_makes_members_build_or_keep_a_huge_response() {
     let status = store.status().unwrap();
     assert!(status.revision == 2 && status.size < 1_500_000, "{status:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_transaction_replaces_all_keys() {
+    let store = single().await;
+    store.txn(TxnRequest::new([], ["a", "b"].map(|key| RequestOp::put(key, "old")))).await.unwrap();
+    let all = RangeRequest::prefix("");
+    let clear = || {
+        let RangeRequest { key, range_end, .. } = all.clone();
+        RequestOp::from(DeleteRangeRequest { key, range_end, prev_kv: false })
+    };
+    let keep = PutRequest { key: "a".into(), ignore_value: true, ..PutRequest::default() };
+    let refused = store.txn(TxnRequest::new([], [clear(), keep.into()])).await;
+    assert!(matches!(refused, Err(Error::DuplicateKey)));
+
+    let replace = [RequestOp::put("c", "gone"), clear(), RequestOp::put("a", "new")];
+    let revision = store.txn(TxnRequest::new([], replace)).await.unwrap().revision();
+    let before = store.range(RangeRequest { revision: revision - 1, ..all.clone() }).await.unwrap();
+    assert_eq!(text(&before.kvs), "a=old b=old");
+    store.compact(store.put("z", "").await.unwrap()).await.unwrap();
+    let is_purged = async || store.status().is_ok_and(|status| status.size == status.size_in_use);
+    until("it is purged", is_purged).await;
+    let found = store.range(all).await.unwrap().kvs;
+    assert_eq!((text(&found).as_str(), found[0].version), ("a=new z=", 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_descending_sort_has_equal_keys_in_ascending_order() {
+    let store = single().await;
+    let puts = [("a", "1"), ("b", "1"), ("c", "1"), ("d", "0"), ("e", "1"), ("f", "2")];
+    let puts = puts.map(|(key, value)| RequestOp::put(key, value));
+    store.txn(TxnRequest::new([], puts)).await.unwrap();
+    let request = RangeRequest {
+        limit: 2,
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Value.into(),
+        ..RangeRequest::prefix("")
+    };
+    let found = store.range(request).await.unwrap();
+    assert_eq!((text(&found.kvs).as_str(), found.more, found.count), ("f=2 a=1", true, 6));
+}
