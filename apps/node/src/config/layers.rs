@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use aether_mesh::memory;
 use figment::{
     Metadata, Profile, Provider,
     util::nest,
@@ -171,23 +172,39 @@ fn flatten(
 pub(super) fn from_environment(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<Override>, SettingsError> {
+    let own = |(name, value): (OsString, _)| {
+        Some((name.to_str()?.strip_prefix("AETHER_")?.to_owned(), value))
+    };
+    let variables: Vec<(String, OsString)> = environment.into_iter().filter_map(own).collect();
+    let services: Vec<&str> =
+        variables.iter().filter_map(|(rest, _)| rest.strip_suffix("SERVICE_HOST")).collect();
     let mut given = Vec::new();
-    for (name, value) in environment {
-        let Some(name) = name.to_str() else { continue };
-        let Some(rest) = name.strip_prefix("AETHER_") else { continue };
-        if OTHER_VARIABLES.contains(&rest) || is_service_link(rest) {
+    for (rest, value) in &variables {
+        let origin = format!("AETHER_{rest}");
+        let key = rest.replace("__", ".").to_lowercase();
+        let is_setting = keys::KEYS.iter().any(|known| known.name == key);
+        if OTHER_VARIABLES.contains(&rest.as_str())
+            || (!is_setting && is_service_link(rest, &services))
+        {
             continue;
         }
-        let value =
-            value.into_string().map_err(|_| SettingsError::NotText { name: name.to_owned() })?;
-        let key = rest.replace("__", ".").to_lowercase();
-        given.push(Override { origin: name.to_owned(), key, value: value.into() });
+        let Some(value) = value.to_str() else {
+            return Err(SettingsError::NotText { name: origin });
+        };
+        if origin != memory::VARIABLE {
+            given.push(Override { origin, key, value: value.into() });
+        } else if let Err(error) = memory::parse_limit(value) {
+            return Err(SettingsError::Value { origin, key, message: error.to_string() });
+        }
     }
     given.sort_by(|a, b| a.origin.cmp(&b.origin));
     Ok(given)
 }
 
-/// Whether this is a variable that Kubernetes sets in every pod for a service named `aether`.
-fn is_service_link(rest: &str) -> bool {
-    rest == "PORT" || rest.starts_with("PORT_") || rest.starts_with("SERVICE_")
+/// Whether this is a variable that Kubernetes sets in every pod for a Service: for the one named
+/// `aether`, or for one whose variables begin with one of `services`. Each has a `SERVICE_HOST`.
+fn is_service_link(rest: &str, services: &[&str]) -> bool {
+    let mut endings =
+        services.iter().filter_map(|service| rest.strip_prefix(service)).chain([rest]);
+    endings.any(|end| end == "PORT" || end.starts_with("PORT_") || end.starts_with("SERVICE_"))
 }

@@ -121,6 +121,23 @@ fn variables_of_others_are_left_alone() {
 }
 
 #[test]
+fn variables_of_any_kubernetes_service_are_left_alone_but_typos_are_not() {
+    let links = [
+        ("AETHER_API_SERVICE_HOST", "10.0.0.1"),
+        ("AETHER_API_SERVICE_PORT_HTTP", "7070"),
+        ("AETHER_API_PORT", "tcp://10.0.0.1:7070"),
+        ("AETHER_API_PORT_7070_TCP_ADDR", "10.0.0.1"),
+    ];
+    let load_with = |other| load_from("", &[&links[..], &[other]].concat(), Vec::new());
+    assert!(load_with(("AETHER_MEMORY_LIMIT", "512MiB")).is_ok());
+    for name in ["AETHER_API_LISTEN", "AETHER_API__PORT", "AETHER_NATS_PORT", "AETHER_MEMORY_LIMIT"]
+    {
+        let error = load_with((name, "7070")).unwrap_err().to_string();
+        assert!(error.starts_with(name), "{error}");
+    }
+}
+
+#[test]
 fn the_table_lists_every_key_and_no_other() {
     let settings = serde_json::to_value(Settings::default()).unwrap();
     let mut names = Vec::new();
