@@ -178,16 +178,13 @@ fn reach(facts: &Facts) -> Finding {
         let says = "this node is set up for one network, and not for the Internet";
         return info("reach", says, Some("for the Internet, start it with --preset internet"));
     };
+    if let Some(address) = facts.unreached.first() {
+        let says = format!("this node has a public address, but a peer couldn't reach {address}");
+        return problem("reach", &says, Some("open that port in the firewall, inwards"));
+    }
     let says = reachability_text(reachability);
     match reachability {
-        Reachability::Public => match facts.unreached.first() {
-            None => info("reach", says, None),
-            Some(address) => problem(
-                "reach",
-                &format!("this node has a public address, but a peer couldn't reach {address}"),
-                Some("open that port in the firewall, inwards"),
-            ),
-        },
+        Reachability::Public => info("reach", says, None),
         Reachability::PortKeeping => info(
             "reach",
             says,

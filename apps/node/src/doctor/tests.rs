@@ -47,7 +47,7 @@ fn inbound_reachability_is_reported() {
     has(&reach(false, Some(Reachability::Unknown)), &["not known yet", "two peers"]);
     has(&reach(false, None), &["one network", "--preset internet"]);
     let closed = finding_text("reach", true, |facts| {
-        facts.reachability = Some(Reachability::Public);
+        facts.reachability = Some(Reachability::PortKeeping);
         facts.unreached = addresses(&["/ip4/203.0.113.10/tcp/4001"]);
     });
     has(&closed, &["couldn't reach /ip4/203.0.113.10/tcp/4001", "firewall"]);
