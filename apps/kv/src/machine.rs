@@ -6,6 +6,8 @@ pub(crate) mod meter;
 pub(crate) mod range;
 pub(crate) mod rows;
 pub(crate) mod shard;
+#[cfg(test)]
+mod tests;
 pub(crate) mod txn;
 mod validate;
 
@@ -159,7 +161,7 @@ impl<'de> Deserialize<'de> for Command {
 pub(crate) struct Outcome {
     pub(crate) response: TxnResponse,
     /// The log's time, in milliseconds since 1970.
-    #[cfg_attr(not(feature = "door"), expect(dead_code, reason = "only the door asks for it"))]
+    #[cfg_attr(not(any(test, feature = "door")), expect(dead_code, reason = "only for the door"))]
     pub(crate) time: u64,
     _memory: Reservation,
 }

@@ -52,6 +52,7 @@ mod json;
 mod ledgers;
 mod limiter;
 mod media;
+mod memory;
 mod node;
 mod openapi;
 mod pmaps;
@@ -363,6 +364,7 @@ pub(crate) fn router(
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(middleware::from_fn(conditions::evaluate))
         .layer(middleware::from_fn(media::normalize))
+        .layer(middleware::from_fn(memory::reserve_response))
         .layer(middleware::map_response(problem::unify))
         .layer(middleware::map_response(disable_buffering))
         .layer(middleware::from_fn_with_state(api.clone(), guard::guard))

@@ -15,7 +15,7 @@ use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
-pub(crate) use self::batcher::Pending;
+pub(crate) use self::batcher::{Pending, max_fetches};
 use self::{batcher::Batcher, signals::Signals};
 use crate::{
     error::Error,

@@ -2,8 +2,9 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use aether_mesh::memory::Reservation;
 use tokio::{
-    io::{self, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader},
+    io::{self, AsyncBufReadExt as _, AsyncRead, BufReader},
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
@@ -34,21 +35,34 @@ where
     }
 }
 
-/// Reads a line without its ending. Returns `None` for one that exceeds `max` bytes, after reading
-/// all of it.
+/// Reads a line without its ending. Returns `None` for one that exceeds `max` bytes or the node's
+/// memory, after reading all of it.
 pub(crate) async fn read_line(
     reader: &mut BufReader<impl AsyncRead + Unpin>,
     max: usize,
 ) -> io::Result<Option<Vec<u8>>> {
-    let (mut line, mut fits) = (Vec::new(), true);
+    let mut line = Some(Vec::new());
+    let mut memory = Reservation::default();
     loop {
-        if (&mut *reader).take(max as u64 + 2).read_until(b'\n', &mut line).await? == 0 {
+        let available = reader.fill_buf().await?;
+        if available.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
-        } else if line.ends_with(b"\n") {
-            line.truncate(line.trim_ascii_end().len());
-            return Ok(fits.then_some(line));
         }
-        (line, fits) = (Vec::new(), false);
+        let end = available.iter().position(|byte| *byte == b'\n');
+        let piece = &available[..end.map_or(available.len(), |end| end + 1)];
+        // A line that comes in one piece needs no more than the reader has anyway.
+        let needed = if end.is_some() { 0 } else { 2 * piece.len() };
+        line.take_if(|line| line.len() + piece.len() > max + 2 || memory.grow(needed).is_err());
+        match &mut line {
+            Some(line) => line.extend_from_slice(piece),
+            None => memory.shrink_to(0),
+        }
+        let len = piece.len();
+        reader.consume(len);
+        if end.is_some() {
+            line.iter_mut().for_each(|line| line.truncate(line.trim_ascii_end().len()));
+            return Ok(line);
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use aether_consensus::SubmitError;
+use aether_mesh::memory::Exhausted;
 use serde::{Deserialize, Serialize};
 
 /// An error of a call to a broker. Nothing has changed, except after [`Error::Unavailable`].
@@ -42,6 +43,15 @@ pub enum Error {
     /// No answer came, for this reason. **The outcome of a write is unknown.**
     #[error("the broker has not answered: {0}")]
     Unavailable(String),
+}
+
+impl From<Exhausted> for Error {
+    fn from(refusal: Exhausted) -> Self {
+        match refusal {
+            Exhausted::TooLarge { .. } => Self::Invalid(refusal.to_string()),
+            _ => Self::Busy,
+        }
+    }
 }
 
 /// The kinds of things in a broker.

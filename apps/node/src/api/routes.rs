@@ -6,8 +6,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, broker, cdn, documents,
-    explorer, form, groups, health, ledgers, limiter, media, node, openapi, pmaps, presence,
-    queues, services, shardmaps, spaces, stores, topics,
+    explorer, form, groups, health, ledgers, limiter, media, memory, node, openapi, pmaps,
+    presence, queues, services, shardmaps, spaces, stores, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
@@ -195,6 +195,7 @@ fn broker_writes() -> OpenApiRouter<Api> {
         .routes(routes!(queues::streams::delete))
         .routes(routes!(queues::streams::delete_consumer))
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
+        .layer(middleware::from_fn(memory::reserve_request))
 }
 
 fn broker_members() -> OpenApiRouter<Api> {
@@ -214,6 +215,7 @@ fn calls() -> OpenApiRouter<Api> {
         .routes(routes!(services::every))
         .routes(routes!(services::items))
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
+        .layer(middleware::from_fn(memory::reserve_request))
 }
 
 /// Routes whose bodies are map values or texts.
@@ -231,6 +233,7 @@ fn edits() -> OpenApiRouter<Api> {
         .routes(routes!(documents::splice))
         .merge(files())
         .layer(DefaultBodyLimit::max(MAX_ARGUMENTS))
+        .layer(middleware::from_fn(memory::reserve_request))
 }
 
 /// Routes whose bodies are files, optionally sent as a form.

@@ -43,6 +43,7 @@ impl From<Error> for Problem {
                            outcome is unknown: see `aether kv status`";
                 return Self::new(StatusCode::GATEWAY_TIMEOUT, why);
             }
+            Error::Memory(refusal) => return (*refusal).into(),
             Error::Group(SubmitError::Refused { .. }) => StatusCode::CONFLICT,
             Error::Group(SubmitError::Store(_)) | Error::NoSpace => {
                 StatusCode::INSUFFICIENT_STORAGE

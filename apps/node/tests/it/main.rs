@@ -10,6 +10,8 @@ mod failures;
 mod groups;
 mod http_compat;
 mod ledgers;
+#[cfg(target_os = "linux")]
+mod memory;
 mod pmaps;
 mod presence;
 mod queues;

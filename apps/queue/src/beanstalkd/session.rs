@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_core::Time;
-use aether_mesh::Clock;
+use aether_mesh::{Clock, memory::Reservation};
 use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpStream,
@@ -92,7 +92,13 @@ async fn read_body(
     if len as usize > MAX_JOB {
         return io::copy(&mut rest, &mut io::sink()).await.map(|_| Err("JOB_TOO_BIG"));
     }
-    rest.read_to_end(&mut body).await?;
+    let mut memory = Reservation::default();
+    while rest.read_buf(&mut body).await? > 0 {
+        if memory.resize(body.capacity()).is_err() {
+            drop((body, memory));
+            return io::copy(&mut rest, &mut io::sink()).await.map(|_| Err("OUT_OF_MEMORY"));
+        }
+    }
     let is_whole = body.get(len as usize..) == Some(b"\r\n");
     body.truncate(len as usize);
     Ok(if is_whole { Ok(body) } else { Err("EXPECTED_CRLF") })

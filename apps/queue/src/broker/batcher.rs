@@ -10,21 +10,36 @@ use std::{
 };
 
 use aether_consensus::{SubmitError, raft::RaftGroup};
+use aether_mesh::memory::Budget;
 use tokio::sync::{Notify, oneshot};
 
 use crate::{
     error::Error,
     machine::{
         Machine,
-        op::{Op, Reply, Report, TaskOp, TaskReply},
+        op::{ConsumerOp, Op, Reply, Report, StreamOp, TaskOp, TaskReply},
         rows::encode,
     },
 };
 
 /// The operations and the bytes at which a command is full.
 const FULL: (usize, usize) = (2048, 2 << 20);
-/// The maximum operations and bytes that wait.
+/// The maximum operations and bytes that wait. On a small node the bytes are fewer.
 const MAX_WAITING: (usize, usize) = (1 << 16, 64 << 20);
+/// The bytes that one fetch or lease returns at most.
+const MAX_FETCHED: usize = 2 << 20;
+
+/// Returns the number of fetches and leases whose replies this node can hold at once.
+pub(crate) fn max_fetches() -> usize {
+    Budget::global().capacity() / 2 / MAX_FETCHED
+}
+
+const fn is_fetch(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::Task(TaskOp::Lease(_)) | Op::Stream(_, StreamOp::Consumer(_, ConsumerOp::Fetch { .. }))
+    )
+}
 
 type Answer = oneshot::Sender<Result<Reply, Error>>;
 
@@ -49,8 +64,8 @@ impl Future for Pending {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Encoded operations. An empty one is a barrier.
-    items: VecDeque<(Vec<u8>, Answer)>,
+    /// Encoded operations, and whether each is a fetch. An empty one is a barrier.
+    items: VecDeque<(Vec<u8>, Answer, bool)>,
     bytes: usize,
     is_busy: bool,
     is_closed: bool,
@@ -79,16 +94,17 @@ impl Batcher {
     /// Adds an operation, or a barrier.
     pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
         let ((answer, reply), bytes) = (oneshot::channel(), op.map(encode).unwrap_or_default());
+        let max_bytes = MAX_WAITING.1.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
         if op.is_none() && !queue.is_busy {
             let _ = answer.send(Ok(Reply::Done));
         } else if bytes.len() > FULL.1 {
             let _ = answer.send(Err(Error::Invalid("a message or task has at most 1 MiB".into())));
-        } else if queue.items.len() >= MAX_WAITING.0 || queue.bytes >= MAX_WAITING.1 {
+        } else if queue.items.len() >= MAX_WAITING.0 || queue.bytes >= max_bytes {
             let _ = answer.send(Err(Error::Busy));
         } else if !queue.is_closed {
             queue.bytes += bytes.len();
-            queue.items.push_back((bytes, answer));
+            queue.items.push_back((bytes, answer, op.is_some_and(is_fetch)));
             if !std::mem::replace(&mut queue.is_busy, true) {
                 self.filled.notify_one();
             }
@@ -101,10 +117,13 @@ impl Batcher {
     fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
         let (mut queue, mut answers) = (self.lock(), Vec::new());
         let mut command = Vec::with_capacity(queue.bytes.min(FULL.1));
+        let mut fetches = 0;
         while answers.len() < FULL.0
+            && fetches < max_fetches()
             && command.len() < FULL.1
-            && let Some((bytes, answer)) = queue.items.pop_front()
+            && let Some((bytes, answer, is_fetch)) = queue.items.pop_front()
         {
+            fetches += usize::from(is_fetch);
             command.extend_from_slice(&bytes);
             answers.push((!bytes.is_empty(), answer));
         }
@@ -150,7 +169,7 @@ impl Batcher {
     /// Fails a command, and the items that have waited as long.
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
-        let older = queue.items.drain(..older).inspect(|(bytes, _)| queue.bytes -= bytes.len());
+        let older = queue.items.drain(..older).inspect(|(bytes, ..)| queue.bytes -= bytes.len());
         let all = answers.into_iter().map(|it| it.1).chain(older.map(|it| it.1));
         all.for_each(|answer| _ = answer.send(Err(error.clone())));
     }

@@ -112,7 +112,9 @@ pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> 
     loop {
         let line = read_line(&mut stream, MAX_LINE.1).await?;
         let answer = match line.as_deref().map(str::from_utf8) {
-            None => Err(Error::Invalid("a command has at most 8 MiB".to_owned())),
+            None => {
+                Err(Error::Invalid("a command has at most 8 MiB, and must fit in memory".into()))
+            }
             Some(Err(_)) => Err(Error::Invalid("a command is text in UTF-8".to_owned())),
             Some(Ok("END")) => return Ok(()),
             Some(Ok(line)) => tokio::select! {

@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use aether_mesh::memory::Reservation;
 use bytes::{Buf as _, BytesMut};
 use tokio::{
     io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -61,6 +62,7 @@ async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Resu
     let mut pings = interval(session.ping_interval());
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     pings.reset();
+    let mut memory = Reservation::default();
     loop {
         buffer.reserve(room);
         let takes_info = session.takes_info();
@@ -83,6 +85,11 @@ async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Resu
                 room = if len < READ.0 { READ.0 } else { READ.1 };
                 buffer.advance(session.on_bytes(&buffer)?);
             }
+        }
+        // A message that is still arriving counts, with its copy when the buffer grows.
+        if !is_route && let Err(error) = memory.resize(buffer.len() / READ.1 * READ.1 * 2) {
+            tracing::warn!(%error, "a client of NATS is cut off");
+            return Err(Refusal::NoMemory);
         }
         if buffer.is_empty() && buffer.try_reclaim(KEPT) {
             buffer = BytesMut::new();

@@ -16,7 +16,9 @@ pub(super) struct Internal {
 
 impl Internal {
     pub(super) fn connect(router: Arc<Router>, kind: Kind) -> Self {
-        Self { connection: router.connect(kind), router }
+        let connection = router.connect(kind);
+        connection.outbox.spare();
+        Self { connection, router }
     }
 
     pub(super) fn subscribe(&self, sid: &str, pattern: &str, queue: Option<&str>) {

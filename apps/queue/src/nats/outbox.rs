@@ -2,12 +2,15 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use aether_mesh::memory::Reservation;
 use tokio::sync::{Notify, watch};
 
 /// The bytes at which a connection is cut off, as in nats-server.
 const MAX_PENDING: usize = 64 << 20;
 /// The bytes at which publishers are slowed down.
 const CONGESTED: usize = 4 << 20;
+/// The steps in which memory is reserved. Less than one isn't counted.
+const STEP: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum State {
@@ -20,8 +23,28 @@ pub(super) enum State {
 }
 
 #[derive(Debug, Default)]
+struct Pending {
+    bytes: Vec<u8>,
+    state: State,
+    /// The memory of `bytes`, and of those that were taken last.
+    memory: Reservation,
+    taken: Reservation,
+    /// Whether it stays open when the node is short of memory.
+    is_spared: bool,
+}
+
+impl Pending {
+    /// Reserves memory for the bytes, and for their copy when the buffer grows. The node refuses
+    /// the largest reservations first, so the slowest consumer is the first to fail.
+    fn has_memory(&mut self) -> bool {
+        let needed = self.bytes.len() / STEP * STEP * 2;
+        self.memory.resize(needed).is_ok()
+    }
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Outbox {
-    pending: Mutex<(Vec<u8>, State)>,
+    pending: Mutex<Pending>,
     filled: Notify,
     emptied: Notify,
     /// The pings that were added, and those that were answered.
@@ -29,21 +52,28 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    fn lock(&self) -> MutexGuard<'_, (Vec<u8>, State)> {
+    fn lock(&self) -> MutexGuard<'_, Pending> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Appends whole operations. Returns whether the connection is congested, unless it is lost.
     pub(super) fn push(&self, write: impl FnOnce(&mut Vec<u8>)) -> Option<bool> {
-        let (bytes, state @ State::Open) = &mut *self.lock() else { return None };
-        if bytes.is_empty() {
+        let mut pending = Some(self.lock()).filter(|pending| pending.state == State::Open)?;
+        if pending.bytes.is_empty() {
             self.filled.notify_one();
         }
-        write(bytes);
-        if bytes.len() > MAX_PENDING {
-            (*bytes, *state) = (Vec::new(), State::Overflowed);
+        write(&mut pending.bytes);
+        if pending.bytes.len() > MAX_PENDING || !(pending.has_memory() || pending.is_spared) {
+            (pending.bytes, pending.state) = (Vec::new(), State::Overflowed);
+            pending.memory.shrink_to(0);
+            return None;
         }
-        (*state == State::Open).then_some(bytes.len() > CONGESTED)
+        Some(pending.bytes.len() > CONGESTED)
+    }
+
+    /// Keeps it open without memory. Its senders must heed [`Self::is_nearly_full`].
+    pub(super) fn spare(&self) {
+        self.lock().is_spared = true;
     }
 
     /// Adds a ping. The future waits for its answer, which shows that all before it was done.
@@ -61,20 +91,21 @@ impl Outbox {
     }
 
     pub(super) fn is_congested(&self) -> bool {
-        self.lock().0.len() > CONGESTED
+        self.lock().bytes.len() > CONGESTED
     }
 
     /// Whether another message could make it overflow.
     pub(super) fn is_nearly_full(&self) -> bool {
-        self.lock().0.len() > MAX_PENDING / 4 * 3
+        let mut pending = self.lock();
+        pending.bytes.len() > MAX_PENDING / 4 * 3 || !pending.has_memory()
     }
 
     pub(super) fn has_overflowed(&self) -> bool {
-        self.lock().1 == State::Overflowed
+        self.lock().state == State::Overflowed
     }
 
     pub(super) fn close(&self) {
-        if let (_, state @ State::Open) = &mut *self.lock() {
+        if let Pending { state: state @ State::Open, .. } = &mut *self.lock() {
             *state = State::Closed;
         }
         self.filled.notify_one();
@@ -84,7 +115,10 @@ impl Outbox {
     pub(super) async fn take(&self, buffer: &mut Vec<u8>) -> State {
         loop {
             {
-                let (bytes, state) = &mut *self.lock();
+                let Pending { bytes, state, memory, taken, .. } = &mut *self.lock();
+                std::mem::swap(memory, taken);
+                memory.shrink_to(0);
+                taken.shrink_to(bytes.len());
                 if !bytes.is_empty() || *state != State::Open {
                     std::mem::swap(bytes, buffer);
                     self.emptied.notify_waiters();

@@ -32,6 +32,9 @@ pub(super) enum Refusal {
     LateCredentials,
     #[error("Stale Connection")]
     Stale,
+    /// nats-server has no text for this. After that for a full server, clients try another.
+    #[error("maximum connections exceeded")]
+    NoMemory,
     #[error("Invalid Subject")]
     InvalidSubject,
     #[error("Invalid Publish Subject")]

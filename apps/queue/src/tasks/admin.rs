@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
-use aether_mesh::Clock;
+use aether_mesh::{Clock, memory::Reservation};
 use futures::future::join_all;
 
 use super::{
@@ -131,15 +131,19 @@ impl Broker {
         most: usize,
     ) -> Result<Vec<Task>, Error> {
         let (queue, mut bytes) = (queue.to_owned(), 0);
-        self.scan(move |rows| {
+        let list = move |rows: &dyn Rows| {
             let all = listed(rows, load(rows, &queue)?, state).map(|row| row.whole(rows));
             let fits = |task: &Task| {
                 bytes += task.len();
                 bytes < MAX_LISTED
             };
-            Ok(all.take(most).take_while(fits).collect())
-        })
-        .await
+            let mut memory = Reservation::default();
+            // The caller is likely to encode them.
+            let reserve = |task: Task| memory.grow(4 * task.len() + 1024).map(|()| task);
+            let tasks = all.take(most).take_while(fits).map(reserve).collect::<Result<_, _>>()?;
+            Ok((tasks, memory))
+        };
+        Ok(self.scan(list).await?.0)
     }
 
     /// Makes a dead task ready, with all its attempts; or a delayed one.

@@ -1,13 +1,14 @@
 //! Routes for the content of sharded maps. All are linearizable per key.
 
 use aether_kv::rpc::TxnRequest;
+use aether_mesh::memory::Reservation;
 use axum::{
     Json,
     body::Bytes,
     extract::{Path, Query, State},
     http::{HeaderMap, StatusCode},
 };
-use futures::{StreamExt as _, TryStreamExt as _, future::ready};
+use futures::{TryStreamExt as _, future::ready};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -19,6 +20,8 @@ use crate::api::{
 
 /// The number of keys in a page.
 const PAGE: usize = 1000;
+/// The bytes of keys at which a page is full.
+const PAGE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -30,7 +33,7 @@ pub(in crate::api) struct Scan {
     after: Option<String>,
 }
 
-/// Returns up to 1,000 keys. One that exists throughout is on exactly one page.
+/// Returns up to 1,000 keys or about 1 MiB. One that exists throughout is on exactly one page.
 #[utoipa::path(get, path = "/v1/shardmaps/{map}/keys", params(("map" = String, Path), Scan),
     responses(
         (status = 200, body = ShardmapKeys),
@@ -43,8 +46,17 @@ pub(in crate::api) async fn page(
 ) -> Result<Json<ShardmapKeys>, Problem> {
     let found = open(&api, &name)?.scan(prefix.as_bytes(), after.as_deref().map(str::as_bytes));
     let texts = found.try_filter_map(|kv| ready(Ok(String::from_utf8(kv.key.to_vec()).ok())));
-    let keys: Vec<String> = texts.take(PAGE).try_collect().await?;
-    Ok(Json(ShardmapKeys { more: keys.len() == PAGE, keys }))
+    let mut texts = std::pin::pin!(texts);
+    let mut page = ShardmapKeys { more: false, keys: Vec::new() };
+    let mut memory = Reservation::default();
+    while !page.more
+        && let Some(key) = texts.try_next().await?
+    {
+        memory.grow(key.len())?;
+        page.keys.push(key);
+        page.more = page.keys.len() == PAGE || memory.bytes() >= PAGE_BYTES;
+    }
+    Ok(Json(page))
 }
 
 /// Returns the value of a key.

@@ -16,6 +16,7 @@ pub(super) use self::registry::{Feeds, run_all};
 use super::{JetStream, consumers::Notes, lock, pull::Pull};
 use crate::{
     Error, Kind,
+    broker::max_fetches,
     error::missing,
     machine::{
         consumers::{ConsumerRow, Progress},
@@ -241,7 +242,7 @@ impl Driver<'_> {
         let share = available.div_ceil(self.pulls.len().max(1) as u64).min(MAX_FETCH.0);
         let mut shares = Vec::new();
         for (at, pull) in self.pulls.iter().enumerate() {
-            if left > 0 && !is_stalled && !pull.is_congested() {
+            if left > 0 && shares.len() < max_fetches() && !is_stalled && !pull.is_congested() {
                 let most = pull.messages.min(share);
                 shares.push((at, most, pull.bytes.unwrap_or(u64::MAX).min(MAX_FETCH.1)));
                 left = left.saturating_sub(most);
