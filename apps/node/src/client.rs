@@ -376,8 +376,13 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
+        let has_empty_name = response.url().path().contains("//");
         let bytes = response.bytes().await.map_err(|source| self.broken(source))?;
-        Err(match serde_json::from_slice(&bytes) {
+        Err(match serde_json::from_slice::<Problem>(&bytes) {
+            Ok(problem) if has_empty_name && status == StatusCode::NOT_FOUND => {
+                let detail = format!("a name is empty, and {}", problem.detail.trim_end());
+                ClientError::Refused(Problem { detail, ..problem })
+            }
             Ok(problem) => ClientError::Refused(problem),
             Err(_) => self.foreign(format!("status {status} without a problem document")),
         })

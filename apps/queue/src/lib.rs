@@ -42,6 +42,7 @@ mod error;
 pub mod faktory;
 mod machine;
 pub mod nats;
+mod no_broker;
 pub mod streams;
 mod subjects;
 pub mod tasks;

@@ -26,8 +26,8 @@ impl Queue {
         if !self.remote.has_lone_key() {
             return Ok(());
         }
-        let advice = "--key is the key file of a client certificate, and needs --cert; a task's key \
-                      is --task-key\n";
+        let advice = "--key is the key file of a client certificate, and needs --cert; a task's \
+                      key is --task-key\n";
         Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, advice))
     }
 }

@@ -25,6 +25,7 @@ use crate::{
         queues::QueueRow,
         rows::Rows,
     },
+    no_broker,
     tasks::{Retry, Task, TaskSpec, TaskState, find, listed},
 };
 
@@ -62,13 +63,11 @@ pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> 
                 session.door.counts().note(verb);
                 let may_wait =
                     matches!(command, Command::Reserve(it) if it != Some(Duration::ZERO));
-                let done = match (read_body(&mut stream, command).await?, session.door.broker.get())
-                {
-                    (Err(refusal), _) => Ok(refusal.into()),
-                    (_, None) => Err(Error::Invalid("this node is in no broker".to_owned())),
-                    (Ok(body), Some(broker)) => tokio::select! {
+                let done = match read_body(&mut stream, command).await? {
+                    Err(refusal) => Ok(refusal.into()),
+                    Ok(body) => tokio::select! {
                         biased;
-                        done = Box::pin(session.run(&broker, command, body)) => done,
+                        done = Box::pin(session.answer(command, body)) => done,
                         () = hangup(&mut stream), if may_wait => {
                             Ok("TIMED_OUT".into())
                         }
@@ -149,6 +148,31 @@ impl Session {
         if self.client != before {
             self.publish();
         }
+    }
+
+    /// Runs a command. Without a broker, the door is like a server that drains and has no jobs.
+    async fn answer(&mut self, command: Command<'_>, body: Vec<u8>) -> Result<Vec<u8>, Error> {
+        if let Some(broker) = self.door.broker.get() {
+            return self.run(&broker, command, body).await;
+        }
+        no_broker::warn("beanstalkd");
+        Ok(match command {
+            Command::Put { .. } => "DRAINING".into(),
+            Command::Use(_)
+            | Command::Watch(_)
+            | Command::Ignore(_)
+            | Command::ListUsed
+            | Command::ListWatched => self.choose_tubes(command).into(),
+            Command::Reserve(wait) => {
+                let start = self.clock.now();
+                let joined = timeout(wait.unwrap_or(Duration::MAX), self.door.broker.filled());
+                let Ok(broker) = joined.await else { return Ok("TIMED_OUT".into()) };
+                let left = wait.map(|wait| wait.saturating_sub(self.clock.now().since(start)));
+                self.reserve(&broker, left).await?
+            }
+            // The protocol's only way to say "try again later". NOT_FOUND could be untrue.
+            _ => "OUT_OF_MEMORY".into(),
+        })
     }
 
     async fn run(

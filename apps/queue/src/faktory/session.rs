@@ -26,6 +26,7 @@ use crate::{
         rows::Rows,
         tasks::TaskRow,
     },
+    no_broker,
     tasks::{Retry, Signal, Task, TaskState, brief},
 };
 
@@ -144,8 +145,10 @@ impl Session {
 
     async fn command(&mut self, line: &str) -> Result<Answer, Error> {
         self.door.commands.fetch_add(1, Relaxed);
-        let none = "this node is in no broker: see `aether queue create` and `aether queue join`";
-        let broker = &self.door.broker.get().ok_or(Error::Invalid(none.to_owned()))?;
+        let Some(broker) = &self.door.broker.get() else {
+            no_broker::warn("faktory");
+            return Err(Error::Invalid(no_broker::REASON.to_owned()));
+        };
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         match verb {
             "PUSH" => push(broker, rest).await?,

@@ -104,7 +104,7 @@ impl Schedule {
             ),
             (
                 is_uneven(minute, 60) || is_uneven(hour, 24),
-                "a step starts again with each hour or day, so the intervals are unequal",
+                "a step starts again with each hour or day, so some intervals differ from it",
             ),
         ];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
@@ -200,8 +200,8 @@ mod tests {
             ("30 2 * * * *", "the first is the second"),
             ("0 30 2 ? * 1", "Quartz"),
             ("0 0 */2 * MON", "or the weekday"),
-            ("*/45 * * * *", "unequal"),
-            ("0 */5 * * *", "unequal"),
+            ("*/45 * * * *", "starts again"),
+            ("0 */5 * * *", "starts again"),
         ] {
             assert!(preview(cron).warnings.concat().contains(warning), "{cron}");
         }

@@ -65,6 +65,24 @@ async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn beanstalkd_drains_until_its_node_is_in_a_broker() {
+    let slot = aether_queue::BrokerSlot::default();
+    let (_door, mut producer, mut worker) =
+        open(|listener| beanstalkd::Door::new(slot.clone()).run(listener)).await;
+    assert_eq!(worker.ask("watch mail").await, "WATCHING 2");
+    assert_eq!(worker.ask("reserve-with-timeout 0").await, "TIMED_OUT");
+    worker.send("reserve\n").await;
+    assert_eq!(producer.ask("use mail").await, "USING mail");
+    assert_eq!(producer.ask("put 0 0 60 2\nhi").await, "DRAINING");
+    assert_eq!(producer.ask("delete 1").await, "OUT_OF_MEMORY");
+
+    let [(_node, broker)] = members().await;
+    slot.set(Some(broker));
+    assert_eq!(producer.ask("put 0 0 60 2\nhi").await, "INSERTED 1");
+    assert_eq!(worker.line().await, "RESERVED 1 2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn faktory_asks_for_its_password_first() {
     let [(_node, broker)] = members().await;
     let (_door, mut one, mut other) =

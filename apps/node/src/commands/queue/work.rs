@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use self::{
-    link::{Link, is_outage, is_refusal},
+    link::{Link, is_missing, is_outage, is_refusal},
     program::{End, Run, alongside},
 };
 use crate::{
@@ -176,15 +176,24 @@ impl Worker<'_> {
         alongside(self.keep_beating(), slots).await.into_iter().collect()
     }
 
-    /// Sends the first heartbeat, and waits for the broker if it is down.
+    /// Sends the first heartbeat once the broker is up, and names queues that may be misspelt.
     async fn register(&self) -> anyhow::Result<()> {
         loop {
             match self.beat().await {
                 Err(error) if is_outage(&error) => self.link.note_outage(&error),
-                answered => return answered.map(drop),
+                Err(error) => return Err(error),
+                Ok(_) => break,
             }
             sleep(RETRY).await;
         }
+        for queue in &self.args.queues {
+            match self.link.call(async |node| node.queue(queue).await).await {
+                Err(error) if is_missing(&error) => note(&format!("there is no queue {queue} yet")),
+                Err(_) => break,
+                Ok(_) => {}
+            }
+        }
+        Ok(())
     }
 
     async fn beat(&self) -> anyhow::Result<WorkerSignal> {

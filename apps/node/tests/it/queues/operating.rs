@@ -43,6 +43,7 @@ async fn what_may_be_a_mistake_is_not_taken_without_a_word() {
     assert_eq!(notes(&node, &words("configure q --rate 3")), "");
     assert!(failure(&queue(&node, &words("configure q --rate 0")), 1).contains("pause"));
     failure(&queue(&node, &words("configure q --rate nan")), 2);
+    assert!(failure(&queue(&node, &["tasks", ""]), 1).contains("a name is empty"));
     assert!(notes(&node, &words("configure q --max-depth 0")).contains("refuses every push"));
     assert!(notes(&node, &words("pause q --for 0s")).contains("resumes"));
 

@@ -13,9 +13,9 @@ use tempfile::TempDir;
 use super::{ok, queue};
 use crate::support::{Node, Running, aether, failure, until};
 
-/// Starts a child that ignores SIGTERM, and waits. Notes its own SIGTERM in the file `signals`.
+/// Waits for a child that ignores SIGTERM. Notes its own SIGTERM in the file `signals`.
 const STUBBORN: &str = "(trap '' TERM; sh -c 'echo $PPID >child'; exec sleep 100) & \
-                        trap 'echo TERM >signals; exit 0' TERM; echo $$ >parent; wait";
+                        trap 'echo TERM >signals' TERM; echo $$ >parent; wait; wait";
 
 async fn broker(mesh: &str) -> Node {
     let node = Node::start(mesh, &[]).await;
@@ -67,6 +67,10 @@ impl Worker {
         until(text, || async { self.file("log").contains(text) }).await;
     }
 
+    async fn program_gets_sigterm(&self) {
+        until("SIGTERM", || async { self.file("signals") == "TERM\n" }).await;
+    }
+
     /// Waits for the process id that the script writes to a file.
     async fn pid(&self, name: &str) -> String {
         until(name, || async { self.file(name).ends_with('\n') }).await;
@@ -105,7 +109,7 @@ async fn a_background_child_does_not_hold_up_its_task_and_outlives_only_a_succes
 async fn a_second_signal_gives_the_task_back_and_a_third_exits() {
     let node = broker("worker-signals").await;
     ok(&node, &["push", "jobs", ""]);
-    for (kill_after, code) in [("1s", 0), ("1h", 130)] {
+    for (kill_after, code) in [("200ms", 0), ("1h", 130)] {
         let flags = ["--grace", "1h", "--kill-after", kill_after];
         let mut worker = Worker::start(node.home.path(), &flags, STUBBORN);
         worker.pid("parent").await;
@@ -116,12 +120,12 @@ async fn a_second_signal_gives_the_task_back_and_a_third_exits() {
         worker.process.signal("INT");
         if code == 130 {
             worker.says("giving back task 1;").await;
+            worker.program_gets_sigterm().await;
             worker.process.signal("INT");
         }
         assert_eq!(worker.process.ended().await.code(), Some(code));
         until("the child to die", || async { !is_alive(&child) }).await;
         if code == 0 {
-            assert_eq!(worker.file("signals"), "TERM\n");
             assert_eq!(task_in(&node, 1, TaskState::Ready).await.attempts, 0);
         }
     }
@@ -141,17 +145,18 @@ async fn a_program_that_is_terminated_along_with_its_worker_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_or_overdue_program_gets_sigterm_and_then_sigkill() {
+async fn a_cancelled_or_overdue_program_is_stopped() {
     let node = broker("worker-stops").await;
     ok(&node, &["configure", "jobs", "--lease", "6s", "--max-attempts", "1"]);
     ok(&node, &["push", "jobs", ""]);
-    let mut worker = Worker::start(node.home.path(), &["--kill-after", "1s"], STUBBORN);
+    let mut worker = Worker::start(node.home.path(), &["--kill-after", "1h"], STUBBORN);
     worker.pid("parent").await;
     let child = worker.pid("child").await;
     ok(&node, &["cancel", "1"]);
+    worker.program_gets_sigterm().await;
+    assert!(!worker.file("log").contains("given up"), "a process of the task is left");
+    kill("KILL", &child);
     worker.says("task 1 is given up").await;
-    assert_eq!(worker.file("signals"), "TERM\n");
-    assert!(!is_alive(&child));
     worker.process.signal("TERM");
     worker.process.ended().await;
 
@@ -166,6 +171,7 @@ async fn a_program_knows_its_task_and_its_stderr_is_logged() {
     let node = broker("worker-environment").await;
     let script = "printf 'one\\ntwo' >&2; echo ${TASK_ID-none} ${TASK_KIND-none} ${TASK_KEY-none}";
     let worker = Worker::start(node.home.path(), &[], script);
+    worker.says("there is no queue jobs yet").await;
     let labels = ["--id", "order-7", "--kind", "mail", "--task-key", "acme"];
     let push = ["push", "jobs", "", "--wait", "50s"];
     assert_eq!(ok(&node, &[&push[..], &labels].concat()), "order-7 mail acme\n");

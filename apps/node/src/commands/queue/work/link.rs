@@ -24,6 +24,10 @@ fn status(error: &anyhow::Error) -> Option<u16> {
     queue::status(error.downcast_ref()?)
 }
 
+pub(super) fn is_missing(error: &anyhow::Error) -> bool {
+    status(error) == Some(404)
+}
+
 /// Whether the node has refused a request, and would refuse it again.
 pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
     status(error).is_some_and(|status| status < 500)

@@ -1,0 +1,32 @@
+//! What the doors for tasks say while their node is in no broker.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use aether_mesh::Clock;
+
+use crate::{Broker, BrokerSlot};
+
+pub(crate) const REASON: &str =
+    "this node is in no broker: see `aether queue create` and `aether queue join`";
+
+/// Logs why a door can't serve its clients, at most once a minute: they keep asking.
+pub(crate) fn warn(door: &str) {
+    static LAST_MINUTE: AtomicU64 = AtomicU64::new(0);
+    let minute = Clock::wall_millis() / 60_000;
+    if LAST_MINUTE.swap(minute, Relaxed) != minute {
+        tracing::warn!(door, "clients can't push or take jobs, because {REASON}");
+    }
+}
+
+impl BrokerSlot {
+    /// Waits, without a timeout, until the node is in a broker.
+    pub(crate) async fn filled(&self) -> Broker {
+        let mut changes = self.0.subscribe();
+        loop {
+            if let Some(broker) = self.get() {
+                return broker;
+            }
+            changes.changed().await.expect("the slot holds a sender");
+        }
+    }
+}
