@@ -12,7 +12,7 @@
 //! | item | controls |
 //! |---|---|
 //! | capability | which peer may connect, and for how long |
-//! | role | admins may admit others; higher layers check and enforce the other roles |
+//! | role | admins may admit others; higher layers enforce the other roles, by `Node::may_write` |
 //!
 //! The mesh doesn't prevent a reader from publishing. Every connected peer forwards gossip, so
 //! subscribers must check the author's role themselves.

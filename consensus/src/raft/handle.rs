@@ -195,6 +195,11 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         options: Options,
     ) -> Result<Self, OpenError> {
         options.raft.check()?;
+        if matches!(target, Target::Found(..) | Target::Join(_)) && !node.may_write(&node.id()) {
+            let reason = "this node has the role reader, and members of a store or broker must be \
+                          writers: ask an admin for `aether mesh admit ID --role writer`";
+            return Err(OpenError::Invalid { reason });
+        }
         let machine = Arc::new(machine);
         let erased = Arc::clone(&machine);
         let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;

@@ -202,13 +202,23 @@ impl Links {
     pub(super) fn accept(&mut self, stream: Stream, greet: impl Fn(&PublicKey) -> Greeting) {
         let Some(peer) = public_key(&stream.peer()) else { return };
         let (own, events) = (greet(&peer), self.events.clone());
+        let node = self.node.clone();
         let task = self.tasks.spawn(async move {
             let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
             writer.send(own.encode()).await.ok()?;
             let greeting = Greeting::receive(&mut reader).await?;
             let capacity = Arc::new(Semaphore::new(2 * MAX_FRAME));
+            let mut has_warned = false;
             loop {
                 let bytes = reader.next().await.ok()??;
+                // In a closed mesh, a group's secret gives a reader no say.
+                if !node.may_write(&peer_id(&peer)) {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        let peer = peer_id(&peer);
+                        tracing::warn!(%peer, "ignoring Raft messages: the peer is not a writer");
+                    }
+                    continue;
+                }
                 let len = u32::try_from(bytes.len()).ok()?;
                 let _permit = Arc::clone(&capacity).acquire_many_owned(len).await.ok()?;
                 events.send(Event::Frame { peer, greeting, bytes, _permit }).await.ok()?;

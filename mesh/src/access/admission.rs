@@ -215,6 +215,17 @@ impl Admission {
         self.read().admitted.get(peer).map(access)
     }
 
+    /// Returns the role of this node or of a peer. A connection can carry streams before the driver
+    /// has admitted its peer, so the capability that was presented counts until then.
+    pub(crate) fn role(&self, key: &PublicKey) -> Option<Role> {
+        let known = {
+            let state = self.read();
+            let own = Some(&state.policy.own.1).filter(|own| own.peer == *key);
+            own.or_else(|| state.admitted.get(key)).map(|pass| pass.role)
+        };
+        known.or_else(|| Some(self.check(key, &self.presented(key)?).ok()?.role))
+    }
+
     pub(crate) fn status(&self) -> AccessStatus {
         let state = self.read();
         let (own, pass) = &state.policy.own;

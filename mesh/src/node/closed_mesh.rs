@@ -8,7 +8,7 @@ use super::{Builder, Node, SpawnError};
 use crate::{
     access::{
         AccessStatus, Admission, Capability, Invite, Member, Membership, PeerAccess, Refusal,
-        Request, Revocation, RevocationError, Ticket, proto::Input, wall_now,
+        Request, Revocation, RevocationError, Role, Ticket, proto::Input, wall_now,
     },
     common::handle::{Closed, request},
     identity::public_key,
@@ -63,6 +63,14 @@ impl Node {
     /// Returns the role and expiry in a connected peer's capability, in a closed mesh.
     pub fn access_of(&self, peer: &PeerId) -> Option<PeerAccess> {
         self.inner.access.as_ref()?.admission.peer(&public_key(peer)?)
+    }
+
+    /// Whether a connected peer, or this node, has the role writer or a wider one. In an open mesh
+    /// every node may write. It is cheap enough to ask for each request.
+    pub fn may_write(&self, peer: &PeerId) -> bool {
+        let Some(access) = &self.inner.access else { return true };
+        let role = public_key(peer).and_then(|key| access.admission.role(&key));
+        role.is_some_and(|role| role >= Role::Writer)
     }
 
     /// Returns the last 4,096 members of a closed mesh that this node saw, however long ago.

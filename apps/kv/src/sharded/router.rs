@@ -123,6 +123,8 @@ impl Router {
         // Only a holder of the ticket gets into the table.
         if !self.directory.table()?.nodes.contains(&call.caller) {
             return Err(unavailable("this node is not known as one of the map's"));
+        } else if !self.node.may_write(&call.caller) {
+            return Err(unavailable("this node has the role reader, and a map needs writers"));
         }
         let Envelope { shard, request } = Envelope::decode(call.value).map_err(unavailable)?;
         let request = request.ok_or_else(|| unavailable("the other node needs an upgrade"))?;
