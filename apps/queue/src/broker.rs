@@ -4,6 +4,7 @@ mod batcher;
 mod maintenance;
 mod metrics;
 pub(crate) mod signals;
+mod usage;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -16,7 +17,7 @@ use aether_mesh::{Closed, Node};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 pub(crate) use self::batcher::{Pending, max_fetches};
-use self::{batcher::Batcher, signals::Signals};
+use self::{batcher::Batcher, signals::Signals, usage::Usage};
 use crate::{
     error::Error,
     machine::{
@@ -24,6 +25,7 @@ use crate::{
         op::Op,
         rows::{Key, Rows},
     },
+    streams::dead_letters,
     tasks::Demands,
 };
 
@@ -76,10 +78,13 @@ enum Reads {
 
 #[derive(Debug)]
 pub(crate) struct Inner {
-    group: RaftGroup<Machine>,
+    pub(crate) group: RaftGroup<Machine>,
     signals: Arc<Signals>,
     batcher: Arc<Batcher>,
     pub(crate) demands: Demands,
+    /// The number of the gateways that this member serves.
+    pub(crate) gateways: watch::Sender<usize>,
+    usage: Usage,
     runtime: Handle,
     _tasks: JoinSet<()>,
 }
@@ -197,8 +202,16 @@ impl Broker {
         _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()), &runtime);
         let chores = maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
         _tasks.spawn_on(chores, &runtime);
-        let demands = Demands::default();
-        let inner = Inner { group, signals, batcher, demands, runtime, _tasks };
+        let inner = Inner {
+            group,
+            signals,
+            batcher,
+            demands: Demands::default(),
+            gateways: watch::Sender::new(0),
+            usage: Usage::default(),
+            runtime,
+            _tasks,
+        };
         let broker = Self(Arc::new(inner), Reads::Linearizable);
         metrics::register(node, &broker);
         Ok(broker)
@@ -255,7 +268,12 @@ impl Broker {
     /// # Errors
     /// The broker doesn't answer.
     pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
-        self.submit(&Op::SetQuota(bytes)).await.map(drop)
+        let more_letters = self.read(|rows| Ok(dead_letters::follow_quota(rows, bytes))).await?;
+        self.submit(&Op::SetQuota(bytes)).await?;
+        if let Some(op) = more_letters {
+            self.submit(&op).await?;
+        }
+        Ok(())
     }
 
     /// Stops this member, for all its handles. On return the broker can be opened again.

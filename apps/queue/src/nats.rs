@@ -17,13 +17,15 @@
 //! ```
 //!
 //! The doors of a mesh form one cluster. Each pair has a *route*, on which both say what their
-//! clients subscribe to, and send the messages that match.
+//! clients subscribe to, and send the messages that match. In a closed mesh, each door holds the
+//! others to their roles: a reader's door can subscribe and read streams, and change nothing.
 //!
 //! In reading order: `protocol` parses and encodes; a `session` decides what one connection's
 //! operations do; the `router` finds their receivers, and fills each one's `outbox`; `connection`
-//! drives a socket or a route; `routes` keeps those open. `jetstream` and `services` are `internal`
-//! clients of the router.
+//! drives a socket or a route; `routes` keeps those open, and `brokers` knows which broker each
+//! door uses. `jetstream` and `services` are `internal` clients of the router.
 
+mod brokers;
 mod connection;
 mod internal;
 mod jetstream;
@@ -48,7 +50,11 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
 pub use self::session::{Credentials, is_address};
-use self::{router::Router, routes::Routes, session::Session};
+use self::{
+    router::{Kind, Router},
+    routes::Routes,
+    session::Session,
+};
 pub use crate::MAX_PAYLOAD;
 use crate::{BrokerSlot, door::accept};
 
@@ -57,7 +63,8 @@ const VERSION: &str = "2.10.9";
 /// The time limit for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// A door's options. What it asks of its own clients isn't asked of other doors, which are trusted.
+/// A door's options. What it asks of its own clients isn't asked of other doors, which have
+/// the rights of their nodes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -66,7 +73,7 @@ pub struct Options {
     /// Makes clients switch to TLS after the door's greeting. Default: none.
     pub tls: Option<Arc<ServerConfig>>,
     /// The broker that holds the streams. Without one, the door passes JetStream's calls on to a
-    /// door that has one. All doors of a mesh that have a broker must have the same.
+    /// door that has one. Doors of different brokers share only the messages outside streams.
     pub broker: BrokerSlot,
     /// The `host:port` under which the clients of all doors are told of this one, to reconnect to.
     /// Default: none; then its clients, which would present their credentials there, aren't told of
@@ -118,8 +125,8 @@ impl Door {
     /// Serves until the future is dropped, which closes all connections.
     pub async fn run(self, listener: TcpListener) -> Infallible {
         let (Self { router, routes, options, node }, mut parts) = (self, JoinSet::new());
-        parts.spawn(routes.run(Arc::clone(&router)));
-        parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone()));
+        parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
+        parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone(), Kind::Internal));
         let door = Arc::new((node.id().to_string(), options));
         parts.spawn(services::run(Arc::clone(&router), node));
         accept(listener, |stream| greet(stream, Arc::clone(&router), Arc::clone(&door))).await

@@ -25,6 +25,7 @@
 
 mod config;
 mod consumer;
+pub(crate) mod dead_letters;
 mod message;
 mod page;
 mod reader;
@@ -56,7 +57,9 @@ use crate::{
 
 /// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
 /// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
-/// is created with its first message, without limits.
+/// is created with its first message. It keeps letters for 30 days and within a quarter of the
+/// broker's quota, and drops the oldest beyond that. An [update](Stream::update) can set another
+/// age, and a size of up to half the quota; one that names no size keeps the limits as they are.
 pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
 pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
 
@@ -83,7 +86,7 @@ impl Broker {
     /// Creates a stream, unless it exists with the same settings.
     pub async fn create_stream(&self, name: &str, config: StreamConfig) -> Result<Stream, Error> {
         let stream = self.stream(name);
-        stream.submit(StreamOp::Put(Box::new(config), Mode::Create)).await?;
+        stream.put(config, Mode::Create).await?;
         Ok(stream)
     }
 
@@ -119,6 +122,13 @@ impl Stream {
         self.broker.submit(&Op::Stream(self.name.clone(), op))
     }
 
+    pub(crate) async fn put(&self, mut config: StreamConfig, mode: Mode) -> Result<(), Error> {
+        if self.name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS] {
+            config = self.broker.read(|rows| dead_letters::complete(rows, config)).await?;
+        }
+        self.submit(StreamOp::Put(Box::new(config), mode)).await.map(drop)
+    }
+
     /// Reads any number of its rows.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
@@ -148,7 +158,7 @@ impl Stream {
 
     /// Changes its settings. Messages beyond new limits are removed.
     pub async fn update(&self, config: StreamConfig) -> Result<(), Error> {
-        self.submit(StreamOp::Put(Box::new(config), Mode::Update)).await.map(drop)
+        self.put(config, Mode::Update).await
     }
 
     /// Deletes it, with its messages and consumers.

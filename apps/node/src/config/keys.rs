@@ -184,7 +184,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "queue.gateway",
-        "Let every node of the mesh push tasks and work on them, without joining the broker.",
+        "Let every writer of the mesh push tasks and work on them, without joining the broker.",
         "false",
     ),
     key(

@@ -1,6 +1,7 @@
 //! Closed meshes, from creating one to revoking a member.
 
 mod lifecycle;
+mod roles;
 
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,4 +1,5 @@
-//! The leader's chores: moving the log's time on when a timer is due, and planning schedules.
+//! The leader's chores: moving the log's time on when a timer is due, planning schedules, and
+//! bounding the dead letters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +14,9 @@ use crate::{
         CHORES, Machine,
         op::Op,
         rows::{Key, Rows},
+        streams::CATALOG,
     },
+    streams::dead_letters,
     tasks::ScheduleStatus,
 };
 
@@ -35,6 +38,7 @@ async fn round(
     group.wait_for(|status| status.is_leader()).await?;
     let (snapshot, now) = (group.local_snapshot()?, Clock::wall_millis());
     let (meta, mut ops) = snapshot.read(|view| ((view as &dyn Rows).meta(), plans(view)))?;
+    ops.extend(snapshot.read(|view| dead_letters::bound(view))?);
     let index = snapshot.index();
     drop(snapshot);
     if meta.next_due <= now.max(meta.time) {
@@ -44,7 +48,8 @@ async fn round(
         ops.push(Op::Tick(meta.time + CRAWL / 2));
     }
     if ops.is_empty() {
-        let (keys, due) = ([Key(CHORES.to_vec())], Duration::from_millis(meta.next_due - now));
+        let keys = [CHORES, CATALOG].map(|key| Key(key.to_vec()));
+        let due = Duration::from_millis(meta.next_due - now);
         let _ = timeout(due, signals.changed(group, &keys, index)).await;
     } else {
         join_all(ops.iter().map(|op| batcher.enqueue(Some(op)))).await;

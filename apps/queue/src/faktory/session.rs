@@ -235,7 +235,10 @@ fn load(rows: &dyn Rows, jid: &str) -> Result<Task, Error> {
 async fn push(broker: &Broker, job: &str) -> Result<(), Error> {
     let spec = job::to_task(job)?;
     let jid = spec.id.clone().filter(|_| spec.unique.is_some());
-    let pushed = broker.tasks().push(spec).await?;
+    let pushed = broker.tasks().push(spec).await.map_err(|error| match error {
+        Error::NoSpace => Error::Invalid(broker.explain(&error)),
+        error => error,
+    })?;
     let holder =
         jid.filter(|_| pushed.is_duplicate).map(|it| broker.local(|rows| job::find(rows, &it)));
     require(holder.transpose()?.is_none_or(|id| id == Some(pushed.id)), NOT_UNIQUE)

@@ -172,7 +172,10 @@ impl Tx<'_> {
                 self.meta.serial += 1 << 32;
                 self.meta.last_task += 1 << 28;
             }
-            Op::SetQuota(bytes) => self.meta.quota = bytes,
+            Op::SetQuota(bytes) => {
+                self.meta.quota = bytes;
+                self.raised.push(super::CHORES.to_vec());
+            }
             Op::Stream(name, op) => return self.run_on_stream(name, op),
             Op::Task(op) => return self.run_on_tasks(op).map(Reply::Task),
             Op::Plan { name, number, next } => self.plan(&name, number, next),

@@ -117,7 +117,8 @@ impl Tx<'_> {
         config.check()?;
         let is_reserved = config.subjects.iter().any(|it| it.starts_with("$DEAD."));
         let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
-        let reason = "the stream DEAD_LETTERS has the subjects $DEAD.>, and no other stream has";
+        let reason = "the name DEAD_LETTERS and the subjects $DEAD.> are reserved for the broker's \
+                      dead letters: choose another name and other subjects";
         require(is_right || !(is_reserved || name == DEAD_LETTERS), reason)?;
         let is_open = !config.is_sealed && config.discard == Discard::Old;
         require(is_open || !is_right, "dead letters need a place: their stream can't refuse any")?;

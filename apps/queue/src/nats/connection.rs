@@ -96,7 +96,8 @@ async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Resu
         }
         // A route carries the messages of all clients, so it waits for none.
         if let Some(receiver) = session.congested.take().filter(|_| !is_route) {
-            let patience = if receiver.kind == Kind::Internal { STALL.1 } else { STALL.0 };
+            let is_broker = matches!(receiver.kind, Kind::Internal | Kind::Private);
+            let patience = if is_broker { STALL.1 } else { STALL.0 };
             let _ = timeout(patience, receiver.outbox.relieved()).await;
         }
     }

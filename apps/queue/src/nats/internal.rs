@@ -21,15 +21,42 @@ impl Internal {
         Self { connection, router }
     }
 
+    /// Whether it serves a reader of a closed mesh.
+    pub(super) const fn is_read_only(&self) -> bool {
+        matches!(self.connection.kind, Kind::ReadOnly(_))
+    }
+
     pub(super) fn subscribe(&self, sid: &str, pattern: &str, queue: Option<&str>) {
+        self.subscribe_as(self.connection.kind, sid, pattern, queue);
+    }
+
+    /// Subscribes for the senders that may reach a part of this kind.
+    pub(super) fn subscribe_as(&self, kind: Kind, sid: &str, pattern: &str, queue: Option<&str>) {
+        let connection = Connection { kind, ..self.connection.clone() };
         let interest = (pattern.as_bytes(), queue.map(str::as_bytes));
-        if let Err(refusal) = self.router.subscribe(&self.connection, sid.as_bytes(), interest) {
+        if let Err(refusal) = self.router.subscribe(&connection, sid.as_bytes(), interest) {
             tracing::warn!(pattern, %refusal, "the NATS door can't serve a subject");
         }
     }
 
     pub(super) fn unsubscribe(&self, sid: &str) {
         self.router.unsubscribe(&self.connection, sid.as_bytes(), 0);
+    }
+
+    /// Whether a client would get its message on a subject.
+    pub(super) fn has_interest(&self, subject: &[u8]) -> bool {
+        self.router.has_interest(&self.connection, subject)
+    }
+
+    /// Whether such a client subscribes to just this subject, in this queue group.
+    pub(super) fn is_bound(&self, subject: &str, queue: Option<&str>) -> bool {
+        let group = queue.unwrap_or_default().as_bytes();
+        self.router.is_bound(&self.connection, subject.as_bytes(), group)
+    }
+
+    /// Whether a key falls to this door, of those that serve its broker.
+    pub(super) fn is_chosen(&self, key: u64) -> bool {
+        self.router.is_chosen(&self.connection, key)
     }
 
     pub(super) fn send(&self, message: &Message<'_>) -> Delivery {

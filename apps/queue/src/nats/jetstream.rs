@@ -1,7 +1,8 @@
 //! JetStream, as a view of the broker.
 //!
 //! Each door that has the broker subscribes to JetStream's subjects and to those of all streams, in
-//! queue groups. So one door gets each request: the client's own if it can.
+//! queue groups. So one door gets each request: the client's own if it can. The route of a closed
+//! mesh's reader gets an instance of its own, which only reads, and answers on that route alone.
 //!
 //! `writes` turns publications and acknowledgements into operations. `streams` and `consumers`
 //! answer the calls under `$JS.API`, with `json` and `error`. A `feed` serves one consumer's
@@ -12,6 +13,7 @@ mod consumers;
 mod error;
 mod feed;
 mod json;
+mod leader;
 mod pull;
 mod streams;
 mod writes;
@@ -40,6 +42,23 @@ use crate::{Broker, BrokerSlot};
 const MAX_WRITES: usize = 8192;
 /// The maximum calls in flight, each of which counts likewise.
 const MAX_CALLS: usize = 4096;
+/// The same for a reader's route. One call counts at most this much.
+const MAX_READER_CALLS: usize = 512;
+/// The calls that a reader may make begin with one of these. It creates and deletes only consumers
+/// that write nothing.
+const READS: [&str; 10] = [
+    "INFO",
+    "STREAM.INFO.",
+    "STREAM.NAMES",
+    "STREAM.LIST",
+    "STREAM.MSG.GET.",
+    "CONSUMER.INFO.",
+    "CONSUMER.NAMES.",
+    "CONSUMER.LIST.",
+    "CONSUMER.CREATE.",
+    "CONSUMER.DELETE.",
+];
+const TASKS: &str = "$TASKS.PUSH.>";
 
 struct JetStream {
     client: Internal,
@@ -53,15 +72,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Serves whichever broker is in a slot.
-pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot) -> Infallible {
+/// Serves whichever broker is in a slot, as an [internal](Kind::Internal) or a
+/// [read-only](Kind::ReadOnly) part of the door.
+pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot, kind: Kind) -> Infallible {
     let mut brokers = slot.0.subscribe();
     loop {
         let broker = brokers.borrow_and_update().clone();
         let serving = async {
+            let set_member = |id| {
+                if kind == Kind::Internal {
+                    router.with_brokers(|brokers| brokers.set_member(id));
+                }
+            };
             if let Some(broker) = broker {
-                Box::pin(serve(Arc::clone(&router), broker)).await;
+                set_member(Some(broker.0.group.id().to_string()));
+                Box::pin(serve(Arc::clone(&router), broker, kind)).await;
             }
+            set_member(None);
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -72,21 +99,24 @@ pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot) -> Infallible {
 }
 
 /// Serves until the member stops.
-async fn serve(router: Arc<Router>, broker: Broker) {
+async fn serve(router: Arc<Router>, broker: Broker, kind: Kind) {
     // While this member copies the state, another door does better.
     let _ = broker.wait_for(|status| !status.membership.voters.is_empty()).await;
     let flow = format!("$JS.FC.{}.*.*", router.rank);
-    let (client, (feeds, started)) = (Internal::connect(router, Kind::Internal), Feeds::new());
+    let client = Internal::connect(router, kind);
+    let is_read_only = client.is_read_only();
+    let (feeds, started) = Feeds::new(is_read_only);
     let (clock, catalog) = (Clock::start(), Mutex::default());
     let door = Arc::new(JetStream { client, broker, clock, catalog, feeds });
-    if door.update_catalog().is_err() {
-        return;
+    if !is_read_only {
+        if door.update_catalog().is_err() {
+            return;
+        }
+        door.client.subscribe("/ack", "$JS.ACK.>", Some(BROKER_GROUP));
+        door.client.subscribe_as(Kind::Private, "/task", TASKS, Some(BROKER_GROUP));
     }
     door.client.subscribe("/flow", &flow, None);
-    for (sid, pattern) in [("/ack", "$JS.ACK.>"), ("/task", "$TASKS.PUSH.>"), ("/api", "$JS.API.>")]
-    {
-        door.client.subscribe(sid, pattern, Some(BROKER_GROUP));
-    }
+    door.client.subscribe("/api", "$JS.API.>", Some(BROKER_GROUP));
     let room = Semaphore::new(MAX_WRITES);
     let (writes, mut written) = mpsc::channel::<(Write, SemaphorePermit<'_>)>(MAX_WRITES);
     let answer = async {
@@ -98,19 +128,32 @@ async fn serve(router: Arc<Router>, broker: Broker) {
         () = door.receive(&room, writes) => {}
         () = answer => {}
         () = feed::run_all(&door, started) => {}
-        _ = door.follow_catalog() => {}
-        _ = door.advise() => {}
+        _ = door.follow_catalog(), if !is_read_only => {}
+        _ = door.advise(), if !is_read_only => {}
+        () = door.follow_gateway(), if !is_read_only => {}
     }
 }
 
 impl JetStream {
+    /// Takes tasks from the other doors' clients for as long as this member serves the gateway.
+    async fn follow_gateway(&self) {
+        let mut gateways = self.broker.0.gateways.subscribe();
+        while gateways.wait_for(|count| *count > 0).await.is_ok() {
+            self.client.subscribe("/gateway", TASKS, Some(BROKER_GROUP));
+            let _ = gateways.wait_for(|count| *count == 0).await;
+            self.client.unsubscribe("/gateway");
+        }
+    }
+
     /// Hands out the messages for the door's subscriptions, in their order.
     async fn receive<'a>(
         self: &Arc<Self>,
         room: &'a Semaphore,
         writes: mpsc::Sender<(Write, SemaphorePermit<'a>)>,
     ) {
-        let (mut calls, call_room) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CALLS)));
+        let max_calls = if self.client.is_read_only() { MAX_READER_CALLS } else { MAX_CALLS };
+        let call_room = Arc::new(Semaphore::new(max_calls));
+        let mut calls = JoinSet::new();
         loop {
             let bytes = self.client.receive().await;
             while calls.try_join_next().is_some() {}
@@ -124,7 +167,8 @@ impl JetStream {
                             self.pull(names, reply, message.payload);
                             continue;
                         }
-                        let permit = Arc::clone(&call_room).acquire_many_owned(weight.min(512));
+                        let weight = weight.min(MAX_READER_CALLS as u32);
+                        let permit = Arc::clone(&call_room).acquire_many_owned(weight);
                         let (permit, door) = (permit.await, Arc::clone(self));
                         let (call, reply, body) =
                             (call.into(), reply.into(), message.payload.into());
@@ -165,6 +209,9 @@ impl JetStream {
 
     async fn dispatch(&self, call: &str, body: Fields) -> (&str, Result<Value, ApiError>) {
         use crate::machine::op::Mode::{Create, Update};
+        if self.client.is_read_only() && !READS.iter().any(|read| call.starts_with(read)) {
+            return ("system", Err(ApiError::needs_writer(&format!("$JS.API.{call}"))));
+        }
         let tokens: Vec<&str> = call.splitn(5, '.').collect();
         match tokens[..] {
             ["INFO"] => ("account_info", self.account().await),
@@ -177,6 +224,12 @@ impl JetStream {
             ["STREAM", "LIST"] => ("stream_list", self.list_streams(body, true).await),
             ["STREAM", "MSG", "GET", it] => ("stream_msg_get", self.get(it, body).await),
             ["STREAM", "MSG", "DELETE", it] => ("stream_msg_delete", self.remove(it, body).await),
+            ["STREAM", "LEADER", "STEPDOWN", stream] => {
+                ("stream_leader_stepdown", self.step_down(stream, None, body).await)
+            }
+            ["CONSUMER", "LEADER", "STEPDOWN", stream, name] => {
+                ("consumer_leader_stepdown", self.step_down(stream, Some(name), body).await)
+            }
             ["CONSUMER", "CREATE", it, ref rest @ ..]
             | ["CONSUMER", "DURABLE", "CREATE", it, ref rest @ ..] => {
                 ("consumer_create", self.put_consumer(it, rest, body).await)

@@ -1,9 +1,11 @@
 //! The text protocol of NATS: what a door reads, and what it writes.
 //!
 //! Routes speak it too, in both directions: `SUB` and `UNSUB` for what a door's clients want,
-//! `PING` and `PONG`. Messages have a verb of their own: `RPUB subject [reply] groups headers
-//! total`. It is `HPUB` with `groups` more bytes before the headers: the queue groups that are to
-//! get the message, in ascending order, each followed by a space. The empty name stands for plain
+//! `CONNECT` for the door's address and for its broker, `PING` and `PONG`.
+//!
+//! Messages on a route have a verb of their own: `RPUB subject [reply] groups headers total`. It is
+//! `HPUB` with `groups` more bytes before the headers: the queue groups that are to get the
+//! message, in ascending order, each followed by a space. The empty name stands for plain
 //! subscribers. `APUB subject alias reply groups headers total` is a delivery from a stream.
 
 use std::io::Write as _;

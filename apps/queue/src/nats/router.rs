@@ -1,7 +1,9 @@
-//! Who wants which messages: this door's clients, and the other doors.
+//! Who gets which messages: this door's clients, its own parts, and the other doors.
+
+mod table;
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
     sync::{
         Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -13,17 +15,15 @@ use std::{
 use aether_mesh::{Node, PeerId};
 use tokio::sync::{Notify, watch};
 
+use self::table::{Subscription, Table};
 use super::{
+    brokers::Brokers,
     metrics::Metrics,
     outbox::Outbox,
-    protocol::{Message, Refusal, write_line},
+    protocol::{Message, Refusal},
 };
-use crate::subjects::{Tree, is_pattern, tokens};
+use crate::subjects::is_pattern;
 
-/// The maximum [weight] of the subscriptions of one client, of all clients, and of all routes.
-const CLIENT_BUDGET: usize = 128 << 20;
-const DOOR_BUDGET: usize = 4 * CLIENT_BUDGET;
-const ROUTES_BUDGET: usize = 2 * DOOR_BUDGET;
 const FLUSH: Duration = Duration::from_millis(500);
 /// What the queue groups of the doors' own subscriptions to the broker begin with.
 pub(super) const BROKER_GROUP: &str = "$JS";
@@ -33,13 +33,23 @@ pub(super) enum Kind {
     Client,
     /// Another door, with its [rank].
     Route(u64),
+    /// The door of a closed mesh's reader. It gets copies of messages, and what it sends reaches
+    /// only its [`ReadOnly`](Self::ReadOnly) part.
+    ReaderRoute,
     /// A part of this door that serves the clients of all doors.
     Internal,
     /// A part of this door that serves only its own clients.
     Private,
+    /// A part of this door that serves only the reader's route with this id.
+    ReadOnly(u64),
 }
 
-/// Returns the number by which all doors know one.
+/// Whether a queue group is one of the broker's.
+pub(super) fn is_broker_group(name: &[u8]) -> bool {
+    name.strip_prefix(BROKER_GROUP.as_bytes()).is_some_and(|rest| matches!(rest, [] | [b'.', ..]))
+}
+
+/// Derives a door's rank from its peer id.
 pub(super) fn rank(peer: PeerId) -> u64 {
     peer.to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
@@ -62,7 +72,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) const fn is_route(&self) -> bool {
-        matches!(self.kind, Kind::Route(_))
+        matches!(self.kind, Kind::Route(_) | Kind::ReaderRoute)
     }
 
     const fn is_announced(&self) -> bool {
@@ -72,38 +82,6 @@ impl Connection {
     const fn affinity(&self, key: u64) -> u64 {
         if let Kind::Route(rank) = self.kind { affinity(rank, key) } else { 0 }
     }
-}
-
-/// A pattern, and a queue group if any.
-type Interest = (Box<[u8]>, Option<Box<[u8]>>);
-
-#[derive(Debug)]
-struct Subscription {
-    number: u64,
-    connection: Connection,
-    sid: Box<[u8]>,
-    interest: Interest,
-    delivered: AtomicU64,
-    /// The number of messages after which it ends.
-    limit: AtomicU64,
-}
-
-/// The subscriptions of one connection.
-#[derive(Debug, Default)]
-struct Subscriber {
-    by_sid: BTreeMap<Box<[u8]>, Arc<Subscription>>,
-    weight: usize,
-}
-
-#[derive(Debug, Default)]
-struct Table {
-    tree: Tree<Arc<Subscription>>,
-    subscribers: BTreeMap<u64, Subscriber>,
-    /// The weight of all clients' subscriptions, and of all routes'.
-    weights: [usize; 2],
-    /// What this door's clients want: its sid on the routes, and how many want it.
-    interests: BTreeMap<Interest, (u64, usize)>,
-    routes: BTreeMap<u64, Arc<Outbox>>,
 }
 
 /// The subscriptions that a message may go to.
@@ -134,48 +112,11 @@ pub(super) struct Router {
     dice: RandomState,
     /// Notified of new subscriptions, by the hash of their pattern.
     subscribed: [Notify; 256],
+    node: Node,
     pub(super) rank: u64,
     /// The addresses that doors advertise, by the id of their route, or 0 for this one.
     pub(super) urls: watch::Sender<BTreeMap<u64, String>>,
     pub(super) metrics: Arc<Metrics>,
-}
-
-/// Returns roughly the memory that a subscription may take. Its text counts sixteenfold, so that a
-/// door's interests always fit in the outbox of a new route.
-fn weight(sid: &[u8], (pattern, queue): &Interest) -> usize {
-    let text = pattern.len() + queue.as_deref().map_or(0, <[u8]>::len);
-    512 * tokens(pattern).count() + 16 * text + sid.len()
-}
-
-fn write_interest(out: &mut Vec<u8>, (pattern, queue): &Interest, sid: u64) {
-    let (queue, sid) = (queue.as_deref().unwrap_or_default(), sid.to_string());
-    write_line(out, &[b"SUB", pattern, queue, sid.as_bytes()], &[]);
-}
-
-impl Table {
-    fn announce(&self, write: impl Fn(&mut Vec<u8>)) {
-        self.routes.values().for_each(|route| _ = route.push(&write));
-    }
-
-    fn remove(&mut self, subscription: &Subscription) {
-        let Subscription { number, connection, sid, interest, .. } = subscription;
-        let Some(own) = self.subscribers.get_mut(&connection.id) else { return };
-        if own.by_sid.get(sid).is_none_or(|known| known.number != *number) {
-            return;
-        }
-        own.by_sid.remove(sid);
-        own.weight -= weight(sid, interest);
-        self.weights[usize::from(connection.is_route())] -= weight(sid, interest);
-        self.tree.remove(&interest.0, *number);
-        let wanted = self.interests.get_mut(interest).filter(|_| connection.is_announced());
-        let Some((announced, count)) = wanted else { return };
-        *count -= 1;
-        if *count == 0 {
-            let sid = announced.to_string();
-            self.interests.remove(interest);
-            self.announce(|out| write_line(out, &[b"UNSUB", sid.as_bytes()], &[]));
-        }
-    }
 }
 
 impl Delivery {
@@ -191,7 +132,7 @@ impl Delivery {
 
     /// Gives a client's subscription a message, unless it has had its last. Returns whether it did.
     fn give(&mut self, to: &Arc<Subscription>, message: &Message<'_>) -> bool {
-        if let Kind::Internal | Kind::Private = to.connection.kind {
+        if to.connection.kind != Kind::Client {
             // It is read as a route is, with the sid for the groups, and is never cut off.
             return message.alias.is_none()
                 && !to.connection.outbox.is_nearly_full()
@@ -213,7 +154,13 @@ impl Router {
         let (table, numbers, dice) = (RwLock::default(), 1.into(), RandomState::new());
         let subscribed = std::array::from_fn(|_| Notify::new());
         let urls = watch::Sender::new(url.into_iter().map(|url| (0, url)).collect());
-        Self { table, numbers, dice, subscribed, urls, rank: rank(node.id()), metrics }
+        let rank = rank(node.id());
+        Self { table, numbers, dice, subscribed, node: node.clone(), rank, urls, metrics }
+    }
+
+    /// Whether this node is a reader of a closed mesh, whose messages the other doors drop.
+    pub(super) fn is_reader(&self) -> bool {
+        !self.node.may_write(&self.node.id())
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Table> {
@@ -223,8 +170,8 @@ impl Router {
     fn count(&self, kind: Kind, change: i64) {
         match kind {
             Kind::Client => _ = self.metrics.clients.inc_by(change),
-            Kind::Route(_) => _ = self.metrics.routes.inc_by(change),
-            Kind::Internal | Kind::Private => {}
+            Kind::Route(_) | Kind::ReaderRoute => _ = self.metrics.routes.inc_by(change),
+            Kind::Internal | Kind::Private | Kind::ReadOnly(_) => {}
         }
     }
 
@@ -236,26 +183,31 @@ impl Router {
         self.numbers.fetch_add(1, Relaxed)
     }
 
+    /// Draws a number below a bound, which isn't 0.
+    fn draw(&self, bound: usize) -> usize {
+        self.dice.hash_one(self.next_number()) as usize % bound
+    }
+
     /// Adds a connection. A route is told what this door's clients want, now and from now on.
     pub(super) fn connect(&self, kind: Kind) -> Connection {
-        let (id, outbox) = (self.next_number(), Arc::<Outbox>::default());
-        if let Kind::Route(_) = kind {
-            let mut table = self.write();
-            let all = || table.interests.iter();
-            outbox.push(|out| all().for_each(|(it, (sid, _))| write_interest(out, it, *sid)));
-            table.routes.insert(id, Arc::clone(&outbox));
+        let id = self.next_number();
+        let connection =
+            Connection { id, outbox: Arc::default(), kind, takes_headers: false, has_echo: true };
+        if connection.is_route() {
+            self.write().add_route(&connection);
         }
         self.count(kind, 1);
-        Connection { id, outbox, kind, takes_headers: false, has_echo: true }
+        connection
     }
 
     pub(super) fn disconnect(&self, connection: &Connection) {
-        let mut table = self.write();
-        let own = table.subscribers.get(&connection.id).map(|own| own.by_sid.clone());
-        own.unwrap_or_default().values().for_each(|subscription| table.remove(subscription));
-        table.subscribers.remove(&connection.id);
-        table.routes.remove(&connection.id);
+        self.write().remove_connection(connection.id);
         self.count(connection.kind, -1);
+    }
+
+    /// Changes what is known of the doors' brokers. The others are told if this door's has changed.
+    pub(super) fn with_brokers<T>(&self, change: impl FnOnce(&mut Brokers) -> T) -> T {
+        self.write().with_brokers(change)
     }
 
     /// Adds a subscription, unless the connection has one with this sid.
@@ -268,55 +220,32 @@ impl Router {
         if !is_pattern(pattern) {
             return Err(Refusal::InvalidSubject);
         }
-        let (number, interest): (_, Interest) =
-            (self.next_number(), (pattern.into(), queue.map(Into::into)));
-        let table = &mut *self.write();
-        let (own, weight) =
-            (table.subscribers.entry(connection.id).or_default(), weight(sid, &interest));
-        let Entry::Vacant(vacant) = own.by_sid.entry(sid.into()) else { return Ok(()) };
-        let total = &mut table.weights[usize::from(connection.is_route())];
-        let room = match connection.is_route() {
-            true => ROUTES_BUDGET - *total,
-            false => (CLIENT_BUDGET - own.weight).min(DOOR_BUDGET - *total),
-        };
-        if weight > room {
-            return Err(Refusal::ManySubscriptions);
-        }
-        own.weight += weight;
-        *total += weight;
-        let subscription = vacant.insert(Arc::new(Subscription {
-            number,
+        self.write().insert(Subscription {
+            number: self.next_number(),
             connection: connection.clone(),
             sid: sid.into(),
-            interest: interest.clone(),
+            pattern: pattern.into(),
+            group: queue.unwrap_or_default().into(),
             delivered: 0.into(),
             limit: u64::MAX.into(),
-        }));
-        table.tree.insert(pattern, number, Arc::clone(subscription));
+        })?;
         self.subscribed(pattern).notify_waiters();
-        if connection.is_announced() {
-            let (_, count) = table.interests.entry(interest.clone()).or_insert((number, 0));
-            *count += 1;
-            if *count == 1 {
-                table.announce(|out| write_interest(out, &interest, number));
-            }
-        }
         Ok(())
     }
 
     /// Ends a subscription once it has had this many messages in all.
     pub(super) fn unsubscribe(&self, connection: &Connection, sid: &[u8], after: u64) {
         let mut table = self.write();
-        match table.subscribers.get(&connection.id).and_then(|own| own.by_sid.get(sid)).cloned() {
-            Some(it) if it.delivered.load(Relaxed) < after => it.limit.store(after, Relaxed),
-            Some(it) => table.remove(&it),
-            None => {}
+        let Some(subscription) = table.find(connection.id, sid) else { return };
+        match subscription.delivered.load(Relaxed) < after {
+            true => subscription.limit.store(after, Relaxed),
+            false => table.remove(&subscription),
         }
     }
 
     /// Waits until the other doors know this one's subscriptions, but not long for a silent one.
     pub(super) async fn flush_routes(&self) {
-        let pings: Vec<_> = self.read().routes.values().map(|route| route.ping()).collect();
+        let pings: Vec<_> = self.read().routes().map(|route| route.ping()).collect();
         let _ = tokio::time::timeout(FLUSH, futures::future::join_all(pings)).await;
     }
 
@@ -325,27 +254,35 @@ impl Router {
         &self.subscribed[self.dice.hash_one(subject) as usize % self.subscribed.len()]
     }
 
-    fn any(&self, subject: &[u8], is: impl Fn(&Subscription) -> bool) -> bool {
+    /// Whether a sender has a client for a subject, with a subscription that meets a condition.
+    /// A reader's clients only listen in, and count only for the part that serves them.
+    fn any(&self, sender: &Connection, subject: &[u8], is: impl Fn(&Subscription) -> bool) -> bool {
         let mut is_found = false;
-        self.read().tree.visit(subject, |it| is_found |= is(it));
+        self.read().visit(sender, subject, |subscription| {
+            let counts = match subscription.connection.kind {
+                Kind::Client | Kind::Route(_) => true,
+                _ => matches!(sender.kind, Kind::ReadOnly(_)),
+            };
+            is_found |= counts && is(subscription);
+        });
         is_found
     }
 
-    /// Whether a client would get a message on a subject.
-    pub(super) fn has_interest(&self, subject: &[u8]) -> bool {
-        self.any(subject, |it| it.connection.kind == Kind::Client || it.connection.is_route())
+    /// Whether a client would get a sender's message on a subject.
+    pub(super) fn has_interest(&self, sender: &Connection, subject: &[u8]) -> bool {
+        self.any(sender, subject, |_| true)
     }
 
-    /// Whether a client subscribes to just this subject, in this queue group.
-    pub(super) fn is_bound(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
-        self.any(subject, |it| *it.interest.0 == *subject && it.interest.1.as_deref() == queue)
+    /// Whether such a client subscribes to just this subject, in this queue group or in none.
+    pub(super) fn is_bound(&self, sender: &Connection, subject: &[u8], group: &[u8]) -> bool {
+        self.any(sender, subject, |found| *found.pattern == *subject && *found.group == *group)
     }
 
-    /// Whether this is the one that a key falls to, of the doors that serve the broker.
-    pub(super) fn is_chosen(&self, key: u64) -> bool {
-        !self.any(b"$JS.API.INFO", |it| {
-            it.interest.1.as_deref() == Some(BROKER_GROUP.as_bytes())
-                && it.connection.affinity(key) > affinity(self.rank, key)
+    /// Whether this is the one that a key falls to, of the doors that serve the sender's broker.
+    pub(super) fn is_chosen(&self, sender: &Connection, key: u64) -> bool {
+        !self.any(sender, b"$JS.API.INFO", |found| {
+            *found.group == *BROKER_GROUP.as_bytes()
+                && found.connection.affinity(key) > affinity(self.rank, key)
         })
     }
 
@@ -360,9 +297,9 @@ impl Router {
         // The routes that get it, each with its list of groups.
         let mut routes = BTreeMap::<u64, (&Connection, Vec<u8>)>::new();
         let table = self.read();
-        table.tree.visit(message.subject, |subscription| {
+        table.visit(sender, message.subject, |subscription| {
             let to = &subscription.connection;
-            let group = subscription.interest.1.as_deref().unwrap_or_default();
+            let group = &*subscription.group;
             let is_meant = match audience {
                 Audience::All => sender.has_echo || to.id != sender.id,
                 Audience::Groups(groups) => !to.is_route() && groups.binary_search(&group).is_ok(),
@@ -372,22 +309,15 @@ impl Router {
                 (false, ..) => {}
                 (true, [], false) => _ = delivery.give(subscription, message),
                 (true, [], true) => _ = routes.entry(to.id).or_insert_with(|| (to, vec![b' '])),
-                (true, ..) => members.push((group, to.is_route(), subscription)),
+                (true, ..) => members.push(subscription),
             }
         });
-        members.sort_by_key(|(group, is_route, _)| (*group, *is_route));
-        for group in members.chunk_by(|one, other| one.0 == other.0) {
-            // A member at this door is preferred, and drawn at random from its like.
-            let draw = self.dice.hash_one(self.next_number()) as usize;
-            let (near, far) = group.split_at(group.partition_point(|(_, is_route, _)| !is_route));
-            let mut order = near.iter().cycle().skip(draw % near.len().max(1)).take(near.len());
-            if !order.any(|(.., member)| delivery.give(member, message)) && !far.is_empty() {
-                // A client's calls to the broker keep their order by going through one door.
-                let steady = far.iter().filter(|it| it.0.starts_with(BROKER_GROUP.as_bytes()));
-                let steady = steady.max_by_key(|it| it.2.connection.affinity(sender.id));
-                let (name, _, member) = *steady.unwrap_or(&far[draw % far.len()]);
+        members.sort_by_key(|&member| (&member.group, member.connection.is_route()));
+        for group in members.chunk_by(|one, other| one.group == other.group) {
+            if let Some(member) = self.share(sender, group, |near| delivery.give(near, message)) {
                 let to = &member.connection;
-                routes.entry(to.id).or_insert((to, Vec::new())).1.extend(name.iter().chain(b" "));
+                let (_, groups) = routes.entry(to.id).or_insert((to, Vec::new()));
+                groups.extend(member.group.iter().chain(b" "));
             }
         }
         for (to, groups) in routes.into_values() {
@@ -396,5 +326,30 @@ impl Router {
         drop(table);
         delivery.spent.drain(..).for_each(|subscription| self.write().remove(&subscription));
         delivery
+    }
+
+    /// Gives a message to one member of a queue group at this door, or returns the one at another
+    /// door that is to get it. The members at this door come first in `group`.
+    fn share<'a>(
+        &self,
+        sender: &Connection,
+        group: &[&'a Arc<Subscription>],
+        mut give: impl FnMut(&Arc<Subscription>) -> bool,
+    ) -> Option<&'a Subscription> {
+        let (near, far) = group.split_at(group.partition_point(|one| !one.connection.is_route()));
+        let is_for_broker = is_broker_group(&group[0].group);
+        // A publisher's own door is preferred. A stream is at all doors alike.
+        let is_spread = near.is_empty() || (sender.kind == Kind::Internal && !is_for_broker);
+        let drawn = self.draw(if is_spread { group.len() } else { near.len() });
+        let mut order = near.iter().cycle().skip(drawn).take(near.len());
+        if (drawn < near.len() && order.any(|member| give(member))) || far.is_empty() {
+            return None;
+        }
+        let member = match is_for_broker {
+            // A client's calls to the broker keep their order by going through one door.
+            true => far.iter().max_by_key(|member| member.connection.affinity(sender.id))?,
+            false => &far[self.draw(far.len())],
+        };
+        Some(member)
     }
 }

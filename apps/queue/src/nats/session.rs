@@ -9,14 +9,14 @@ use std::{
 };
 
 use aether_core::Domain;
-use aether_mesh::PeerId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
+    brokers::Claim,
     protocol::{Message, Op, Refusal, parse},
-    router::{Audience, Connection, Kind, Router, rank},
+    router::{Audience, Connection, Kind, Router, is_broker_group},
 };
 use crate::subjects::is_literal;
 
@@ -65,8 +65,20 @@ struct Connect {
     user: Option<String>,
     pass: Option<String>,
     protocol: Option<u64>,
-    /// The address that another door has for clients.
+}
+
+/// The fields of a route's `CONNECT`, which may come again with others.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct RouteConnect {
+    /// The address that the other door has for clients.
     advertise: Option<String>,
+    broker: Option<Claim>,
+}
+
+/// Whether a reader of a closed mesh may send to a subject. JetStream decides on each such call.
+fn is_open_to_readers(subject: &[u8]) -> bool {
+    subject.starts_with(b"$JS.API.") || subject.starts_with(b"$JS.FC.")
 }
 
 /// Whether a text has the form `host:port`.
@@ -123,8 +135,8 @@ impl Session {
         session
     }
 
-    pub(super) fn route(router: Arc<Router>, peer: PeerId) -> Self {
-        let session = Self::new(router, Kind::Route(rank(peer)), None);
+    pub(super) fn route(router: Arc<Router>, kind: Kind) -> Self {
+        let session = Self::new(router, kind, None);
         let own = session.urls.borrow().get(&0).map(|url| json!({ "advertise": url }));
         own.iter().for_each(|own| session.send(format!("CONNECT {own}\r\n").as_bytes()));
         session
@@ -183,6 +195,24 @@ impl Session {
         }
     }
 
+    /// Tells a client that it may not do something, in the words of nats-server. It stays
+    /// connected. A route isn't told, since its own door has done that.
+    fn forbid(&mut self, action: fmt::Arguments<'_>) {
+        match self.is_route() {
+            true if std::mem::replace(&mut self.has_warned, true) => {}
+            true => tracing::warn!("ignoring the NATS door of a reader: {action} needs a writer"),
+            false => self.send(format!("-ERR 'Permissions Violation for {action}'\r\n").as_bytes()),
+        }
+    }
+
+    /// Whether it acts for a reader of a closed mesh.
+    fn is_reader(&self) -> bool {
+        match self.connection.kind {
+            Kind::Client => self.router.is_reader(),
+            kind => kind == Kind::ReaderRoute,
+        }
+    }
+
     /// Returns the time limit for logging in, unless that is done.
     pub(super) fn login_limit(&self) -> Option<Duration> {
         self.awaited.as_ref().map(|_| LOGIN)
@@ -215,6 +245,7 @@ impl Session {
 
     fn on_op(&mut self, op: Op<'_>) -> Result<(), Refusal> {
         match op {
+            Op::Connect { json } if self.is_route() => self.on_route_connect(json)?,
             Op::Connect { json } => self.on_connect(json)?,
             _ if self.awaited.is_some() => return Err(Refusal::Unauthorized),
             Op::Ping => {
@@ -222,6 +253,13 @@ impl Session {
                 self.send(b"PONG\r\n");
             }
             Op::Pong => self.connection.outbox.on_pong(),
+            // A member of a group takes messages away from the others.
+            Op::Subscribe { pattern, queue: Some(queue), .. }
+                if self.is_reader() || (is_broker_group(queue) && !self.is_route()) =>
+            {
+                let [pattern, queue] = [pattern, queue].map(String::from_utf8_lossy);
+                self.forbid(format_args!("Subscription to {pattern:?} using queue {queue:?}"));
+            }
             Op::Subscribe { pattern, queue, sid } => {
                 match self.router.subscribe(&self.connection, sid, (pattern, queue)) {
                     Ok(()) => self.acknowledge(),
@@ -231,6 +269,12 @@ impl Session {
             Op::Unsubscribe { sid, after } => {
                 self.router.unsubscribe(&self.connection, sid, after);
                 self.acknowledge();
+            }
+            Op::Publish { message, .. }
+                if self.is_reader() && !is_open_to_readers(message.subject) =>
+            {
+                let subject = String::from_utf8_lossy(message.subject);
+                self.forbid(format_args!("Publish to {subject:?}"));
             }
             Op::Publish { message, groups } if self.is_route() => {
                 let names = groups.split_inclusive(|byte| *byte == b' ');
@@ -249,17 +293,36 @@ impl Session {
         }
     }
 
+    fn on_route_connect(&self, json: &[u8]) -> Result<(), Refusal> {
+        let connect: RouteConnect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
+        let route = self.connection.id;
+        // Clients would take their credentials to a reader's address, and calls to its broker.
+        if self.is_reader() {
+            return Ok(());
+        }
+        if let Some(url) = connect.advertise.filter(|url| is_address(url)) {
+            self.router.urls.send_if_modified(|urls| {
+                !urls.contains_key(&route) && urls.insert(route, url).is_none()
+            });
+        }
+        let Some(claim) = connect.broker else { return Ok(()) };
+        let is_new_rival = self.router.with_brokers(|brokers| {
+            let was_rival = brokers.is_rival(route);
+            brokers.on_claim(route, claim);
+            brokers.is_rival(route) && !was_rival
+        });
+        if is_new_rival {
+            tracing::warn!(
+                "the mesh has more than one broker, and NATS clients see only the streams of their \
+                 own node's: compare `aether queue status` on the nodes, and leave all but one"
+            );
+        }
+        Ok(())
+    }
+
     fn on_connect(&mut self, json: &[u8]) -> Result<(), Refusal> {
         let connect: Connect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
-        if self.is_route() {
-            let url = connect.advertise.filter(|it| is_address(it));
-            let add = |urls: &mut BTreeMap<_, _>| {
-                !urls.contains_key(&self.connection.id)
-                    && url.is_some_and(|url| urls.insert(self.connection.id, url).is_none())
-            };
-            self.router.urls.send_if_modified(add);
-            return Ok(());
-        } else if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
+        if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
             return Err(Refusal::Unauthorized);
         }
         self.takes_info.0 = connect.protocol >= Some(1);

@@ -2,6 +2,7 @@
 
 use std::{ops::ControlFlow, pin::pin, time::Duration};
 
+use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::{ConsumerConfig, ConsumerStatus, Delivery, Start, Stream, StreamRow, find};
@@ -11,11 +12,15 @@ use crate::{
     machine::{
         consumers::{ConsumerRow, Progress},
         cursor::{Cursor, Source},
+        deliveries::{Phase, Unacked},
         log::Log,
-        op::{Ack, ConsumerOp, Mode, Reply, StreamOp},
+        op::{Ack, ConsumerOp, Mode, Receipt, Reply, StreamOp},
         rows::{Row as _, Rows},
     },
 };
+
+/// The maximum operations that one call has on their way at a time.
+const MAX_IN_FLIGHT: usize = 1024;
 
 /// A handle to the consumer of a name. Any number of clients, at any members, may share it: each
 /// message goes to one of them, and again to one if it isn't acknowledged in time.
@@ -63,6 +68,7 @@ impl Consumer {
     pub(crate) async fn put(&self, config: ConsumerConfig, mode: Mode) -> Result<(), Error> {
         config.check()?;
         let name = self.name.clone();
+        let max_deliver = config.max_deliver.filter(|_| mode != Mode::Create);
         let prepare = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
             let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
             let first = if let Start::Sequence(first) = config.start { first } else { 0 };
@@ -72,10 +78,43 @@ impl Consumer {
             let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);
             Ok(ConsumerOp::Put(Box::new((config, cursor)), stream.id, mode))
         };
-        self.submit(self.stream.scan(prepare).await?).await.map(drop)
+        self.submit(self.stream.scan(prepare).await?).await?;
+        match max_deliver {
+            Some(max) => self.bury_spent(max).await,
+            None => Ok(()),
+        }
     }
 
-    /// Changes its settings.
+    /// Makes dead letters of the messages that wait for a delivery beyond a lowered limit.
+    /// Those that are with a client meet the limit when they come back.
+    async fn bury_spent(&self, max_deliver: u64) -> Result<(), Error> {
+        let consumer = self.clone();
+        let find_spent = move |rows: &dyn Rows| {
+            let progress = consumer.find(rows).ok().and_then(|id| rows.load::<Progress>(&id));
+            let waiting = progress.filter(|progress| progress.due + progress.delayed > 0);
+            let unacked = waiting.iter().flat_map(|progress| progress.unacked(rows, u64::MAX));
+            let spent =
+                unacked.filter_map(|(sequence, Unacked { deliveries, time, phase, .. })| {
+                    let is_spent = deliveries >= max_deliver && !matches!(phase, Phase::Out(_));
+                    is_spent.then_some(Receipt { sequence, deliveries, time })
+                });
+            Ok(spent.collect::<Vec<_>>())
+        };
+        for receipts in self.stream.broker.scan(find_spent).await?.chunks(MAX_IN_FLIGHT) {
+            let refuse = |receipt: &Receipt| ConsumerOp::Ack(*receipt, Ack::Nak(Duration::ZERO));
+            let replies =
+                join_all(receipts.iter().map(|receipt| self.submit(refuse(receipt)))).await;
+            if let Some(error) =
+                replies.into_iter().filter_map(Result::err).find(Error::is_transient)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes its settings. Messages that wait for a delivery beyond a new `max_deliver` become
+    /// dead letters.
     pub async fn update(&self, config: ConsumerConfig) -> Result<(), Error> {
         self.put(config, Mode::Update).await
     }

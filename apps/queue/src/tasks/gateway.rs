@@ -5,7 +5,7 @@ use std::time::Duration;
 use aether_mesh::{Call, Client, Node, ServeError, Service};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 
 use super::{Link, Tasks};
 use crate::{
@@ -37,6 +37,14 @@ pub(super) enum Request {
 #[must_use]
 pub struct Gateway {
     _task: JoinSet<()>,
+    /// The member's count of its gateways, which its NATS door follows.
+    count: watch::Sender<usize>,
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        self.count.send_modify(|count| *count -= 1);
+    }
 }
 
 fn service(broker: &str) -> String {
@@ -49,16 +57,24 @@ pub(super) fn garbled() -> Error {
 
 impl Broker {
     /// Lets **every node of the mesh** push, read, cancel and work on this broker's tasks, by
-    /// [`Tasks::connect`], until the gateway is dropped or this member stops.
+    /// [`Tasks::connect`], until the gateway is dropped or this member stops. If this member has a
+    /// [NATS door](crate::nats), the clients of all other doors can push tasks too. In a closed
+    /// mesh, a node with the role reader can only read tasks.
     ///
     /// # Errors
     /// The node has stopped, or serves too many services.
     pub async fn serve_gateway(&self, node: &Node) -> Result<Gateway, ServeError> {
         let broker = self.clone();
+        let own_node = node.clone();
         let handle = move |call: Call<Bytes>| {
             let (broker, request) = (broker.clone(), minicbor::decode(&call.value));
+            let may_write = own_node.may_write(&call.caller);
             async move {
                 let Ok(request) = request else { return Ok(Err(garbled())) };
+                if !may_write && !matches!(request, Request::Get(..)) {
+                    let reason = "changing tasks needs the role writer, and this node is a reader";
+                    return Ok(Err(Error::Invalid(reason.to_owned())));
+                }
                 Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
             }
         };
@@ -68,7 +84,8 @@ impl Broker {
         // A member that has stopped refuses at once, and would draw the calls for being quickest.
         let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };
         _task.spawn_on(withdraw, node.runtime());
-        Ok(Gateway { _task })
+        self.0.gateways.send_modify(|count| *count += 1);
+        Ok(Gateway { _task, count: self.0.gateways.clone() })
     }
 }
 

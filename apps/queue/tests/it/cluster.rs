@@ -84,6 +84,20 @@ async fn a_request_goes_to_the_nearest_member_and_its_reply_to_a_new_inbox() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_group_is_shared_by_its_members_and_not_by_their_doors() {
+    let servers = three().await;
+    let many: String = (0..19).map(|sid| format!("SUB w q {sid}\n")).collect();
+    let mut crowd = servers[1].client(&many).await;
+    let mut single = servers[2].client("SUB w q 1\nSUB end 2\n").await;
+    sync(&mut crowd, &servers[0]).await;
+    sync(&mut single, &servers[0]).await;
+    servers[0].client(&("PUB w 0\n\n".repeat(2000) + "PUB end 0\n\n")).await;
+    // A twentieth is 100, and these bounds are nine standard deviations away.
+    let share = single.until("MSG end 2 0\n").await.matches("MSG w").count();
+    assert!((10..300).contains(&share), "{share}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_door_that_ends_is_forgotten_and_learns_all_when_it_returns() {
     let mut servers = three().await;
     let mut stayer = servers[0].client("SUB kept 1\nSUB r 2\n").await;

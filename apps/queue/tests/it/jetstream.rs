@@ -2,14 +2,15 @@
 
 use aether_mesh::{Call, Failure, Node, Preset, Service};
 use aether_queue::{Broker, nats::Options};
+use serde_json::Value;
 
 use crate::{
     Client, Server,
     broker::{beside, members},
-    soon,
+    eventually, soon,
 };
 
-async fn door((node, broker): (Node, Broker)) -> Server {
+pub(crate) async fn door((node, broker): (Node, Broker)) -> Server {
     let mut options = Options::default();
     options.broker = broker.into();
     Server::on(node, options).await
@@ -17,7 +18,7 @@ async fn door((node, broker): (Node, Broker)) -> Server {
 
 impl Client {
     /// Returns the next message's control line, and its content.
-    async fn message(&mut self) -> (String, String) {
+    pub(crate) async fn message(&mut self) -> (String, String) {
         use tokio::io::AsyncReadExt as _;
         let line = self.line().await;
         let mut content =
@@ -27,7 +28,7 @@ impl Client {
     }
 
     /// Repeats a request while nobody wants it. The client must subscribe to `inbox`.
-    async fn request(&mut self, subject: &str, body: &str) -> (String, String) {
+    pub(crate) async fn request(&mut self, subject: &str, body: &str) -> (String, String) {
         let ask = async {
             loop {
                 self.send(&format!("PUB {subject} inbox {}\n{body}\n", body.len())).await;
@@ -41,13 +42,29 @@ impl Client {
         };
         soon(ask).await
     }
+
+    /// Makes a call under `$JS.API`, and returns its answer.
+    pub(crate) async fn call(&mut self, call: &str, body: &str) -> Value {
+        serde_json::from_str(&self.request(&format!("$JS.API.{call}"), body).await.1).unwrap()
+    }
+
+    /// Creates or updates the consumer `c` of the stream `s`, with some fields of its settings.
+    pub(crate) async fn put_consumer(&mut self, fields: &str) -> Value {
+        let body = format!(r#"{{"stream_name":"s","config":{{{fields}}}}}"#);
+        self.call("CONSUMER.CREATE.s.c", &body).await
+    }
+
+    /// Whether somebody is known to want a request.
+    pub(crate) async fn has_responder(&mut self, subject: &str) -> bool {
+        !self.flush(&format!("PUB {subject} inbox 0\n\n")).await.contains("NATS/1.0 503")
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_door_without_the_broker_passes_calls_on() {
     let [member] = members().await;
-    let (tasks, outside) = (member.1.tasks(), beside(&member.0).await);
-    let (_inside, outside) = (door(member).await, Server::on(outside, Options::default()).await);
+    let outside = Server::on(beside(&member.0).await, Options::default()).await;
+    let _inside = door(member).await;
     let mut client = outside.client("SUB inbox 1\nSUB pushed 2\n").await;
     client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s","subjects":["s.*"]}"#).await;
     assert_eq!(client.request("s.a", "kept").await.1.trim(), r#"{"stream":"s","seq":1}"#);
@@ -62,8 +79,80 @@ async fn a_door_without_the_broker_passes_calls_on() {
     let refusal =
         client.request("$JS.API.STREAM.CREATE.m", r#"{"name":"m","mirror":{"name":"s"}}"#).await.1;
     assert!(refusal.contains("mirror is not offered"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tasks_from_a_door_without_the_broker_need_the_gateway() {
+    let [(node, broker)] = members().await;
+    let outside = Server::on(beside(&node).await, Options::default()).await;
+    let inside = door((node.clone(), broker.clone())).await;
+    let mut client = outside.client("SUB inbox 1\n").await;
+    client.call("INFO", "").await;
+    assert!(!client.has_responder("$TASKS.PUSH.mail").await);
+    // Nor is the broker's answer to another call taken for a task.
+    client.send("PUB $JS.API.INFO $TASKS.PUSH.mail 0\n\n").await;
+    client.call("INFO", "").await;
+    let mut own = inside.client("SUB own 1\n").await;
+    own.send("PUB $TASKS.PUSH.mail own 0\n\n").await;
+    assert_eq!(own.message().await.1.trim(), r#"{"stream":"mail","seq":1}"#);
+
+    let gateway = broker.serve_gateway(&node).await.unwrap();
     client.request("$TASKS.PUSH.mail.eu", "hello").await;
-    assert_eq!(tasks.get(1).await.unwrap().spec.queue, "mail.eu");
+    assert_eq!(broker.tasks().get(2).await.unwrap().spec.queue, "mail.eu");
+    drop(gateway);
+    eventually(async || !client.has_responder("$TASKS.PUSH.mail").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_brokers_in_a_mesh_keep_their_streams_and_consumers_apart() {
+    let [first] = members().await;
+    let node = beside(&first.0).await;
+    let broker = Broker::create(&node, "test", 1, aether_queue::Options::default()).await.unwrap();
+    let (one, other) = (door(first).await, door((node, broker)).await);
+    let mut stranger = other.client("SUB inbox 1\n").await;
+    stranger.call("STREAM.CREATE.t", r#"{"name":"t"}"#).await;
+    stranger.flush("UNSUB 1\nSUB last 2\n").await;
+    let mut client = one.client("SUB inbox 1\nSUB out 2\n").await;
+    eventually(async || client.has_responder("last").await).await;
+    assert!(!client.has_responder("t").await);
+
+    client.call("STREAM.CREATE.s", r#"{"name":"s"}"#).await;
+    for number in 0..16 {
+        let config = format!(r#"{{"durable_name":"c{number}","deliver_subject":"out"}}"#);
+        let body = format!(r#"{{"stream_name":"s","config":{config}}}"#);
+        client.call(&format!("CONSUMER.CREATE.s.c{number}"), &body).await;
+    }
+    client.send("PUB s 3\njob\n").await;
+    for _ in 0..16 {
+        assert_eq!(client.message().await.1, "job\r\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_down_hands_the_leadership_to_another_voter() {
+    let [one, _other] = members().await;
+    let broker = one.1.clone();
+    let server = door(one).await;
+    let mut client = server.client("SUB inbox 1\n").await;
+    assert_eq!(client.call("STREAM.LEADER.STEPDOWN.s", "").await["error"]["err_code"], 10059);
+    client.call("STREAM.CREATE.s", r#"{"name":"s"}"#).await;
+    let before = broker.status().unwrap().group.term;
+    assert_eq!(client.call("STREAM.LEADER.STEPDOWN.s", "").await["success"], true);
+    assert!(broker.status().unwrap().group.term > before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_and_clients_cannot_answer_in_place_of_the_broker() {
+    let [member] = members().await;
+    let server = door(member).await;
+    let mut client = server.client("SUB inbox 1\n").await;
+    for subject in ["$JS.API.STREAM.>", "$JS.ACK.>", "$TASKS.>", "*.*.*"] {
+        let config = format!(r#"{{"name":"s","subjects":["{subject}"]}}"#);
+        assert_eq!(client.call("STREAM.CREATE.s", &config).await["error"]["err_code"], 10052);
+    }
+    let silent = r#"{"name":"s","subjects":["$JS.ACK.>"],"no_ack":true}"#;
+    assert_eq!(client.call("STREAM.CREATE.s", silent).await["error"], Value::Null);
+    assert!(client.flush("SUB $JS.API.> $JS 2\n").await.contains("Permissions Violation"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,9 +4,12 @@
 
 mod broker;
 mod cluster;
+mod consumers;
+mod dead_letters;
 mod door;
 mod jetstream;
 mod jobs;
+mod roles;
 
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
@@ -20,6 +23,16 @@ use tokio::{
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), future).await.expect("it took a minute")
+}
+
+/// Waits until a condition holds.
+async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+    let poll = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    soon(poll).await;
 }
 
 /// A node with a door, which runs until dropped.

@@ -44,7 +44,9 @@ pub(in crate::api) async fn push(
     State(api): State<Api>,
     Json(new): Json<NewTask>,
 ) -> Result<Json<TaskPushed>, Problem> {
-    let pushed = open(&api)?.tasks().push(new.try_into()?).await?;
+    let broker = open(&api)?;
+    let explain = |error| Problem { detail: broker.explain(&error), ..Problem::from(error) };
+    let pushed = broker.tasks().push(new.try_into()?).await.map_err(explain)?;
     Ok(Json(TaskPushed { task: pushed.id, is_duplicate: pushed.is_duplicate }))
 }
 

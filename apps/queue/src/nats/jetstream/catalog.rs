@@ -91,7 +91,7 @@ impl JetStream {
                 continue;
             };
             while let Ok(letters) = reader.next().await {
-                let own = letters.iter().filter(|_| self.client.router.is_chosen(0));
+                let own = letters.iter().filter(|_| self.client.is_chosen(0));
                 own.filter_map(advisory).for_each(|(to, it)| self.client.reply(to.as_bytes(), &it));
             }
             start = Start::All;

@@ -9,13 +9,12 @@ use serde_json::{Value, json};
 use super::{
     JetStream,
     error::{ApiError, check},
-    json::{Fields, compact, limit, nanos, page, with, word},
+    json::{Fields, ZERO_TIME, compact, exact_time, limit, nanos, page, time_as_given, with, word},
     streams::{self, ConsumerLimits},
 };
 use crate::{
     Error, Kind,
-    door::{format_time, random_name},
-    error::require,
+    door::{format_time, parse_time, random_name},
     machine::op::Mode,
     streams::{AckPolicy, ConsumerConfig, ConsumerStatus, Retention, Start, check_name, passes},
     subjects::{is_literal, is_storable},
@@ -54,6 +53,9 @@ pub(super) struct Notes {
     pub(super) max_bytes: Option<u64>,
     num_replicas: u8,
     mem_storage: bool,
+    /// These two as they were given, since clients compare them to the nanosecond.
+    opt_start_time: Option<String>,
+    pause_until: Option<String>,
     /// Whether its filters were given as a list.
     has_filter_subjects: bool,
 }
@@ -63,6 +65,10 @@ impl Notes {
     pub(super) fn of(name: &str, config: &ConsumerConfig) -> Self {
         let plain = |_| Self { durable_name: name.to_owned(), ..Self::default() };
         serde_json::from_str(&config.notes).unwrap_or_else(plain)
+    }
+
+    fn encode(&self) -> String {
+        Value::from(compact(self)).to_string()
     }
 
     pub(super) fn max_waiting(&self) -> usize {
@@ -89,9 +95,17 @@ impl Notes {
     }
 }
 
-fn read_start(fields: &mut Fields) -> Result<Start, ApiError> {
+/// Rewrites a time in its exact form, and returns it in milliseconds.
+fn read_time(text: &mut Option<String>) -> Result<Option<u64>, ApiError> {
+    *text = text.as_deref().map(exact_time).transpose()?;
+    text.as_deref().map(parse_time).transpose().map_err(ApiError::bad)
+}
+
+fn read_start(fields: &mut Fields, notes: &mut Notes) -> Result<Start, ApiError> {
     let start = fields.word("deliver_policy", &STARTS)?;
-    match (start, fields.take("opt_start_seq")?, fields.time("opt_start_time")?) {
+    // Go's zero time is a time to start from, and otherwise stands for none.
+    notes.opt_start_time.take_if(|time| time == ZERO_TIME && start != Start::Time(0));
+    match (start, fields.take("opt_start_seq")?, read_time(&mut notes.opt_start_time)?) {
         (Start::Sequence(_), Some(sequence), None) => Ok(Start::Sequence(sequence)),
         (Start::Time(_), None, Some(time)) => Ok(Start::Time(time)),
         (Start::All | Start::New | Start::Last | Start::LastPerSubject, None, None) => Ok(start),
@@ -129,9 +143,10 @@ fn read_config(
     let inactive = fields.duration("inactive_threshold")?.or(longest);
     let text = "consumer inactive threshold exceeds the stream's limit";
     check(longest.is_none() || inactive <= longest, 10153, text)?;
+    notes.pause_until.take_if(|time| time == ZERO_TIME);
     let config = ConsumerConfig {
         filters,
-        start: read_start(&mut fields)?,
+        start: read_start(&mut fields, &mut notes)?,
         ack: fields.word("ack_policy", &ACKS)?,
         ack_wait: backoff.first().copied().or(ack_wait).unwrap_or(usual.ack_wait),
         backoff,
@@ -139,8 +154,8 @@ fn read_config(
         max_ack_pending: most.map_or(usual.max_ack_pending, |it| it.try_into().unwrap_or(u64::MAX)),
         inactive_threshold: inactive
             .or(notes.durable_name.is_empty().then_some(Duration::from_secs(5))),
-        paused_until: fields.time("pause_until")?,
-        notes: Value::from(compact(&notes)).to_string(),
+        paused_until: read_time(&mut notes.pause_until)?,
+        notes: notes.encode(),
     };
     fields.finish().map(|()| (config, notes))
 }
@@ -148,7 +163,9 @@ fn read_config(
 fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
     let (start, sequence, time) = match config.start {
         Start::Sequence(sequence) => (Start::Sequence(0), sequence, None),
-        Start::Time(time) => (Start::Time(0), 0, Some(format_time(time))),
+        Start::Time(time) => {
+            (Start::Time(0), 0, Some(time_as_given(time, notes.opt_start_time.as_deref())))
+        }
         start => (start, 0, None),
     };
     let always = json!({
@@ -158,6 +175,7 @@ fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
     });
     let (has_acks, is_list) =
         (config.ack != AckPolicy::None, notes.has_filter_subjects || config.filters.len() > 1);
+    let pause = config.paused_until.map(|time| time_as_given(time, notes.pause_until.as_deref()));
     let more = json!({
         "opt_start_seq": sequence, "opt_start_time": time,
         "ack_wait": nanos(has_acks.then_some(config.ack_wait)),
@@ -166,10 +184,23 @@ fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
         "filter_subject": config.filters.first().filter(|_| !is_list),
         "filter_subjects": is_list.then_some(&config.filters),
         "inactive_threshold": nanos(config.inactive_threshold),
-        "pause_until": config.paused_until.map(format_time),
+        "pause_until": pause,
         "max_waiting": notes.deliver_subject.is_none().then(|| notes.max_waiting()),
     });
-    with(with(always, Notes { has_filter_subjects: false, ..notes.clone() }), more)
+    let shown = Notes { has_filter_subjects: false, pause_until: None, ..notes.clone() };
+    with(with(always, shown), more)
+}
+
+/// Returns a consumer's name: that in the subject, else the durable name, else the one given.
+fn choose_name(
+    in_subject: Option<&str>,
+    notes: &Notes,
+    given: Option<String>,
+) -> Result<String, ApiError> {
+    let durable = Some(&*notes.durable_name).filter(|name| !name.is_empty());
+    let agree = in_subject.zip(durable).is_none_or(|(one, other)| one == other);
+    check(agree, 10017, "consumer name in subject does not match durable name in request")?;
+    Ok(in_subject.or(durable).map(str::to_owned).or(given).unwrap_or_else(random_name))
 }
 
 fn pause_state(until: Option<u64>) -> Value {
@@ -198,8 +229,18 @@ impl JetStream {
 
     /// Whether a push consumer has a subscriber.
     pub(super) fn is_bound(&self, notes: &Notes) -> bool {
-        let group = notes.deliver_group.as_deref().map(str::as_bytes);
-        notes.deliver_subject.iter().any(|it| self.client.router.is_bound(it.as_bytes(), group))
+        let group = notes.deliver_group.as_deref();
+        notes.deliver_subject.iter().any(|subject| self.client.is_bound(subject, group))
+    }
+
+    /// Refuses an update that would leave the consumer's clients without messages.
+    fn check_update(&self, old: &Notes, new: &Notes) -> Result<(), ApiError> {
+        if old.deliver_subject.is_some() != new.deliver_subject.is_some() {
+            return Err(ApiError::new(500, 10012, "a consumer can't change between push and pull"));
+        }
+        let is_moved =
+            old.deliver_subject != new.deliver_subject || old.deliver_group != new.deliver_group;
+        check(!(is_moved && self.is_bound(old)), 10013, "consumer name already in use")
     }
 
     /// Creates or updates a consumer. `rest` is what the subject says of its name and filter.
@@ -215,33 +256,39 @@ impl JetStream {
         let (given, stream) = (fields.take::<Option<String>>("name")?, self.broker.stream(stream));
         let of = stream.status().await?;
         let limits = streams::Notes::of(&of.config).consumer_limits.unwrap_or_default();
-        let (mut config, notes) =
+        let (mut config, mut notes) =
             read_config(fields, limits).map_err(|it| it.in_settings(10012))?;
-        let durable = Some(&*notes.durable_name).filter(|it| !it.is_empty());
-        let names = || rest.first().copied().into_iter().chain(durable).chain(given.as_deref());
-        let name = names().next().map_or_else(random_name, str::to_owned);
-        let text = "consumer name in subject does not match durable name in request";
-        check(names().all(|it| it == name), 10017, text)?;
+        let name = choose_name(rest.first().copied(), &notes, given)?;
         let text = "consumer create request did not match filtered subject from create subject";
         check(rest.get(1).is_none_or(|it| config.filters == [*it]), 10131, text)?;
         let is_cycle = notes.deliver_subject.iter().any(|it| passes(&of.config.subjects, it));
         check(!is_cycle, 10081, "consumer deliver subject forms a cycle")?;
         // An ordered consumer or a watch, which its client makes anew when it is lost.
-        let is_reader = (durable, config.ack, config.paused_until) == (None, AckPolicy::None, None)
+        let is_reader = notes.durable_name.is_empty()
+            && (config.ack, config.paused_until) == (AckPolicy::None, None)
             && (notes.mem_storage || notes.num_replicas == 1)
             && (of.config.retention, &notes.deliver_group) == (Retention::Limits, &None);
         let (consumer, exists) = (stream.consumer(&name), of.consumers.contains(&name));
+        let is_reader = is_reader && !exists && mode != Mode::Update;
+        if self.client.is_read_only() && !is_reader {
+            return Err(ApiError::needs_writer("a consumer other than an ordered one or a watch"));
+        }
+        let old = self.broker.local(|rows| consumer.status_in(rows).ok())?;
+        if let Some(old) = old {
+            let before = Notes::of(&name, &old.config);
+            if mode != Mode::Create {
+                self.check_update(&before, &notes)?;
+            }
+            notes.opt_start_time = before.opt_start_time;
+            notes.pause_until = before.pause_until;
+            config.paused_until = old.config.paused_until;
+            config.notes = notes.encode();
+        }
         let put = async {
-            if is_reader && !exists && mode != Mode::Update {
+            if is_reader {
                 check_name(&name)?;
                 let reader = stream.read(config.filters.clone(), config.start).await?;
                 return self.feeds.add_reader(&consumer, config, reader);
-            } else if exists {
-                let old = consumer.status().await?.config;
-                let was_push = Notes::of(&name, &old).deliver_subject.is_some();
-                let is_same = was_push == notes.deliver_subject.is_some() || mode == Mode::Create;
-                require(is_same, "a consumer can't change between push and pull")?;
-                config.paused_until = old.paused_until;
             }
             consumer.put(config, mode).await?;
             self.broker.local(|rows| consumer.status_in(rows))?
@@ -269,7 +316,12 @@ impl JetStream {
         name: &str,
     ) -> Result<Value, ApiError> {
         if !self.feeds.remove_reader(stream, name) {
-            self.broker.stream(stream).consumer(name).delete().await?;
+            let consumer = self.broker.stream(stream).consumer(name);
+            if self.client.is_read_only() {
+                consumer.status().await?;
+                return Err(ApiError::needs_writer("deleting a consumer"));
+            }
+            consumer.delete().await?;
         }
         Ok(json!({"success": true}))
     }
@@ -280,11 +332,16 @@ impl JetStream {
         name: &str,
         mut body: Fields,
     ) -> Result<Value, ApiError> {
-        let (consumer, until) =
-            (self.broker.stream(stream).consumer(name), body.time("pause_until")?);
+        let consumer = self.broker.stream(stream).consumer(name);
         let config = consumer.status().await?.config;
-        consumer.update(ConsumerConfig { paused_until: until, ..config }).await?;
-        let answer = json!({"paused": false, "pause_until": super::json::time(until)});
+        let mut notes = Notes::of(name, &config);
+        let given: Option<String> = body.take("pause_until")?;
+        notes.pause_until = given.filter(|time| time != ZERO_TIME);
+        let until = read_time(&mut notes.pause_until)?;
+        let config = ConsumerConfig { paused_until: until, notes: notes.encode(), ..config };
+        consumer.update(config).await?;
+        let shown = notes.pause_until.as_deref().unwrap_or(ZERO_TIME);
+        let answer = json!({"paused": false, "pause_until": shown});
         Ok(with(answer, pause_state(until)))
     }
 

@@ -26,6 +26,16 @@ impl ApiError {
         Self::bad(format!("{what} is not offered by this server"))
     }
 
+    pub(super) fn needs_writer(what: &str) -> Self {
+        let text = format!("{what} needs the role writer, and the client's node is a reader");
+        Self::new(403, Self::BAD_REQUEST, text)
+    }
+
+    /// Replaces its description.
+    pub(super) fn described(self, description: String) -> Self {
+        Self { description, ..self }
+    }
+
     /// Gives a bad request the number for wrong settings of a stream or consumer.
     pub(super) fn in_settings(self, err_code: u16) -> Self {
         if self.err_code == Self::BAD_REQUEST { Self { code: 500, err_code, ..self } } else { self }

@@ -3,6 +3,7 @@
 //! Pulls are served by the door that gets them, and a push consumer by the door that its id falls
 //! to. A *reader* is a consumer that only this door knows, and that costs the broker nothing.
 
+mod inactivity;
 mod registry;
 
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
@@ -58,6 +59,8 @@ struct Driver<'a> {
     /// The times at which it last had a pull, and last told the broker so.
     used: Time,
     touched: Time,
+    /// The time since which its push consumer has fallen to this door, and had no subscriber.
+    unbound_since: Option<Time>,
     /// The bytes that are sent and not confirmed, and those of them that the client was asked for.
     unconfirmed: u64,
     asked: Option<u64>,
@@ -93,6 +96,7 @@ async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
         pulls: VecDeque::new(),
         used: now,
         touched: Time::default(),
+        unbound_since: None,
         unconfirmed: 0,
         asked: None,
     };
@@ -108,6 +112,7 @@ async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
                 gone.for_each(|pull| door.client.status(&pull.inbox, "409 Consumer Deleted"));
                 // Another consumer may have its name by now.
                 driver.id = None;
+                driver.unbound_since = None;
                 resolved.is_err()
             }
             Err(_) => {
@@ -132,10 +137,16 @@ impl Driver<'_> {
             }
             state.arrivals.len()
         };
-        let found = self.door.broker.read(|rows| self.feed.consumer.find(rows)).await;
+        let consumer = &self.feed.consumer;
+        let mut found = self.door.broker.read(|rows| consumer.find(rows)).await;
+        let mut status = "503";
+        if found.is_ok() && self.door.client.is_read_only() {
+            found = Err(missing(Kind::Consumer, &consumer.name));
+            status = "403 Consuming Needs The Role Writer";
+        }
         if found.is_err() {
             let pulls: Vec<_> = lock(&self.feed.state).arrivals.drain(..earlier).collect();
-            pulls.iter().for_each(|pull| self.door.client.status(&pull.inbox, "503"));
+            pulls.iter().for_each(|pull| self.door.client.status(&pull.inbox, status));
         }
         self.id = Some(found?);
         Ok(())
@@ -156,12 +167,12 @@ impl Driver<'_> {
             let mut state = lock(&self.feed.state);
             let (mut reader, status) = state.reader.take().ok_or_else(gone)?;
             let has_more = reader.step(rows, &mut Batch::new(0, 0, 0))?;
-            let (reader, status) = state.reader.insert((reader, status));
             let available = if has_more { reader.cursor.pending.max(1) } else { 0 };
-            (
-                status.config.clone(),
-                View { key: reader.key(), available, delivered: reader.delivered },
-            )
+            let view = View { key: reader.key(), available, delivered: reader.delivered };
+            let config = status.config.clone();
+            state.reader = Some((reader, status));
+            state.show_progress();
+            (config, view)
         };
         if config != self.config {
             (self.notes, self.config) = (Notes::of(&self.feed.consumer.name, &config), config);
@@ -182,7 +193,7 @@ impl Driver<'_> {
             self.pulls.iter_mut().for_each(|it| it.is_synced = true);
             return door.broker.snapshot().await.map(|_| false);
         }
-        let due = self.review(&view);
+        let due = self.review(&view).into_iter().chain(self.end_if_inactive().await?);
         let limit = self.config.inactive_threshold.filter(|_| self.id.is_none());
         let ends = limit.or(subject.is_none().then_some(LINGER)).map(|it| self.used + it);
         if self.pulls.is_empty() && ends.is_some_and(|it| it <= door.clock.now()) {
@@ -192,7 +203,7 @@ impl Driver<'_> {
             tokio::task::yield_now().await;
             return Ok(false);
         }
-        let due = due.into_iter().chain(ends.filter(|_| self.pulls.is_empty())).min();
+        let due = due.chain(ends.filter(|_| self.pulls.is_empty())).min();
         let (due, keys) = (due.unwrap_or(door.clock.now() + LINGER), [view.key]);
         tokio::select! {
             () = feed.wake.notified() => {}
@@ -217,8 +228,9 @@ impl Driver<'_> {
             self.used = now;
         }
         if let Some(subject) = self.notes.deliver_subject.as_deref().map(str::as_bytes) {
-            let is_own = self.id.is_none_or(|id| client.router.is_chosen(id));
+            let is_own = self.id.is_none_or(|id| client.is_chosen(id));
             let is_bound = is_own && self.door.is_bound(&self.notes);
+            self.unbound_since = (is_own && !is_bound).then(|| self.unbound_since.unwrap_or(now));
             self.pulls.retain(|pull| is_bound && pull.inbox == subject);
             if is_bound && self.pulls.is_empty() {
                 let heartbeat = self.notes.idle_heartbeat.map(Duration::from_nanos);
@@ -226,9 +238,9 @@ impl Driver<'_> {
                 (self.unconfirmed, self.asked, self.used) = (0, None, now);
             }
         } else {
-            self.pulls.retain(|pull| client.router.has_interest(&pull.inbox));
+            self.pulls.retain(|pull| client.has_interest(&pull.inbox));
         }
-        for pull in arrivals.into_iter().filter(|it| client.router.has_interest(&it.inbox)) {
+        for pull in arrivals.into_iter().filter(|pull| client.has_interest(&pull.inbox)) {
             match pull.refusal(&self.notes, self.pulls.len()) {
                 Some(status) => client.status(&pull.inbox, &status),
                 None => self.pulls.push_back(pull),
@@ -249,6 +261,9 @@ impl Driver<'_> {
             }
         }
         let fetched = self.fetch(&shares).await;
+        // A reader's status is shown as before these messages or as after them, never in between.
+        let feed = self.feed;
+        let state = self.id.is_none().then(|| lock(&feed.state));
         let (mut served, mut outcome) = (Vec::new(), Ok(!shares.is_empty()));
         for (taken, ((at, ..), fetched)) in shares.into_iter().zip(fetched).enumerate() {
             let Some(mut pull) = self.pulls.remove(at - taken) else { continue };
@@ -271,6 +286,7 @@ impl Driver<'_> {
             }
             served.push(pull);
         }
+        state.into_iter().for_each(|mut state| state.show_progress());
         self.pulls.extend(served);
         if outcome.is_err() {
             self.pulls.retain(|it| it.expires.is_none_or(|it| it > self.door.clock.now()));

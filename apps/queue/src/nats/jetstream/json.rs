@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::error::ApiError;
 use crate::door::{format_time, parse_time};
 
-const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// The bytes after which a page of a list ends.
 const FULL_PAGE: usize = 4 << 20;
 
@@ -53,6 +53,18 @@ pub(super) fn time(millis: Option<u64>) -> String {
     millis.map_or_else(|| ZERO_TIME.to_owned(), format_time)
 }
 
+/// Rewrites a client's time in UTC, to the nanosecond. The broker itself counts milliseconds.
+pub(super) fn exact_time(text: &str) -> Result<String, ApiError> {
+    parse_time(text).map_err(invalid)?;
+    Ok(text.parse::<jiff::Timestamp>().map_err(invalid)?.to_string())
+}
+
+/// Returns a time as its client wrote it, if that is known.
+pub(super) fn time_as_given(millis: u64, given: Option<&str>) -> String {
+    let given = given.filter(|text| parse_time(text) == Ok(millis));
+    given.map_or_else(|| format_time(millis), str::to_owned)
+}
+
 /// Returns the word for a setting.
 pub(super) fn word<T: PartialEq>(words: &[(&'static str, T)], value: &T) -> &'static str {
     words.iter().find(|(_, it)| it == value).unwrap_or(&words[0]).0
@@ -93,6 +105,10 @@ impl Fields {
     ) -> Result<T, ApiError> {
         let read = self.0.remove(name).map(serde_json::from_value).transpose();
         read.map(Option::unwrap_or_default).map_err(|error| invalid(format!("{name}: {error}")))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(super) fn object(&mut self, name: &str) -> Result<Self, ApiError> {

@@ -17,7 +17,7 @@ use crate::{
     error::missing,
     machine::{
         log::Log,
-        op::{Mode, StreamOp},
+        op::Mode,
         rows::Rows,
         streams::{StreamRow, overlapping},
     },
@@ -25,7 +25,7 @@ use crate::{
     streams::{
         ConsumerConfig, Discard, Keep, Message, Retention, StreamConfig, StreamStatus, find, passes,
     },
-    subjects::is_storable,
+    subjects::{is_storable, overlaps},
 };
 
 const RETENTIONS: [(&str, Retention); 3] = [
@@ -33,6 +33,8 @@ const RETENTIONS: [(&str, Retention); 3] = [
     ("interest", Retention::Interest),
     ("workqueue", Retention::WorkQueue),
 ];
+/// The subjects on which the door itself answers.
+const RESERVED: [&str; 4] = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", super::TASKS];
 /// The maximum subjects in one answer, and their bytes.
 const SUBJECTS_PAGE: (usize, usize) = (100_000, 4 << 20);
 
@@ -188,6 +190,22 @@ impl JetStream {
         }))
     }
 
+    /// Refuses a new subject on which a stream's answers would be taken for the door's own.
+    fn check_reserved(&self, name: &str, config: &StreamConfig) -> Result<(), ApiError> {
+        if Notes::of(config).no_ack {
+            return Ok(());
+        }
+        let old = self.broker.local(|rows| rows.load::<StreamRow>(&name.to_owned()))?;
+        let old = old.map(|row| row.config.subjects).unwrap_or_default();
+        for subject in config.subjects.iter().filter(|subject| !old.contains(subject)) {
+            if let Some(reserved) = RESERVED.iter().find(|reserved| overlaps(subject, reserved)) {
+                let text = format!("subject {subject} overlaps {reserved}, which requires no_ack");
+                return Err(ApiError::new(500, 10052, text));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn put_stream(
         &self,
         name: &str,
@@ -204,7 +222,8 @@ impl JetStream {
             let text = format!("change to limits violates consumers: {}", it.name);
             return Err(ApiError::new(500, 10069, text));
         }
-        let put = stream.submit(StreamOp::Put(Box::new(config), mode)).await;
+        self.check_reserved(name, &config)?;
+        let put = stream.put(config, mode).await;
         put.map_err(|error| ApiError::from(error).in_settings(10052))?;
         self.update_catalog()?;
         // The client may publish at another door next, which must know where that goes.
@@ -290,7 +309,12 @@ impl JetStream {
 
     pub(super) async fn remove(&self, name: &str, mut body: Fields) -> Result<Value, ApiError> {
         let sequence = body.take("seq")?;
-        match self.broker.stream(name).remove(sequence).await {
+        let stream = self.broker.stream(name);
+        let removed = match stream.remove(sequence).await {
+            Err(Error::NotFound(Kind::Message, _)) => stream.remove_buried(sequence).await,
+            removed => removed,
+        };
+        match removed {
             Err(Error::NotFound(Kind::Message, _)) => {
                 Err(ApiError::new(400, 10043, format!("sequence {sequence} not found")))
             }
@@ -306,7 +330,11 @@ impl JetStream {
         let stream = self.broker.stream(name);
         let found = match (last, sequence, next, since) {
             (Some(pattern), None, None, None) => stream.last(&pattern).await?,
-            (None, Some(sequence), None, None) => stream.get(sequence).await?,
+            (None, Some(sequence), None, None) => match stream.get(sequence).await? {
+                // In nats-server, a message whose deliveries are spent is still in its stream.
+                None => stream.get_buried(sequence).await?,
+                found => found,
+            },
             (Some(_), ..) | (None, None, None, None) => return Err(ApiError::bad("bad request")),
             (None, sequence, next, since) => {
                 let first = move |rows: &dyn Rows, _, log: Log| {
@@ -332,12 +360,14 @@ impl JetStream {
     pub(super) async fn direct_get(&self, rest: &str, reply: &[u8], body: &[u8]) {
         let (name, body) = match rest.split_once('.') {
             Some((name, subject)) => (name, json!({ "last_by_subj": subject }).to_string().into()),
-            None if body.is_empty() => return self.client.status(reply, "408 Empty Request"),
             None => (rest, body.to_vec()),
         };
         let Ok(body) = Fields::parse(&body) else {
             return self.client.status(reply, "408 Malformed Request");
         };
+        if body.is_empty() {
+            return self.client.status(reply, "408 Empty Request");
+        }
         let found = self.find_message(name, body).await;
         let stream = self.broker.local(|rows| rows.load::<StreamRow>(&name.to_owned()));
         let is_allowed = stream.ok().flatten().is_some_and(|it| Notes::of(&it.config).allow_direct);

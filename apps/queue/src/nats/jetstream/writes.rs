@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The headers that ask for what isn't offered begin with one of these.
-const NOT_OFFERED: [&str; 4] = ["nats-schedule", "nats-batch-", "nats-incr", "nats-required-"];
+const NOT_OFFERED: [&str; 4] = ["Nats-Schedule", "Nats-Batch-", "Nats-Incr", "Nats-Required-"];
 
 /// An operation on its way.
 pub(super) struct Write {
@@ -46,23 +46,24 @@ fn read_message(stream: &str, subject: &str, message: Message<'_>) -> Result<New
     let mut new = NewMessage::new(subject, message.payload);
     let (mut expected, mut scope) = (None, subject);
     for (name, value) in headers(message.headers).filter(|(_, value)| !value.is_empty()) {
-        match &*name.to_ascii_lowercase() {
-            "nats-msg-id" => new.id = Some(value.to_owned()),
-            "nats-expected-stream" => {
+        // As in nats-server, a name in other letters is the publisher's own header.
+        match name {
+            "Nats-Msg-Id" => new.id = Some(value.to_owned()),
+            "Nats-Expected-Stream" => {
                 check(value == stream, 10060, "expected stream does not match")?
             }
-            "nats-expected-last-sequence" => new.expect_last = Some(number(name, value)?),
-            "nats-expected-last-subject-sequence" => expected = Some(number(name, value)?),
-            "nats-expected-last-subject-sequence-subject" => scope = value,
-            "nats-expected-last-msg-id" => new.expect_last_id = Some(value.to_owned()),
-            "nats-ttl" if value == "never" => return Err(ApiError::not_offered("Nats-TTL: never")),
-            "nats-ttl" => new.ttl = parse_duration("per-message TTL", value)?,
-            "nats-rollup" if value.eq_ignore_ascii_case("sub") => {
+            "Nats-Expected-Last-Sequence" => new.expect_last = Some(number(name, value)?),
+            "Nats-Expected-Last-Subject-Sequence" => expected = Some(number(name, value)?),
+            "Nats-Expected-Last-Subject-Sequence-Subject" => scope = value,
+            "Nats-Expected-Last-Msg-Id" => new.expect_last_id = Some(value.to_owned()),
+            "Nats-TTL" if value == "never" => return Err(ApiError::not_offered("Nats-TTL: never")),
+            "Nats-TTL" => new.ttl = parse_duration("per-message TTL", value)?,
+            "Nats-Rollup" if value.eq_ignore_ascii_case("sub") => {
                 new.rollup = Some(Rollup::Subject)
             }
-            "nats-rollup" if value.eq_ignore_ascii_case("all") => new.rollup = Some(Rollup::All),
-            "nats-rollup" => return Err(ApiError::new(500, 10111, "rollup value invalid")),
-            lower if NOT_OFFERED.iter().any(|it| lower.starts_with(it)) => {
+            "Nats-Rollup" if value.eq_ignore_ascii_case("all") => new.rollup = Some(Rollup::All),
+            "Nats-Rollup" => return Err(ApiError::new(500, 10111, "rollup value invalid")),
+            _ if NOT_OFFERED.iter().any(|prefix| name.starts_with(prefix)) => {
                 return Err(ApiError::not_offered(name));
             }
             _ => {}
@@ -162,6 +163,10 @@ impl JetStream {
             }
             // Clients take any reply to an acknowledgement for its success.
             _ if name.is_none() => return self.client.status(&reply, "503"),
+            Ok(Err(error @ Error::NoSpace)) => {
+                let description = self.broker.explain(&error);
+                return self.refuse(&reply, name, &ApiError::from(error).described(description));
+            }
             Ok(Err(error)) => return self.refuse(&reply, name, &error.into()),
             Err(error) => return self.refuse(&reply, name, &error),
         };

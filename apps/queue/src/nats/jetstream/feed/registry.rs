@@ -19,6 +19,8 @@ use crate::{
 
 /// The maximum feeds of a door.
 const MAX_FEEDS: usize = 1 << 16;
+/// The same for the route of a closed mesh's reader.
+const MAX_READ_ONLY_FEEDS: usize = 4096;
 /// The maximum pulls that a feed has yet to look at.
 const MAX_ARRIVALS: usize = 4096;
 
@@ -34,7 +36,7 @@ pub(super) struct State {
     pub(super) arrivals: Vec<Pull>,
     /// The number of the pulls that it has taken in.
     pub(super) waiting: usize,
-    /// The consumer, if only this door knows it.
+    /// The consumer, if only this door knows it, and the status that clients are shown.
     pub(super) reader: Option<(Reader, ConsumerStatus)>,
     /// Whether a client has answered flow control.
     pub(super) is_confirmed: bool,
@@ -48,6 +50,7 @@ type Names = (String, String);
 pub(in super::super) struct Feeds {
     all: Mutex<BTreeMap<Names, Arc<Feed>>>,
     started: mpsc::Sender<Arc<Feed>>,
+    max: usize,
 }
 
 /// Runs each feed that is started.
@@ -70,24 +73,31 @@ fn names(consumer: &Consumer) -> Names {
 
 impl State {
     fn status(&self) -> Option<ConsumerStatus> {
-        let (reader, status) = self.reader.as_ref()?;
-        let (delivered, cursor) = (reader.delivered, reader.cursor);
-        let pending = if cursor.has_more() { cursor.pending } else { 0 };
-        Some(ConsumerStatus { delivered, ack_floor: delivered, pending, ..status.clone() })
+        self.reader.as_ref().map(|(_, status)| status.clone())
+    }
+
+    /// Shows the reader's progress in its status. All that it has read must be sent by now: a
+    /// client that is told of nothing pending before it has a message takes the stream for empty.
+    pub(super) fn show_progress(&mut self) {
+        let Some((reader, status)) = &mut self.reader else { return };
+        status.delivered = reader.delivered;
+        status.ack_floor = reader.delivered;
+        status.pending = if reader.cursor.has_more() { reader.cursor.pending } else { 0 };
     }
 }
 
 impl Feeds {
-    pub(in super::super) fn new() -> (Self, mpsc::Receiver<Arc<Feed>>) {
-        let (started, receiver) = mpsc::channel(MAX_FEEDS);
-        (Self { all: Mutex::default(), started }, receiver)
+    pub(in super::super) fn new(is_read_only: bool) -> (Self, mpsc::Receiver<Arc<Feed>>) {
+        let max = if is_read_only { MAX_READ_ONLY_FEEDS } else { MAX_FEEDS };
+        let (started, receiver) = mpsc::channel(max);
+        (Self { all: Mutex::default(), started, max }, receiver)
     }
 
     /// Changes a consumer's feed, which is started if there is room.
     fn change<T>(&self, consumer: &Consumer, change: impl FnOnce(&mut State) -> T) -> Option<T> {
         let (mut all, names) = (lock(&self.all), names(consumer));
         let is_new = !all.contains_key(&names);
-        if is_new && all.len() >= MAX_FEEDS {
+        if is_new && all.len() >= self.max {
             return None;
         }
         let new =
@@ -146,7 +156,10 @@ impl Feeds {
         let (name, now) = (consumer.name.clone(), Clock::wall_millis());
         let new = ConsumerStatus { name, config, created: now, active: now, ..Default::default() };
         let add = |state: &mut State| {
-            state.reader.get_or_insert((reader, new.clone()));
+            if state.reader.is_none() {
+                state.reader = Some((reader, new.clone()));
+                state.show_progress();
+            }
             let status = state.status().filter(|it| it.config == new.config);
             status.ok_or(Error::Exists(Kind::Consumer, new.name))
         };

@@ -1,0 +1,59 @@
+//! Clients of the doors that write their text protocols by hand.
+
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::TcpStream,
+};
+
+use crate::support::within;
+
+/// A connection whose lines end with `\n` here, and with `\r\n` on the wire.
+pub(super) struct Wire(BufReader<TcpStream>);
+
+impl Wire {
+    pub(super) async fn connect(url: &str) -> Self {
+        let (_, address) = url.split_once("://").expect("it is a URL");
+        Self(BufReader::new(TcpStream::connect(address).await.expect("the door is open")))
+    }
+
+    pub(super) async fn send(&mut self, text: &str) {
+        self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.expect("the door reads");
+    }
+
+    pub(super) async fn line(&mut self) -> String {
+        let mut line = String::new();
+        within("a line", self.0.read_line(&mut line)).await.expect("the door writes text");
+        line
+    }
+
+    /// Connects to a NATS door, and subscribes to a subject for answers.
+    pub(super) async fn nats(url: &str, inbox: &str) -> Self {
+        let mut wire = Self::connect(url).await;
+        wire.line().await;
+        let connect = r#"{"verbose":false,"headers":true,"no_responders":true}"#;
+        assert!(wire.is_accepted(&format!("CONNECT {connect}\nSUB {inbox} 0\n")).await);
+        wire
+    }
+
+    /// Whether a NATS door takes some operations without a word.
+    pub(super) async fn is_accepted(&mut self, operations: &str) -> bool {
+        self.send(&format!("{operations}PING\n")).await;
+        self.line().await == "PONG\r\n"
+    }
+
+    /// Returns the next NATS message with its headers, or an error's line.
+    pub(super) async fn message(&mut self) -> String {
+        let line = self.line().await;
+        let Some(Ok(len)) = line.trim().rsplit(' ').next().map(str::parse::<usize>) else {
+            return line;
+        };
+        let mut content = vec![0; len + 2];
+        self.0.read_exact(&mut content).await.expect("the message is whole");
+        String::from_utf8(content).expect("the tests send text")
+    }
+
+    pub(super) async fn request(&mut self, subject: &str, inbox: &str, body: &str) -> String {
+        self.send(&format!("PUB {subject} {inbox} {}\n{body}\n", body.len())).await;
+        self.message().await
+    }
+}

@@ -1,0 +1,63 @@
+//! Telling what fills a broker.
+
+use std::{
+    cmp::Reverse,
+    sync::{Mutex, PoisonError},
+};
+
+use aether_mesh::Clock;
+
+use crate::{
+    Broker, Error,
+    machine::{log::Log, queues::QueueRow, rows::Rows, streams::StreamRow},
+};
+
+/// The number of the streams, and of the queues, that are named.
+const NAMED: usize = 3;
+/// The milliseconds for which a description is used again. Making one reads a row for each stream
+/// and queue, and a full broker may refuse thousands of writes a second.
+const REUSED: u64 = 2000;
+
+/// The last description, and its time.
+#[derive(Debug, Default)]
+pub(super) struct Usage(Mutex<(String, u64)>);
+
+/// Lists the largest of some things, each with its amount.
+fn largest(mut all: Vec<(String, u64)>, unit: &str) -> String {
+    all.sort_by_key(|(_, amount)| Reverse(*amount));
+    let named = all.iter().take(NAMED).filter(|(_, amount)| *amount > 0);
+    named.map(|(name, amount)| format!("{name} ({amount} {unit})")).collect::<Vec<_>>().join(", ")
+}
+
+fn describe(rows: &dyn Rows) -> String {
+    let bytes =
+        |stream: StreamRow| (stream.name, rows.load::<Log>(&stream.id).unwrap_or_default().bytes);
+    let streams = largest(rows.all(b's').map(bytes).collect(), "bytes");
+    let tasks = |queue: QueueRow| (queue.name.clone(), queue.depth() + queue.dead.len);
+    let queues = largest(rows.all(b'q').map(tasks).collect(), "tasks");
+    let meta = rows.meta();
+    let mut text = format!("it holds {} of {} bytes", meta.size, meta.quota);
+    for (title, list) in [("largest streams", streams), ("longest queues", queues)] {
+        if !list.is_empty() {
+            text += &format!("; {title}: {list}");
+        }
+    }
+    text
+}
+
+impl Broker {
+    /// Returns an error's message. For [`Error::NoSpace`] it also names the largest streams and the
+    /// longest queues, as this member has seen them within the last two seconds.
+    pub fn explain(&self, error: &Error) -> String {
+        if *error != Error::NoSpace {
+            return error.to_string();
+        }
+        let (text, time) = &mut *self.0.usage.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if Clock::wall_millis().abs_diff(*time) > REUSED {
+            let Ok(new) = self.local(describe) else { return error.to_string() };
+            *text = new;
+            *time = Clock::wall_millis();
+        }
+        format!("{error}; {text}")
+    }
+}
