@@ -10,7 +10,7 @@ mod connection;
 mod proxy_protocol;
 mod tunnel;
 
-use std::{collections::BTreeMap, io, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::pending, io, num::NonZeroU32, sync::Arc, time::Duration};
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
@@ -35,7 +35,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shorthand for a [`Server`] with default settings.
 ///
 /// # Errors
-/// Fails if the listener can no longer accept connections.
+/// None: whatever error `accept` returns, it is tried again.
 pub async fn serve<O: Origin>(
     listener: TcpListener,
     cache: EdgeCache,
@@ -159,9 +159,16 @@ impl<O: Origin> Server<O> {
     /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// Fails if the listener can no longer accept connections.
+    /// None: whatever error `accept` returns, it is tried again.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
-        connection::accept_all(Arc::new(self), listener).await
+        self.run_until(listener, pending()).await;
+        Ok(())
+    }
+
+    /// Serves until `stop` completes. WebSockets and event streams then end, so that clients move
+    /// on, and other requests get five seconds to finish.
+    pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
+        connection::accept_all(Arc::new(self), listener, stop).await;
     }
 
     async fn answer(&self, mut request: Request<Incoming>, from: &Connection) -> Response<Body> {
@@ -173,12 +180,17 @@ impl<O: Origin> Server<O> {
         visitor.interim = takes_interim.then(|| from.interim.sender());
         let tunnel = Tunnel::requested(&mut request);
         let (request, drain) = Upload::wrap(request);
-        let mut response = self.forward(request, visitor).await;
+        let file = from.reserve_file();
+        let mut response = match file {
+            Some(_) => self.forward(request, visitor).await,
+            None => overloaded(),
+        };
         if takes_interim {
             from.interim.finish().await;
         }
-        if let Some(tunnel) = tunnel.and_then(|tunnel| tunnel.open(&mut response)) {
-            from.spawn(tunnel);
+        match tunnel.and_then(|tunnel| tunnel.open(&mut response)) {
+            Some(tunnel) => from.spawn(tunnel, file),
+            None => response = from.attach(response, file),
         }
         if let Some(policy) = self.hsts.as_ref().filter(|_| is_secure) {
             let own = response.headers_mut().entry(header::STRICT_TRANSPORT_SECURITY);
@@ -217,4 +229,10 @@ impl<O: Origin> Server<O> {
         let site = name.and_then(|name| self.virtual_hosts.get(name.trim_end_matches('.')));
         site.unwrap_or(&self.site)
     }
+}
+
+fn overloaded() -> Response<Body> {
+    let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, "too many requests at once");
+    response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+    response
 }

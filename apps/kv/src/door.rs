@@ -12,30 +12,24 @@ mod routes;
 mod status;
 mod watch;
 
-use std::{convert::Infallible, fmt, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, fmt, future::pending, io::Cursor, net::SocketAddr, sync::Arc};
 
+use aether_listener::{Accepted, Listener, Tls};
 use hyper::service::service_fn;
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto,
-};
+use hyper_util::rt::TokioIo;
+use serde_json::json;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{self, AsyncRead, AsyncReadExt as _, AsyncWrite},
     net::{TcpListener, TcpStream},
-    task::JoinSet,
 };
-use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
+use tokio_rustls::rustls::ServerConfig;
 
 use crate::store::Store;
 
-/// The maximum number of connections. Further ones wait to be accepted.
-const MAX_CONNECTIONS: usize = 16_384;
 /// The maximum concurrent calls on one connection, which includes each waiting lock.
 const MAX_STREAMS: u32 = 16_384;
-/// The time limit for a TLS handshake, a request's head, and the answer to a ping.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// The interval at which idle HTTP/2 clients are pinged, so that a dead one's watches end.
-const PING: Duration = Duration::from_secs(60);
+/// The length of the preface with which an HTTP/2 client begins.
+const PREFACE_LEN: usize = 24;
 
 type Lookup = dyn Fn() -> Result<Store, String> + Send + Sync;
 
@@ -47,7 +41,7 @@ type Lookup = dyn Fn() -> Result<Store, String> + Send + Sync;
 #[derive(Clone)]
 pub struct Door {
     store: Arc<Lookup>,
-    tls: Option<TlsAcceptor>,
+    tls: Option<Tls>,
 }
 
 impl fmt::Debug for Door {
@@ -70,74 +64,95 @@ impl Door {
 
     /// Makes the door speak TLS.
     #[must_use]
-    pub fn tls(self, mut config: ServerConfig) -> Self {
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Self { tls: Some(Arc::new(config).into()), ..self }
+    pub fn tls(self, config: ServerConfig) -> Self {
+        self.reloading_tls(tokio::sync::watch::channel(Arc::new(config)).1)
+    }
+
+    /// Makes the door speak TLS by a configuration that can be replaced while it runs.
+    #[must_use]
+    pub fn reloading_tls(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.
     pub async fn run(self, listener: TcpListener) -> Infallible {
-        let mut connections = JoinSet::new();
-        loop {
-            tokio::select! {
-                Some(_) = connections.join_next() => {}
-                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
-                    match accepted {
-                        Ok((stream, _)) => drop(connections.spawn(self.clone().accept(stream))),
-                        Err(error) => {
-                            tracing::warn!(%error, "the door can't accept a connection");
-                            tokio::time::sleep(Duration::from_millis(100)).await;
-                        }
-                    }
-                }
-            }
-        }
+        self.run_until(listener, pending()).await;
+        pending().await
     }
 
-    async fn accept(self, stream: TcpStream) -> Option<()> {
-        stream.set_nodelay(true).ok()?;
-        let local = stream.local_addr().ok()?;
-        match &self.tls {
-            None => Box::pin(self.serve(stream, local)).await,
-            Some(tls) => {
-                let stream = tokio::time::timeout(PATIENCE, tls.accept(stream)).await.ok()?.ok()?;
-                Box::pin(self.serve(stream, local)).await
-            }
+    /// Serves until `stop` completes. Streams and waits for locks then end as unavailable, so that
+    /// clients move on, and other calls get five seconds to finish.
+    pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
+        let mut listener = Listener::new("etcd", listener);
+        if self.tls.is_none() {
+            let text = "too many connections";
+            let body = json!({"error": text, "message": text, "code": 14}).to_string();
+            listener = listener.refusal(aether_listener::http::refusal("application/json", &body));
         }
+        listener.serve(stop, |stream, accepted| self.clone().accept(stream, accepted)).await;
+    }
+
+    async fn accept(self, stream: TcpStream, accepted: Accepted) -> Option<()> {
+        let local = stream.local_addr().ok()?;
+        let Some(tls) = &self.tls else {
+            return Box::pin(self.serve(stream, local, &accepted)).await;
+        };
+        let mut config = ServerConfig::clone(&tls.borrow());
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let stream = accepted.handshake(stream, Arc::new(config)).await?;
+        Box::pin(self.serve(stream, local, &accepted)).await
     }
 
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         local: SocketAddr,
+        accepted: &Accepted,
     ) -> Option<()> {
-        let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+        let mut builder = aether_listener::http::builder();
         let mut http2 = builder.http2();
-        http2.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PATIENCE);
         http2.max_concurrent_streams(MAX_STREAMS);
         // Clients cancel many calls at once when they shut down or time out.
         http2.max_pending_accept_reset_streams(MAX_STREAMS as usize);
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let service = service_fn(|request| {
-            let store = (self.store)();
-            async move { Ok::<_, Infallible>(routes::route(store, (scheme, local), request).await) }
+            accepted.set_established();
+            let answer = routes::route((self.store)(), (scheme, local), accepted.clone(), request);
+            async move { Ok::<_, Infallible>(answer.await) }
         });
+        let (reader, writer) = io::split(stream);
+        let reader = await_preface(reader, accepted).await.ok()?;
         // gRPC clients leave a member only if they can't connect. Others are told the reason.
         let store = (self.store)().ok().filter(|store| store.0.group.status().is_ok());
         if store.is_none() {
             builder = builder.http1_only();
         }
-        let (reader, writer) = tokio::io::split(stream);
-        let stream = TokioIo::new(tokio::io::join(authority::Mended::new(reader), writer));
-        let mut connection = std::pin::pin!(builder.serve_connection(stream, service));
-        let served = tokio::select! {
-            served = connection.as_mut() => served,
-            Some(_) = async { store?.stopped().await; Some(()) } => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
+        let stream = TokioIo::new(io::join(authority::Mended::new(reader), writer));
+        let stop = async {
+            tokio::select! {
+                () = accepted.stopping() => {}
+                Some(_) = async { store?.stopped().await; Some(()) } => {}
             }
         };
-        served.inspect_err(|error| tracing::debug!(%error, "a client of the door left")).ok()
+        let connection = builder.serve_connection(stream, service);
+        let served =
+            aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
+        served.await.inspect_err(|error| tracing::debug!(%error, "a client of the door left")).ok()
     }
+}
+
+/// Counts HTTP/2's preface as a greeting, since gRPC clients connect long before their first call.
+/// Returns the whole input.
+async fn await_preface<R: AsyncRead + Unpin>(
+    mut reader: R,
+    accepted: &Accepted,
+) -> io::Result<io::Chain<Cursor<Vec<u8>>, R>> {
+    let mut start = vec![0; 4];
+    reader.read_exact(&mut start).await?;
+    if start == b"PRI " {
+        start.resize(PREFACE_LEN, 0);
+        reader.read_exact(&mut start[4..]).await?;
+        accepted.set_established();
+    }
+    Ok(Cursor::new(start).chain(reader))
 }

@@ -24,11 +24,11 @@
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
 //! is revoked before it expires; expiry alone doesn't end it.
 //!
-//! **TLS.** With `api.tls` the API uses TLS 1.3, with a configured certificate or one that the node
-//! generates once and stores. With `api.client_ca` clients must present a certificate too. Without
-//! TLS, an eavesdropper can read the tokens. A [`Client`](crate::Client) run by the same user on
-//! the same machine needs no flags: the owner-only file `api.json` in the data folder holds an
-//! admin token and the certificate.
+//! **TLS.** With `api.tls` the API uses TLS 1.3 or 1.2, with a configured certificate or one that
+//! the node generates once and stores. With `api.client_ca` clients must present a certificate too,
+//! except for reading health. Without TLS, an eavesdropper can read the tokens. A
+//! [`Client`](crate::Client) run by the same user on the same machine needs no flags: the
+//! owner-only file `api.json` in the data folder holds an admin token and the certificate.
 //!
 //! `/explorer` shows the node's ledgers in a browser. Its pages call the routes above, prompt for a
 //! token if one is required, and verify proofs themselves.
@@ -94,7 +94,10 @@ use crate::{
 };
 
 use self::limiter::Limiter;
-pub(crate) use self::{auth::Auth, serve::serve};
+pub(crate) use self::{
+    auth::Auth,
+    serve::{NO_CERTIFICATE, Server, listener},
+};
 pub use self::{
     problem::Problem,
     types::{

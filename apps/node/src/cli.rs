@@ -492,8 +492,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build();
     match command {
         Command::Run(run) => {
-            let loaded = common.settings_with(run.overrides())?;
-            commands::run::run(runtime()?, &loaded, None)
+            commands::run::run(runtime()?, &|| common.settings_with(run.overrides()), None)
         }
         Command::Key(key) => commands::key::key(&common, key),
         Command::Status(remote) => runtime()?.block_on(commands::status::status(&common, &remote)),
@@ -519,15 +518,18 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
             Ledger::Dev(dev) => {
                 let api = dev.api.clone().map(|api| Override::flag("--api", "api.listen", api));
                 let chain = commands::ledger::dev::Chain::new(&common, dev)?;
-                let flags = chain.settings().into_iter().chain(api).collect();
-                commands::run::run(runtime()?, &common.settings_with(flags)?, Some(&chain))
+                let flags: Vec<_> = chain.settings().into_iter().chain(api).collect();
+                commands::run::run(
+                    runtime()?,
+                    &|| common.settings_with(flags.clone()),
+                    Some(&chain),
+                )
             }
             Ledger::Client(args) => runtime()?.block_on(commands::ledger::ledger(&common, *args)),
         },
         Command::Cdn(cdn) => match cdn {
             Cdn::Run(serve) => {
-                let loaded = common.settings_with(serve.overrides())?;
-                commands::run::run(runtime()?, &loaded, None)
+                commands::run::run(runtime()?, &|| common.settings_with(serve.overrides()), None)
             }
             Cdn::Client(args) => runtime()?.block_on(commands::cdn::cdn(&common, *args)),
         },

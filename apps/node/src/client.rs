@@ -383,6 +383,9 @@ impl Client {
                 let detail = format!("a name is empty, and {}", problem.detail.trim_end());
                 ClientError::Refused(Problem { detail, ..problem })
             }
+            Ok(problem) if problem.detail == crate::api::NO_CERTIFICATE => {
+                ClientError::Certificate { url: self.base.clone(), why: "none was shown" }
+            }
             Ok(problem) => ClientError::Refused(problem),
             Err(_) => self.foreign(format!("status {status} without a problem document")),
         })

@@ -24,11 +24,6 @@ use aether_mesh::{Builder, Config, Multiaddr};
 use figment::Figment;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{
-    api::TlsFiles,
-    kv::DEFAULT_STORE,
-    values::{parse_address, parse_size},
-};
 pub use self::{
     api::{Api, Auth, DEFAULT_API},
     keys::{KEYS, Key, default_file},
@@ -36,6 +31,10 @@ pub use self::{
     layers::{Override, SettingsError},
     nats::Nats,
     queue::Queue,
+};
+pub(crate) use self::{
+    kv::DEFAULT_STORE,
+    values::{parse_address, parse_size},
 };
 
 /// All settings of a node.
@@ -362,6 +361,15 @@ impl Loaded {
             Some(metadata) => metadata.name.to_string(),
             None => "default".to_owned(),
         }
+    }
+
+    /// Returns the keys that `other` sets differently.
+    pub(crate) fn changed_keys(&self, other: &Self) -> Vec<&'static str> {
+        let given = |loaded: &Self, key| loaded.figment.find_value(key).ok();
+        KEYS.iter()
+            .map(|key| key.name)
+            .filter(|key| given(self, key) != given(other, key))
+            .collect()
     }
 
     /// Builds the error for a key's invalid value, including the value's origin.

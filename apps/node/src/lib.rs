@@ -37,6 +37,7 @@ pub mod config;
 mod doctor;
 mod exact_json;
 mod groups;
+mod listeners;
 mod output;
 mod queue;
 mod registry;

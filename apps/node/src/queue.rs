@@ -1,7 +1,6 @@
 //! The node's broker, and its doors for clients of NATS, Faktory and beanstalkd.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -11,9 +10,11 @@ use aether_queue::{
     Broker, BrokerSlot, OpenError, Options, beanstalkd, faktory, nats, tasks::Gateway,
 };
 use anyhow::Context as _;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::net::TcpListener;
 
-use crate::{config::Settings, output::error_chain, stores::Entry, tls};
+use crate::{
+    config::Settings, listeners::Listeners, output::error_chain, stores::Entry, tls::Source,
+};
 
 /// The name of the broker that `aether queue create` makes.
 pub(crate) const DEFAULT_BROKER: &str = "default";
@@ -36,20 +37,21 @@ struct Held {
     _gateway: Option<Gateway>,
 }
 
-/// The doors, which are served until this is dropped.
-pub(crate) type Doors = JoinSet<Infallible>;
-
 impl Member {
     /// Opens the broker and the configured doors. A damaged broker doesn't stop the node.
-    pub(crate) async fn open(node: &Node, settings: &Settings) -> anyhow::Result<(Self, Doors)> {
+    pub(crate) async fn open(
+        node: &Node,
+        settings: &Settings,
+        listeners: &mut Listeners,
+    ) -> anyhow::Result<Self> {
         let (node, slot, has_gateway) =
             (node.clone(), BrokerSlot::default(), settings.queue.gateway);
         let mut member = Self { node, slot, has_gateway, held: Arc::default(), doors: Vec::new() };
         if let Some(name) = Broker::list(&member.node).await?.first() {
             member.set(name, Broker::open(&member.node, name, Options::default()).await).await;
         }
-        let doors = member.open_doors(settings).await?;
-        Ok((member, doors))
+        member.open_doors(settings, listeners).await?;
+        Ok(member)
     }
 
     async fn bind(
@@ -67,31 +69,33 @@ impl Member {
     async fn open_doors(
         &mut self,
         Settings { nats, queue, .. }: &Settings,
-    ) -> anyhow::Result<Doors> {
-        let mut doors = Doors::new();
+        listeners: &mut Listeners,
+    ) -> anyhow::Result<()> {
         if let Some(address) = nats.listen {
             let mut options = nats::Options::default();
             (options.credentials, options.broker) = (nats.credentials(), self.slot.clone());
             options.advertise.clone_from(&nats.advertise);
-            if let (Some(certificate), Some(key)) = (&nats.certificate, &nats.key) {
-                let mut config = tls::server(tls::Identity::read(certificate, key)?, None)?;
-                config.alpn_protocols.clear();
-                options.tls = Some(Arc::new(config));
-            }
-            let scheme = if options.tls.is_some() { "tls" } else { "nats" };
+            let tls = Source::files(nats.certificate.as_deref(), nats.key.as_deref())
+                .map(|source| listeners.certificates.add("nats", source, None, |_| ()))
+                .transpose()?;
+            let scheme = if tls.is_some() { "tls" } else { "nats" };
             let listener = self.bind(("nats", scheme), address).await?;
-            doors.spawn(nats::Door::open(&self.node, options).await?.run(listener));
+            let door = nats::Door::open(&self.node, options).await?;
+            let door = tls.into_iter().fold(door, nats::Door::reloading_tls);
+            listeners.spawn(door.run_until(listener, listeners.stop()));
         }
         if let Some(address) = queue.faktory {
             let door = faktory::Door::new(self.slot.clone());
             let door = queue.faktory_password.iter().fold(door, faktory::Door::password);
-            doors.spawn(door.run(self.bind(("faktory", "tcp"), address).await?));
+            let listener = self.bind(("faktory", "tcp"), address).await?;
+            listeners.spawn(door.run_until(listener, listeners.stop()));
         }
         if let Some(address) = queue.beanstalkd {
             let door = beanstalkd::Door::new(self.slot.clone());
-            doors.spawn(door.run(self.bind(("beanstalkd", "tcp"), address).await?));
+            let listener = self.bind(("beanstalkd", "tcp"), address).await?;
+            listeners.spawn(door.run_until(listener, listeners.stop()));
         }
-        Ok(doors)
+        Ok(())
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

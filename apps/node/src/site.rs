@@ -20,7 +20,10 @@ use tokio::{net::TcpListener, task::JoinSet};
 use tracing_appender::non_blocking::WorkerGuard;
 
 use self::{challenges::Challenges, https::Redirect};
-use crate::config::{Cdn, Settings};
+use crate::{
+    config::{Cdn, Settings},
+    listeners::Listeners,
+};
 
 /// The prefix of a ticket.
 const TICKET_PREFIX: &str = "space-";
@@ -29,7 +32,7 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default site name.
 const DEFAULT_SITE: &str = "site";
 
-/// The hosted sites, which are served until this is dropped.
+/// The hosted sites, of which the node is an edge until this is dropped.
 pub(crate) struct SiteHost {
     pub(crate) url: String,
     first: HostedSite,
@@ -60,6 +63,7 @@ pub(crate) async fn start(
     node: &Node,
     spaces: &Spaces,
     settings: &Settings,
+    listeners: &mut Listeners,
 ) -> anyhow::Result<Option<SiteHost>> {
     let cdn = &settings.cdn;
     let Some(listen) = cdn.listen else { return Ok(None) };
@@ -77,7 +81,8 @@ pub(crate) async fn start(
     }
     let mut access_log = None;
     if let Some(path) = &cdn.access_log {
-        let (log, guard) = access_log::open(path, cdn.access_log_format)?;
+        let reopen = listeners.reopen_logs.subscribe();
+        let (log, guard) = access_log::open(path, cdn.access_log_format, reopen)?;
         (server, access_log) = (server.access_log(log), Some(guard));
     }
     let (address, mut tasks) = (listener.local_addr()?, JoinSet::new());
@@ -87,10 +92,10 @@ pub(crate) async fn start(
         let cache = EdgeCache::new(Options { memory: 1 << 20, ..Options::default() });
         let server = Server::new(cache, redirect, HeaderValue::from_static("redirect"));
         let server = limit(server, cdn)?.forward_host(OriginHost::Client);
-        tasks.spawn(run(server, bind(plain, "--redirect").await?));
+        listeners.spawn(server.run_until(bind(plain, "--redirect").await?, listeners.stop()));
     }
     let mut url = format!("http://{address}");
-    if let Some(tls) = https::start(settings, &challenges, &mut tasks)? {
+    if let Some(tls) = https::start(settings, &challenges, &listeners.certificates, &mut tasks)? {
         server = server.tls(tls);
         url = match (cdn.domains.first(), address.port()) {
             (None, _) => format!("https://{address}"),
@@ -98,7 +103,7 @@ pub(crate) async fn start(
             (Some(domain), port) => format!("https://{domain}:{port}"),
         };
     }
-    tasks.spawn(run(server, listener));
+    listeners.spawn(server.run_until(listener, listeners.stop()));
     Ok(Some(SiteHost { url, first, by_host, _tasks: tasks, _access_log: access_log }))
 }
 
@@ -111,12 +116,6 @@ async fn bind(address: SocketAddr, flag: &str) -> anyhow::Result<TcpListener> {
     bound.with_context(|| {
         format!("can't serve the site on {address}; {hint}choose another address with {flag}")
     })
-}
-
-async fn run<O: Origin>(server: Server<O>, listener: TcpListener) {
-    if let Err(error) = server.run(listener).await {
-        tracing::error!(%error, "sites are served no longer");
-    }
 }
 
 fn options(settings: &Cdn) -> Options {

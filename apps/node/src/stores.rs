@@ -8,9 +8,14 @@ use std::{
 use aether_kv::{Door, OpenError, Options, ShardedMap, Store};
 use aether_mesh::Node;
 use anyhow::Context as _;
-use tokio::{net::TcpListener, sync::Mutex, task::JoinSet};
+use tokio::{net::TcpListener, sync::Mutex};
 
-use crate::{config::Kv, output::error_chain, tls};
+use crate::{
+    config::Kv,
+    listeners::Listeners,
+    output::error_chain,
+    tls::{ClientCa, Source},
+};
 
 /// A store or map that is open, or the reason why it isn't.
 pub(crate) type Entry<T = Store> = Result<T, String>;
@@ -80,39 +85,32 @@ impl<T: Clone> Handles<T> {
     }
 }
 
-/// The doors, which are served until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Doors {
-    /// The store and the URL of each.
-    pub(crate) urls: Vec<(String, String)>,
-    _tasks: JoinSet<std::convert::Infallible>,
-}
-
-impl Doors {
-    /// Opens the configured doors. One whose store is missing refuses calls until it is there.
-    pub(crate) async fn open(stores: &Stores, settings: &Kv) -> anyhow::Result<Self> {
-        let mut tls = None;
-        if let (Some(certificate), Some(key)) = (&settings.certificate, &settings.key) {
-            let clients = settings.client_ca.as_deref().map(tls::roots).transpose()?;
-            tls = Some(tls::server(tls::Identity::read(certificate, key)?, clients)?);
+/// Opens the configured doors, and returns the store and the URL of each. One whose store is
+/// missing refuses calls until it is there.
+pub(crate) async fn open_doors(
+    stores: &Stores,
+    settings: &Kv,
+    listeners: &mut Listeners,
+) -> anyhow::Result<Vec<(String, String)>> {
+    let client_ca = settings.client_ca.clone().map(|file| ClientCa { file, is_optional: false });
+    let tls = Source::files(settings.certificate.as_deref(), settings.key.as_deref())
+        .map(|source| listeners.certificates.add("etcd", source, client_ca, |_| ()))
+        .transpose()?;
+    let mut urls = Vec::new();
+    for (name, address) in settings.doors().map_err(anyhow::Error::msg)? {
+        let listener = TcpListener::bind(address).await.with_context(|| {
+            format!("can't serve etcd's API on {address}; choose another address with --etcd")
+        })?;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        urls.push((name.clone(), format!("{scheme}://{}", listener.local_addr()?)));
+        let stores = stores.stores.clone();
+        let mut door = Door::to(move || stores.get(&name).unwrap_or_else(|| Err(missing(&name))));
+        if let Some(tls) = &tls {
+            door = door.reloading_tls(tls.clone());
         }
-        let (mut urls, mut tasks) = (Vec::new(), JoinSet::new());
-        for (name, address) in settings.doors().map_err(anyhow::Error::msg)? {
-            let listener = TcpListener::bind(address).await.with_context(|| {
-                format!("can't serve etcd's API on {address}; choose another address with --etcd")
-            })?;
-            let scheme = if tls.is_some() { "https" } else { "http" };
-            urls.push((name.clone(), format!("{scheme}://{}", listener.local_addr()?)));
-            let stores = stores.stores.clone();
-            let mut door =
-                Door::to(move || stores.get(&name).unwrap_or_else(|| Err(missing(&name))));
-            if let Some(tls) = &tls {
-                door = door.tls(tls.clone());
-            }
-            tasks.spawn(door.run(listener));
-        }
-        Ok(Self { urls, _tasks: tasks })
+        listeners.spawn(door.run_until(listener, listeners.stop()));
     }
+    Ok(urls)
 }
 
 pub(crate) fn missing(name: &str) -> String {

@@ -1,4 +1,5 @@
-//! The API's certificates and keys: PEM files, and the node's self-signed certificate.
+//! Certificates and keys: PEM files, and the API's self-signed certificate. `reload` keeps those of
+//! the listeners current.
 //!
 //! The self-signed certificate is stored in `api-tls.pem` in the data folder, after one line with
 //! its names and one with its creation time. It can be given to clients to trust. Its key is in the
@@ -6,12 +7,14 @@
 //! expires, with the same key and subject: a program that trusts the old certificate as an
 //! authority also trusts the new one.
 
+mod reload;
+
 use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, Read as _},
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     time::Duration,
 };
 
@@ -25,10 +28,11 @@ use rustls::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject as _},
     },
-    server::{ClientHello, ResolvesServerCert, VerifierBuilderError, WebPkiClientVerifier},
+    server::danger::ClientCertVerifier,
     sign::CertifiedKey,
-    version::TLS13,
 };
+
+pub(crate) use self::reload::{Certificates, ClientCa, Source};
 
 /// Maximum size of a PEM file: four times a bundle of all public roots.
 const MAX_FILE: u64 = 1024 * 1024;
@@ -276,75 +280,15 @@ pub(crate) fn from_pem(text: &str) -> Option<CertificateDer<'static>> {
     parse_certificates(text.as_bytes()).ok()?.into_iter().next()
 }
 
-/// A server's certificate and key, replaceable while the server runs.
-#[derive(Debug)]
-pub(crate) struct CertResolver(RwLock<Arc<CertifiedKey>>);
-
-impl CertResolver {
-    pub(crate) fn new(identity: Identity) -> Result<Self, rustls::Error> {
-        let key = CertifiedKey::from_der(identity.chain, identity.key, &provider())?;
-        Ok(Self(RwLock::new(Arc::new(key))))
-    }
-
-    fn current(&self) -> Arc<CertifiedKey> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Returns the server's end-entity certificate, in PEM.
-    pub(crate) fn certificate(&self) -> String {
-        self.current().cert.first().map(to_pem).unwrap_or_default()
-    }
-
-    /// Replaces the certificate and key. Returns whether the certificate changed.
-    pub(crate) fn replace(&self, identity: Identity) -> Result<bool, rustls::Error> {
-        let key = CertifiedKey::from_der(identity.chain, identity.key, &provider())?;
-        let is_new = key.cert != self.current().cert;
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(key);
-        Ok(is_new)
-    }
-}
-
-impl ResolvesServerCert for CertResolver {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.current())
-    }
-}
-
-/// Builds a server configuration with a fixed certificate.
-pub(crate) fn server(
-    identity: Identity,
-    clients: Option<RootCertStore>,
-) -> Result<ServerConfig, ServerError> {
-    server_with(Arc::new(CertResolver::new(identity)?), clients)
-}
-
-/// Builds the API's server configuration: HTTP/1.1 over TLS 1.3.
-pub(crate) fn server_with(
-    shown: Arc<CertResolver>,
-    clients: Option<RootCertStore>,
-) -> Result<ServerConfig, ServerError> {
-    let config =
-        ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
-    let config = match clients {
-        None => config.with_no_client_auth(),
-        Some(roots) => {
-            let verifier =
-                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build()?;
-            config.with_client_cert_verifier(verifier)
-        }
-    };
-    let mut config = config.with_cert_resolver(shown);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(config)
-}
-
-/// An error building a server configuration.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ServerError {
-    #[error(transparent)]
-    Tls(#[from] rustls::Error),
-    #[error(transparent)]
-    Clients(#[from] VerifierBuilderError),
+/// Builds a server configuration for TLS 1.3 and 1.2.
+fn server(
+    Identity { chain, key }: Identity,
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig, rustls::Error> {
+    ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(clients)
+        .with_single_cert(chain, key)
 }
 
 #[cfg(test)]
@@ -355,9 +299,8 @@ mod tests {
     use aether_mesh::identity::peer_id;
     use rustls::{
         ClientConfig, ClientConnection, ServerConnection, pki_types::UnixTime,
-        time_provider::TimeProvider,
+        server::NoClientAuth, time_provider::TimeProvider, version::TLS13,
     };
-    use tempfile::TempDir;
 
     use super::*;
 
@@ -437,7 +380,8 @@ mod tests {
         let (path, key) = self_signed_paths(data.path());
         let of = |now| at(data.path(), &given, now).chain.remove(0);
         assert_eq!(of(NOW + 699 * DAY), first);
-        let first_server = Arc::new(server(at(data.path(), &given, NOW), None).unwrap());
+        let first_server =
+            Arc::new(server(at(data.path(), &given, NOW), Arc::new(NoClientAuth)).unwrap());
         let trusted = [first.clone()];
         let is_valid = |at: u64| accepted(&first_server, &trusted, at).is_some();
         assert!(is_valid(NOW - DAY + 1) && is_valid(NOW + 798 * DAY));
@@ -447,7 +391,8 @@ mod tests {
         let second = of(late);
         assert_ne!(second, first);
         assert_eq!(fs::read(&key).unwrap(), secret);
-        let renewed = Arc::new(server(at(data.path(), &given, late), None).unwrap());
+        let renewed =
+            Arc::new(server(at(data.path(), &given, late), Arc::new(NoClientAuth)).unwrap());
         assert_eq!(
             accepted(&renewed, &trusted, late).unwrap(),
             second.to_vec(),
@@ -461,21 +406,6 @@ mod tests {
         let third = of(NOW);
         assert!(fs::read_to_string(&path).unwrap().contains(&format!("{TIME} {NOW}\n")));
         assert_eq!(of(NOW + 1), third);
-    }
-
-    #[test]
-    fn a_server_shows_what_has_replaced_its_certificate() {
-        let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let [first, second] = [&one, &two].map(|data| own(data.path(), &["localhost"]));
-        let identity = |data: &TempDir| at(data.path(), &["localhost"], NOW);
-        let certificate = Arc::new(CertResolver::new(identity(&one)).unwrap());
-        let server = Arc::new(server_with(certificate.clone(), None).unwrap());
-        let trusted = [first.clone(), second.clone()];
-        assert_eq!(accepted(&server, &trusted, NOW).unwrap(), first.to_vec());
-        assert!(!certificate.replace(identity(&one)).unwrap());
-        assert!(certificate.replace(identity(&two)).unwrap());
-        assert_eq!(certificate.certificate(), to_pem(&second));
-        assert_eq!(accepted(&server, &trusted, NOW).unwrap(), second.to_vec());
     }
 
     #[test]

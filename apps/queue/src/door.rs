@@ -1,38 +1,26 @@
 //! What the doors have in common.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
+use aether_listener::Accepted;
 use aether_mesh::memory::Reservation;
-use tokio::{
-    io::{self, AsyncBufReadExt as _, AsyncRead, BufReader},
-    net::{TcpListener, TcpStream},
-    task::JoinSet,
-};
+use tokio::io::{self, AsyncBufReadExt as _, AsyncRead, BufReader};
 
-/// The maximum number of a door's clients. Further ones wait to be accepted.
-const MAX_CLIENTS: usize = 16_384;
+/// The time limit for a client's greeting, which a person may be typing.
+pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves each client in a task of its own. Dropping the future closes all connections.
-pub(crate) async fn accept<F>(listener: TcpListener, serve: impl Fn(TcpStream) -> F) -> Infallible
-where
-    F: Future<Output: Send> + Send + 'static,
-{
-    let mut clients = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(_) = clients.join_next() => {}
-            accepted = listener.accept(), if clients.len() < MAX_CLIENTS => match accepted {
-                Ok((stream, _)) => {
-                    let _ = stream.set_nodelay(true);
-                    clients.spawn(serve(stream));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a door can't accept a connection");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            }
-        }
-    }
+/// Reads a command as [`read_line`] does, but fails if the door stops before one begins.
+pub(crate) async fn read_command(
+    reader: &mut BufReader<impl AsyncRead + Unpin>,
+    max: usize,
+    accepted: &Accepted,
+) -> io::Result<Option<Vec<u8>>> {
+    tokio::select! {
+        biased;
+        () = accepted.stopping() => return Err(io::ErrorKind::ConnectionAborted.into()),
+        begun = reader.fill_buf() => begun?,
+    };
+    read_line(reader, max).await
 }
 
 /// Reads a line without its ending. Returns `None` for one that exceeds `max` bytes or the node's

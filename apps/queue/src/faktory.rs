@@ -10,13 +10,15 @@ mod session;
 use std::{
     convert::Infallible,
     fmt,
+    future::pending,
     sync::{Arc, atomic::AtomicU64},
 };
 
+use aether_listener::Listener;
 use aether_mesh::Clock;
 use tokio::net::TcpListener;
 
-use crate::{BrokerSlot, door::accept};
+use crate::{BrokerSlot, door::GREETING_TIMEOUT};
 
 /// A server through which programs that were written for Faktory use a broker's tasks.
 ///
@@ -51,7 +53,18 @@ impl Door {
 
     /// Serves until the future is dropped, which closes all connections.
     pub async fn run(self, listener: TcpListener) -> Infallible {
+        self.run_until(listener, pending()).await;
+        pending().await
+    }
+
+    /// Serves until `stop` completes. Each connection is then closed once its current command is
+    /// answered, or after five seconds.
+    pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let door = Arc::new(self);
-        accept(listener, |stream| session::serve(stream, Arc::clone(&door))).await
+        Listener::new("faktory", listener)
+            .refusal("-ERR too many connections\r\n")
+            .greeting_timeout(GREETING_TIMEOUT)
+            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&door)))
+            .await;
     }
 }

@@ -37,17 +37,18 @@ mod routes;
 mod services;
 mod session;
 
-use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{convert::Infallible, fmt, future::pending, sync::Arc};
 
+use aether_listener::{Accepted, Listener, Tls};
 use aether_mesh::{AcceptError, Node, ServeError};
 use serde_json::json;
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpListener, TcpStream},
+    sync::watch,
     task::JoinSet,
-    time::timeout,
 };
-use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
+use tokio_rustls::rustls::ServerConfig;
 
 pub use self::session::{Credentials, is_address};
 use self::{
@@ -56,12 +57,10 @@ use self::{
     session::Session,
 };
 pub use crate::MAX_PAYLOAD;
-use crate::{BrokerSlot, door::accept};
+use crate::{BrokerSlot, door::GREETING_TIMEOUT};
 
 /// The release of nats-server that the door claims to be. Clients use newer features by it.
 const VERSION: &str = "2.10.9";
-/// The time limit for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
 
 /// A door's options. What it asks of its own clients isn't asked of other doors, which have
 /// the rights of their nodes.
@@ -102,12 +101,13 @@ pub struct Door {
     router: Arc<Router>,
     routes: Routes,
     options: Options,
+    tls: Option<Tls>,
     node: Node,
 }
 
 impl fmt::Debug for Door {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door").field("is_tls", &self.options.tls.is_some()).finish_non_exhaustive()
+        f.debug_struct("Door").field("is_tls", &self.tls.is_some()).finish_non_exhaustive()
     }
 }
 
@@ -119,27 +119,53 @@ impl Door {
     pub async fn open(node: &Node, options: Options) -> Result<Self, OpenError> {
         let (router, routes) =
             (Arc::new(Router::new(node, options.advertise.clone())), Routes::open(node).await?);
-        Ok(Self { router, routes, options, node: node.clone() })
+        let tls = options.tls.clone().map(|config| watch::channel(config).1);
+        Ok(Self { router, routes, options, tls, node: node.clone() })
+    }
+
+    /// Sets [`Options::tls`] to a configuration that can be replaced while the door runs.
+    #[must_use]
+    pub fn reloading_tls(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), ..self }
     }
 
     /// Serves until the future is dropped, which closes all connections.
     pub async fn run(self, listener: TcpListener) -> Infallible {
-        let (Self { router, routes, options, node }, mut parts) = (self, JoinSet::new());
+        self.run_until(listener, pending()).await;
+        pending().await
+    }
+
+    /// Serves until `stop` completes. Each client is then served until it falls quiet, for two
+    /// seconds at most, and is sent what waits for it.
+    pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
+        let (Self { router, routes, options, tls, node }, mut parts) = (self, JoinSet::new());
         parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
         parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone(), Kind::Internal));
         let door = Arc::new((node.id().to_string(), options));
         parts.spawn(services::run(Arc::clone(&router), node));
-        accept(listener, |stream| greet(stream, Arc::clone(&router), Arc::clone(&door))).await
+        let mut listener = Listener::new("nats", listener).greeting_timeout(GREETING_TIMEOUT);
+        if tls.is_none() {
+            let info = json!({"version": VERSION, "proto": 1, "max_payload": MAX_PAYLOAD});
+            let words = format!("INFO {info}\r\n-ERR 'maximum connections exceeded'\r\n");
+            listener = listener.refusal(words);
+        }
+        let serve = |stream, accepted| {
+            let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
+            greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&door))
+        };
+        listener.serve(stop, serve).await;
     }
 }
 
 /// Sends a client the door's `INFO`, which is never encrypted, and serves it.
 async fn greet(
     mut stream: TcpStream,
+    accepted: Accepted,
+    tls: Option<Arc<ServerConfig>>,
     router: Arc<Router>,
     door: Arc<(String, Options)>,
 ) -> Option<()> {
-    let (name, Options { credentials, tls, .. }) = &*door;
+    let (name, Options { credentials, .. }) = &*door;
     let local = stream.local_addr().ok()?;
     let info = json!({
         "server_id": name, "server_name": name, "version": VERSION, "proto": 1, "go": "",
@@ -149,11 +175,11 @@ async fn greet(
     });
     let mut session = Session::client(router, credentials.clone(), info);
     stream.write_all(session.info().as_bytes()).await.ok()?;
-    match tls.clone().map(TlsAcceptor::from) {
-        None => connection::serve(stream, session).await,
+    match tls {
+        None => connection::serve(stream, session, Some(&accepted)).await,
         Some(tls) => {
-            let stream = timeout(HANDSHAKE, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
-            Box::pin(connection::serve(stream, session)).await;
+            let stream = accepted.handshake(stream, tls).await?;
+            Box::pin(connection::serve(stream, session, Some(&accepted))).await;
         }
     }
     Some(())

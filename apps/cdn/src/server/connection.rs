@@ -2,9 +2,7 @@
 
 use std::{
     convert::Infallible,
-    io,
-    net::{IpAddr, SocketAddr},
-    pin::pin,
+    net::IpAddr,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -12,31 +10,36 @@ use std::{
     time::Duration,
 };
 
+use aether_listener::{Accepted, Listener, budget::Files};
+use futures::StreamExt as _;
+use http::{Response, header};
+use http_body::Body as _;
+use http_body_util::{BodyStream, StreamBody};
 use hyper::service::service_fn;
 use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
+    rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
-    time::timeout,
+    time::sleep,
 };
 use tokio_io_timeout::TimeoutStream;
-use tokio_rustls::TlsAcceptor;
 
 use super::{Server, proxy_protocol};
-use crate::{body::Failure, interim::InterimQueue, origin::Origin};
+use crate::{
+    body::{Body, Failure},
+    interim::InterimQueue,
+    origin::Origin,
+};
 
-/// Timeout for a client to finish a handshake, or to send a request head.
+/// Timeout for a client to send a request head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection without a new request for this long takes no more, and closes after its last.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
-/// Interval between HTTP/2 pings, and the silence after which TCP probes a connection.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum size of a request head, in bytes.
 const MAX_HEAD: usize = 64 << 10;
 /// Maximum number of headers in a request.
@@ -51,8 +54,6 @@ const CONNECTION_WINDOW: u32 = 4 << 20;
 /// memory per connection, and let some clients starve the others.
 #[cfg(target_os = "linux")]
 const MAX_UNSENT: u32 = 256 << 10;
-/// Maximum concurrent connections. Further ones wait to be accepted.
-const MAX_CONNECTIONS: usize = 16 << 10;
 
 type Builder = auto::Builder<TokioExecutor>;
 
@@ -60,71 +61,107 @@ type Builder = auto::Builder<TokioExecutor>;
 pub(super) struct Connection {
     pub(super) peer: IpAddr,
     pub(super) interim: InterimQueue,
+    accepted: Accepted,
+    /// The one file that the connection counts for besides its socket.
+    spare_file: Arc<Semaphore>,
     /// Whether a request has come since the last check for idleness.
     is_used: AtomicBool,
     tunnels: Mutex<JoinSet<()>>,
 }
 
+/// The right to open a file for one request: a stored body, or a connection to the origin.
+pub(super) enum FilePermit {
+    Spare { _permit: OwnedSemaphorePermit },
+    Extra { _file: Files },
+}
+
 impl Connection {
-    /// Runs a tunnel, for which the connection goes on counting as open.
-    pub(super) fn spawn(&self, tunnel: impl Future<Output = ()> + Send + 'static) {
+    /// Returns a request's permit, unless the process is short of files.
+    pub(super) fn reserve_file(&self) -> Option<FilePermit> {
+        match Arc::clone(&self.spare_file).try_acquire_owned() {
+            Ok(permit) => Some(FilePermit::Spare { _permit: permit }),
+            Err(_) => self.accepted.reserve_file().map(|file| FilePermit::Extra { _file: file }),
+        }
+    }
+
+    /// Runs a tunnel until the server stops. The connection goes on counting as open for it.
+    pub(super) fn spawn(
+        &self,
+        tunnel: impl Future<Output = ()> + Send + 'static,
+        file: Option<FilePermit>,
+    ) {
+        let accepted = self.accepted.clone();
         let mut tunnels = self.tunnels.lock().unwrap_or_else(PoisonError::into_inner);
         while tunnels.try_join_next().is_some() {}
-        tunnels.spawn(tunnel);
+        tunnels.spawn(async move {
+            let _file = file;
+            tokio::select! {
+                () = tunnel => {}
+                () = accepted.stopping() => {}
+            }
+        });
+    }
+
+    /// Makes a response hold its permit until it is sent, and an event stream end at a stop.
+    pub(super) fn attach(
+        &self,
+        response: Response<Body>,
+        file: Option<FilePermit>,
+    ) -> Response<Body> {
+        let kind = response.headers().get(header::CONTENT_TYPE);
+        let is_endless = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
+            && response.body().size_hint().exact().is_none();
+        let response = response.map(|body| body.guard(file));
+        if !is_endless {
+            return response;
+        }
+        let accepted = self.accepted.clone();
+        let stopping = async move { accepted.stopping().await };
+        response.map(|body| Body::new(StreamBody::new(BodyStream::new(body).take_until(stopping))))
+    }
+
+    /// Waits until no request has come for a while.
+    async fn idle(&self) {
+        sleep(HEAD_TIMEOUT).await;
+        while self.is_used.swap(false, Ordering::Relaxed) {
+            sleep(IDLE_TIMEOUT).await;
+        }
     }
 }
 
 pub(super) async fn accept_all<O: Origin>(
     server: Arc<Server<O>>,
     listener: TcpListener,
-) -> io::Result<()> {
-    // Connections inherit this. It ends the tunnels and event streams of clients that vanished.
-    let _ =
-        SockRef::from(&listener).set_tcp_keepalive(&TcpKeepalive::new().with_time(PING_INTERVAL));
-    let (permits, builder) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Arc::new(protocols()));
-    let mut connections = JoinSet::new();
-    loop {
-        let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
-        let (stream, peer) = accept(&listener).await?;
-        while connections.try_join_next().is_some() {}
+    stop: impl Future<Output = ()>,
+) {
+    let mut listener =
+        Listener::new("edge", listener).files_per_connection(2).greeting_timeout(HEAD_TIMEOUT);
+    if server.tls.is_none() {
+        let words = aether_listener::http::refusal("text/plain", "too many connections\n");
+        listener = listener.refusal(words);
+    }
+    let builder = Arc::new(protocols());
+    let serve = |stream, accepted: Accepted| {
         let (server, builder) = (server.clone(), builder.clone());
-        connections.spawn(async move {
-            let _permit = permit;
-            if let Err(error) = shake_hands(server, &builder, stream, peer.ip()).await {
+        async move {
+            let peer = accepted.peer();
+            if let Err(error) = shake_hands(server, &builder, stream, accepted).await {
                 tracing::debug!(%peer, %error, "a connection ended early");
             }
-        });
-    }
-}
-
-/// The errors for too many open sockets: `WSAEMFILE` and `WSAENOBUFS`, or `ENFILE` and `EMFILE`.
-const EXHAUSTED: [i32; 2] = if cfg!(windows) { [10024, 10055] } else { [23, 24] };
-
-/// Accepts the next connection. A connection aborted in the backlog isn't fatal.
-async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    loop {
-        match listener.accept().await {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-            Err(error) if error.raw_os_error().is_some_and(|code| EXHAUSTED.contains(&code)) => {
-                tracing::warn!(%error, "no connection is taken until others have ended");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            taken => return taken,
         }
-    }
+    };
+    listener.serve(stop, serve).await;
 }
 
 fn protocols() -> Builder {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+    let mut builder = aether_listener::http::builder();
     let mut first = builder.http1();
-    first.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_headers(MAX_FIELDS);
-    first.max_buf_size(MAX_HEAD);
+    first.header_read_timeout(HEAD_TIMEOUT).max_headers(MAX_FIELDS).max_buf_size(MAX_HEAD);
     let mut second = builder.http2();
-    second.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
+    second.max_concurrent_streams(MAX_STREAMS).enable_connect_protocol();
     second.max_header_list_size(u32::try_from(MAX_HEAD).unwrap_or(u32::MAX));
     second.initial_stream_window_size(STREAM_WINDOW);
     second.initial_connection_window_size(CONNECTION_WINDOW);
-    second.keep_alive_interval(PING_INTERVAL).enable_connect_protocol();
     builder
 }
 
@@ -133,16 +170,13 @@ async fn shake_hands<O: Origin>(
     server: Arc<Server<O>>,
     builder: &Builder,
     mut stream: TcpStream,
-    peer: IpAddr,
+    accepted: Accepted,
 ) -> Result<(), Failure> {
-    // Send small responses immediately. If this fails, they are only delayed.
-    let _ = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
-    let _ = SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT);
-    let mut peer = peer.to_canonical();
+    let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT);
+    let mut peer = accepted.peer().ip().to_canonical();
     if server.has_proxy_protocol && server.forwarding.is_proxy(peer) {
-        let client = timeout(HEAD_TIMEOUT, proxy_protocol::read(&mut stream)).await??;
-        peer = client.unwrap_or(peer).to_canonical();
+        peer = proxy_protocol::read(&mut stream).await?.unwrap_or(peer).to_canonical();
     }
     let limiter = server.connections.clone().filter(|_| !server.forwarding.is_proxy(peer));
     let slot = limiter.map(|limiter| limiter.admit(peer).ok_or("the client has too many"));
@@ -150,12 +184,12 @@ async fn shake_hands<O: Origin>(
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(server.write_timeout));
     let stream = Box::pin(stream);
-    let tls = server.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
+    let tls = server.tls.as_ref().map(|tls| tls.borrow().clone());
     match tls {
-        None => Box::pin(serve(server, builder, stream, peer)).await,
+        None => Box::pin(serve(server, builder, stream, accepted, peer)).await,
         Some(tls) => {
-            let stream = timeout(HEAD_TIMEOUT, Box::pin(tls.accept(stream))).await??;
-            Box::pin(serve(server, builder, stream, peer)).await
+            let stream = accepted.handshake(stream, tls).await.ok_or("the handshake failed")?;
+            Box::pin(serve(server, builder, stream, accepted, peer)).await
         }
     }
 }
@@ -164,31 +198,27 @@ async fn serve<O: Origin>(
     server: Arc<Server<O>>,
     builder: &Builder,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    accepted: Accepted,
     peer: IpAddr,
 ) -> Result<(), Failure> {
     let (interim, is_used, tunnels) = Default::default();
-    let connection = Arc::new(Connection { peer, interim, is_used, tunnels });
+    let spare_file = Arc::new(Semaphore::new(1));
+    let connection = Arc::new(Connection { peer, interim, accepted, spare_file, is_used, tunnels });
     let (stream, shared) = (TokioIo::new(connection.interim.wrap(stream)), connection.clone());
     let service = service_fn(move |request| {
+        shared.accepted.set_established();
         shared.is_used.store(true, Ordering::Relaxed);
         let (server, connection) = (server.clone(), shared.clone());
         async move { Ok::<_, Infallible>(server.answer(request, &connection).await) }
     });
-    let mut http = pin!(builder.serve_connection_with_upgrades(stream, service));
-    let mut patience = HEAD_TIMEOUT;
-    let served = loop {
-        if let Ok(served) = timeout(patience, &mut http).await {
-            break served;
-        }
-        if connection.is_used.swap(false, Ordering::Relaxed) {
-            patience = IDLE_TIMEOUT;
-        } else if patience == HEAD_TIMEOUT {
-            return Err("the client has sent no request".into());
-        } else {
-            http.as_mut().graceful_shutdown();
-            break (&mut http).await;
+    let http = builder.serve_connection_with_upgrades(stream, service);
+    let stop = async {
+        tokio::select! {
+            () = connection.idle() => {}
+            () = connection.accepted.stopping() => {}
         }
     };
+    let served = aether_listener::http::drive(http, stop, |open| open.graceful_shutdown()).await;
     let tunnels =
         std::mem::take(&mut *connection.tunnels.lock().unwrap_or_else(PoisonError::into_inner));
     tunnels.join_all().await;

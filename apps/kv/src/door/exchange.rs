@@ -6,6 +6,7 @@ use std::{
 };
 
 use aether_consensus::SubmitError;
+use aether_listener::Accepted;
 use aether_mesh::memory::Reservation;
 use futures::{
     StreamExt as _, TryStreamExt as _,
@@ -58,6 +59,7 @@ impl CallMemory {
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) store: Store,
+    pub(super) accepted: Accepted,
     /// The URL by which the client came.
     pub(super) url: Option<String>,
     /// Whether the client would rather try another member than wait for a leader.
@@ -99,6 +101,15 @@ impl Caller {
         *header = self.header_at(header.as_ref().map_or(0, |it| it.revision));
     }
 
+    /// Waits until the door or the member stops, and returns the status that sends a client on.
+    async fn stopped(&self) -> Status {
+        tokio::select! {
+            () = self.store.stopped() => {}
+            () = self.accepted.stopping() => {}
+        }
+        Error::Group(SubmitError::Closed).into()
+    }
+
     /// Waits until a stream must end, as the member has stopped or lacks the leader it needs.
     async fn ending(self) -> Status {
         let mut ticks = tokio::time::interval(LEADER_CHECK);
@@ -106,7 +117,7 @@ impl Caller {
         loop {
             // Polled, since the status changes with every write.
             tokio::select! {
-                () = self.store.stopped() => return Error::Group(SubmitError::Closed).into(),
+                status = self.stopped() => return status,
                 _ = ticks.tick(), if self.needs_leader => {}
             }
             let has_leader = self.store.0.group.status().is_ok_and(|it| it.leader.is_some());
@@ -147,6 +158,19 @@ impl Exchange {
             Err(status) => refusal(status, is_grpc),
             Ok(response) if is_grpc => responses::grpc(stream::iter([Ok(response)]), memory),
             Ok(response) => responses::json(response, memory.take()),
+        }
+    }
+
+    /// Like [`unary`](Self::unary), for a call that may wait without end, and so ends at a stop.
+    pub(super) async fn waiting<Q: Wire, R: Wire, F: Future<Output = Result<R, Status>>>(
+        self,
+        handle: impl FnOnce(Caller, Q) -> F,
+    ) -> Response<Body> {
+        let caller = self.caller.clone();
+        let is_grpc = self.is_grpc;
+        tokio::select! {
+            response = self.unary(handle) => response,
+            status = caller.stopped() => refusal(status, is_grpc),
         }
     }
 

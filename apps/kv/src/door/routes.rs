@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use aether_listener::Accepted;
 use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -83,6 +84,7 @@ fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
 pub(super) async fn route(
     store: Result<Store, String>,
     (scheme, local): (&str, SocketAddr),
+    accepted: Accepted,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
@@ -131,7 +133,8 @@ pub(super) async fn route(
     });
     let once = head.headers.get("idempotency-key").cloned();
     let cost = if is_grpc { Cost::PROTOBUF } else { Cost::JSON };
-    let caller = Caller { store, url, needs_leader, once, cost, memory: CallMemory::default() };
+    let memory = CallMemory::default();
+    let caller = Caller { store, accepted, url, needs_leader, once, cost, memory };
     call(method, Exchange { caller, is_grpc, body }).await
 }
 
@@ -157,9 +160,9 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         "LeaseKeepAlive" => exchange.streaming(kv::keep_alive).boxed(),
         "LeaseTimeToLive" => exchange.unary(kv::time_to_live).boxed(),
         "LeaseLeases" => exchange.unary(kv::leases).boxed(),
-        "Lock" => exchange.unary(election::lock).boxed(),
+        "Lock" => exchange.waiting(election::lock).boxed(),
         "Unlock" => exchange.unary(election::unlock).boxed(),
-        "Campaign" => exchange.unary(election::campaign).boxed(),
+        "Campaign" => exchange.waiting(election::campaign).boxed(),
         "Proclaim" => exchange.unary(election::proclaim).boxed(),
         "Leader" => exchange.unary(election::leader).boxed(),
         "Observe" => exchange.streaming(election::observe).boxed(),

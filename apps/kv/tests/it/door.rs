@@ -257,3 +257,80 @@ async fn a_cancelled_call_leaves_the_lock_to_its_retry() {
     holder.release().await.unwrap();
     assert_eq!(retry.await, (200, json!({"key": "YS83"})));
 }
+
+#[tokio::test]
+async fn a_stop_ends_watches_and_waits_for_locks_as_unavailable() {
+    let store = single().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client { address: listener.local_addr().unwrap(), _door: JoinSet::new() };
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let door = Door::new(store.clone()).run_until(listener, async { drop(stopped.await) });
+    let _holder = store.lock("a", crate::support::TIMEOUT).await.unwrap();
+    let calls = async {
+        client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
+        let mut watch =
+            client.send("/v3/watch", "", r#"{"create_request": {"key": "eg=="}}"#).await.1;
+        assert_eq!(next(&mut watch).await["created"], true);
+        let lock = client.call("/v3/lock/lock", r#"{"name": "YQ==", "lease": 7}"#);
+        let stop = async {
+            until("it waits", async || store.get("a/7").await.unwrap().is_some()).await;
+            drop(stop);
+        };
+        assert_eq!(tokio::join!(lock, stop).0.0, 503);
+        let mut rest = String::new();
+        soon("the end", watch.read_to_string(&mut rest)).await.unwrap();
+        assert_eq!(serde_json::from_str::<Value>(&rest).unwrap()["error"]["grpc_code"], 14);
+    };
+    tokio::join!(Box::pin(door), Box::pin(calls));
+}
+
+/// Returns an HTTP/2 frame.
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let len = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    [&len[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_renewals_in_a_frame_each_are_all_answered() {
+    const RENEWALS: usize = 4000;
+    let [data, headers, settings, goaway, window_update] = [0, 1, 4, 7, 8];
+    let client = Client::new(Door::new(single().await)).await;
+    client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
+    let fields = [
+        (":method", "POST"),
+        (":scheme", "http"),
+        (":path", "/etcdserverpb.Lease/LeaseKeepAlive"),
+        ("content-type", "application/grpc"),
+    ];
+    let literal = |(name, value): (&str, &str)| {
+        [&[0, name.len() as u8], name.as_bytes(), &[value.len() as u8], value.as_bytes()].concat()
+    };
+    let room = (1_u32 << 24).to_be_bytes();
+    let request = [
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
+        frame(settings, 0, 0, &[]),
+        frame(headers, 4, 1, &fields.map(literal).concat()),
+        frame(window_update, 0, 0, &room),
+        frame(window_update, 0, 1, &room),
+        frame(data, 0, 1, &[0, 0, 0, 0, 2, 8, 7]).repeat(RENEWALS),
+    ];
+    let mut stream = BufReader::new(TcpStream::connect(client.address).await.unwrap());
+    stream.write_all(&request.concat()).await.unwrap();
+    let mut answers = 0;
+    let mut bytes = Vec::new();
+    while answers < RENEWALS {
+        let mut head = [0; 9];
+        soon("a frame", stream.read_exact(&mut head)).await.unwrap();
+        let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        stream.read_exact(&mut payload).await.unwrap();
+        assert_ne!(head[3], goaway, "after {answers} answers: {}", payload.escape_ascii());
+        if head[3] == data {
+            bytes.extend(payload);
+        }
+        // An answer is shorter than 256 bytes, so the last byte of its prefix is its length.
+        while bytes.get(4).is_some_and(|len| bytes.len() >= 5 + usize::from(*len)) {
+            bytes.drain(..5 + usize::from(bytes[4]));
+            answers += 1;
+        }
+    }
+}

@@ -4,7 +4,8 @@
 //! whether or not the API requires tokens:
 //!
 //! - `Host` must be `localhost`, an IP address, or a name from `api.hosts`. A page whose name
-//!   resolves to 127.0.0.1 (DNS rebinding) still sends that name.
+//!   resolves to 127.0.0.1 (DNS rebinding) still sends that name. Health routes are exempt, since
+//!   probes use whatever name they have for the node.
 //! - `Origin`, which browsers send with every state-changing cross-site request, must be absent or
 //!   the API's own.
 //! - `Sec-Fetch-Site`, which browsers also send for images and links, must not indicate another
@@ -34,7 +35,7 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let authority = uri.authority().map(|authority| authority.as_str());
     let host = authority.or_else(|| text(header::HOST)).unwrap_or_default();
-    if !is_allowed(host_name(host), allowed) {
+    if !is_allowed(host_name(host), allowed) && !is_probe(uri) {
         return Err("the Host header names a host that this interface doesn't answer to; use \
              localhost or an address, or add the name to api.hosts");
     }
@@ -47,6 +48,11 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
         Some(origin) if is_same_origin(origin, host) => Ok(()),
         Some(_) => Err("requests from web pages of other origins are refused"),
     }
+}
+
+/// Whether a request is for a health route, which changes nothing and tells no secret.
+pub(super) fn is_probe(uri: &Uri) -> bool {
+    matches!(uri.path(), "/health" | "/health/live" | "/health/ready")
 }
 
 /// Strips the port, and the brackets of an IPv6 address, from a host.

@@ -1,46 +1,49 @@
 //! `aether run`.
 
 mod interface;
+mod log;
+mod reload;
 
 use std::{
     fs::{self, OpenOptions},
-    io::{self, IsTerminal as _},
+    io,
     path::Path,
-    sync::{Arc, mpsc},
-    thread,
+    sync::Arc,
     time::Duration,
 };
 
 use aether_consensus::Options;
 use aether_crdt::Spaces;
+use aether_listener::budget;
 use aether_mesh::{Config, Node, access::wall_now, identity};
 use aether_store::{CloseWaiter, files};
 use anyhow::Context as _;
 use tokio::runtime::Runtime;
-use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::EnvFilter;
 
-use self::interface::{ApiFileWriter, bind, setup_tls, url};
+use self::{
+    interface::{ApiFileWriter, bind, setup_tls, url},
+    log::Log,
+    reload::{Load, Reloader},
+};
 use crate::{
     admin::{Admin, AuditEntry},
     api::{self, Components, Shutdown},
     api_tokens::ApiTokens,
     client::ApiFile,
     commands::{ledger::dev::Chain, repair},
-    config::{Auth, Loaded, Log, LogFormat, Settings, default_data},
+    config::{Auth, LogFormat, Settings, default_data},
     groups::Groups,
+    listeners::Listeners,
     output, queue, site,
-    stores::{Doors, Stores},
-    system::{Caught, Signals},
+    stores::{self, Stores},
+    system::{self, Caught, Signals},
 };
 
 /// The window within which repeated signals count as one.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// The maximum number of log lines waiting to be written. Further lines are dropped.
-const MAX_LOG_BACKLOG: usize = 16_384;
-/// The time limit for writing those lines at exit.
-const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limit of open files below which the node warns.
+const LOW_FILE_LIMIT: usize = 4096;
 
 /// The name of the node's key file in the data folder.
 pub(super) const KEY: &str = "identity.key";
@@ -53,9 +56,11 @@ pub(super) const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a node, with a development chain if one is given, until a signal stops it. Returns once the
 /// store has closed.
-pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<()> {
-    let _flush_log = FlushLog(Some(start_log(&loaded.settings.log)));
-    let ending = runtime.block_on(run_node(loaded, dev))?;
+pub(crate) fn run(runtime: Runtime, load: Load<'_>, dev: Option<&Chain>) -> anyhow::Result<()> {
+    let loaded = load()?;
+    let log = Log::start(&loaded.settings.log);
+    let reloader = Reloader { started_with: &loaded, load, log: &log };
+    let ending = runtime.block_on(run_node(&reloader, dev))?;
     // Cancel the remaining tasks, which may hold the store open.
     drop(runtime);
     if !ending.wait(STORE_CLOSE_TIMEOUT) {
@@ -64,39 +69,40 @@ pub(crate) fn run(runtime: Runtime, loaded: &Loaded, dev: Option<&Chain>) -> any
     Ok(())
 }
 
-async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseWaiter> {
-    let settings = &loaded.settings;
-    #[cfg(unix)]
-    crate::system::raise_file_limit();
-    let files = loaded.tls_files()?;
+async fn run_node(reloader: &Reloader<'_>, dev: Option<&Chain>) -> anyhow::Result<CloseWaiter> {
+    let settings = &reloader.started_with.settings;
+    raise_file_limit();
+    reloader.started_with.check_tls_files()?;
     prepare(&settings.data).with_context(|| {
         let data = settings.data.display();
         format!("can't use the data folder {data}; choose another with --data")
     })?;
-    let listener = bind(settings).await?;
-    let api = url(listener.local_addr()?, settings.api.is_tls());
+    let socket = bind(settings).await?;
+    let api = url(socket.local_addr()?, settings.api.is_tls());
+    let listener = api::listener(socket, settings.api.is_tls());
     // Install the handlers before the node starts, so that even an early stop is graceful.
     let mut signals = Signals::catch_for_server()?;
-    let node = spawn(settings, |_| ()).await.map_err(hint)?;
-    let ending = node.store().ending();
-    let (shared, doors) = open_components(&node, settings).await?;
+    let node = spawn(settings, limit_handshakes).await.map_err(hint)?;
+    let (stop, stopping) = Shutdown::new();
+    let mut listeners = Listeners::new(stopping.clone());
+    let shared = open_components(&node, settings, &mut listeners).await?;
     let urls = (shared.doors.clone(), shared.queue.doors.clone());
     let (groups, served) = (shared.groups.clone(), shared.site.as_ref().map(|it| it.url.clone()));
+    let raft_handles = (shared.stores.clone(), shared.queue.clone());
     let key = identity::load(&settings.data.join(KEY))?;
-    let interface = ApiTokens::open(&settings.data, key.public(), wall_now())
+    let tokens = ApiTokens::open(&settings.data, key.public(), wall_now())
         .context("it isn't known which tokens of the interface are revoked")?;
-    let interface = Arc::new(interface);
-    let (tls, certificate) = setup_tls(settings, files, &node.id())?.unzip();
-    let (stop, stopping) = Shutdown::new();
+    let tls = setup_tls(settings, &listeners.certificates, node.id())?;
     #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
     let founding = tokio::spawn(groups.clone().run(stopping.clone()));
-    let router = api::router(shared, interface.clone(), &settings.api, stopping.clone());
-    #[expect(clippy::disallowed_methods, reason = "joined below, after it is cancelled")]
-    let server = tokio::spawn(api::serve(listener, router, tls, stopping));
+    let router = api::router(shared, Arc::new(tokens), &settings.api, stopping);
+    let server = api::Server::new(router.clone(), tls, settings.api.client_ca.is_some());
+    listeners.spawn(server.run_until(listener, listeners.stop()));
     let (pid, peer) = (std::process::id(), node.id().to_string());
     let file = ApiFile { api, pid, peer, token: None, certificate: None };
     let key = (settings.api.auth == Auth::Token).then_some(key);
-    let mut api_file = ApiFileWriter::write(file, settings.data.clone(), key, certificate)?;
+    let certificates = listeners.certificates.clone();
+    let mut api_file = ApiFileWriter::write(file, settings.data.clone(), key, certificates)?;
     match dev {
         Some(dev) => dev.start(&node, &groups, api_file.file()).await?,
         None => {
@@ -105,23 +111,37 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
         }
     }
 
-    tokio::select! {
-        () = stop_signal(&mut signals) => {}
-        () = api_file.run() => {}
-    }
+    system::notify_supervisor("READY=1");
+    reloader.run(&mut signals, &listeners, &mut api_file).await;
+    system::notify_supervisor("STOPPING=1");
     tracing::info!("stopping");
     let _ = stop.send(true);
-    drop(doors);
+    let ending = node.store().ending();
     let stopped = async {
-        let _ = tokio::join!(server, founding);
+        let _ = tokio::join!(listeners.drained(), founding);
+        // It holds the components, which requests at any listener need to finish.
+        drop(router);
         groups.shutdown().await;
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown()).await.is_err() {
             tracing::warn!("the node did not stop in time");
         }
+        // A Raft group without handles closes, before its leader could hand over.
+        drop(raft_handles);
     };
+    finish(stopped, &mut signals, &node, &api_file, settings).await.map(|()| ending)
+}
+
+/// Waits until the node has stopped or a second signal comes, and reports what is lost.
+async fn finish(
+    stopped: impl Future<Output = ()>,
+    signals: &mut Signals,
+    node: &Node,
+    api_file: &ApiFileWriter,
+    settings: &Settings,
+) -> anyhow::Result<()> {
     let again = tokio::select! {
         () = stopped => false,
-        () = second_signal(&mut signals) => true,
+        () = second_signal(signals) => true,
     };
     api_file.remove();
     if settings.log.format == LogFormat::Human {
@@ -130,24 +150,43 @@ async fn run_node(loaded: &Loaded, dev: Option<&Chain>) -> anyhow::Result<CloseW
         }
     }
     anyhow::ensure!(!again, "told to stop twice, so what was not sent yet is lost");
-    Ok(ending)
+    Ok(())
+}
+
+/// Raises the limit of open files as far as allowed, and warns if it is still low.
+fn raise_file_limit() {
+    #[cfg(unix)]
+    system::raise_file_limit();
+    if let Some(limit) = budget::file_limit().filter(|limit| *limit < LOW_FILE_LIMIT) {
+        tracing::warn!(
+            limit,
+            "the limit of open files is low, and clients get half of it: raise it with \
+             `ulimit -n` or LimitNOFILE"
+        );
+    }
+}
+
+/// Keeps the sockets of peers that are still shaking hands within the files that clients leave.
+fn limit_handshakes(config: &mut Config) {
+    let part = u32::try_from(budget::reserve() / 8).unwrap_or(u32::MAX);
+    config.limits.max_pending = config.limits.max_pending.min(part);
 }
 
 /// Opens what runs on the node besides the mesh.
 async fn open_components(
     node: &Node,
     settings: &Settings,
-) -> anyhow::Result<(Components, (Doors, queue::Doors))> {
+    listeners: &mut Listeners,
+) -> anyhow::Result<Components> {
     let spaces = Spaces::open(node).await.context("can't open the spaces").map_err(hint)?;
     let options = Options { archives: settings.groups.archive, ..Options::default() };
     let groups =
         Groups::open(node, options).await.context("can't open the groups").map_err(hint)?;
     let stores = Stores::open(node).await.context("can't open the stores").map_err(hint)?;
-    let doors = Doors::open(&stores, &settings.kv).await?;
-    let (queue, more_doors) = queue::Member::open(node, settings).await?;
-    let site = site::start(node, &spaces, settings).await?;
-    let (node, urls) = (node.clone(), doors.urls.clone());
-    Ok((Components { node, spaces, groups, stores, doors: urls, queue, site }, (doors, more_doors)))
+    let doors = stores::open_doors(&stores, &settings.kv, listeners).await?;
+    let queue = queue::Member::open(node, settings, listeners).await?;
+    let site = site::start(node, &spaces, settings, listeners).await?;
+    Ok(Components { node: node.clone(), spaces, groups, stores, doors, queue, site })
 }
 
 /// Adds a hint to an error that a repair might fix.
@@ -185,11 +224,6 @@ pub(super) async fn spawn(
     Ok(node)
 }
 
-/// Waits for a signal that stops the node, which SIGHUP never does.
-async fn stop_signal(signals: &mut Signals) {
-    while signals.next().await == Caught::Hangup {}
-}
-
 /// Waits for a second signal, which forces the shutdown. Ignores immediate repeats: programs that
 /// forward signals, such as `timeout`, may deliver one twice.
 async fn second_signal(signals: &mut Signals) {
@@ -199,36 +233,7 @@ async fn second_signal(signals: &mut Signals) {
         }
     })
     .await;
-    stop_signal(signals).await;
-}
-
-/// Starts the log, and returns a guard that flushes it on drop. Lines are written by a thread of
-/// their own, so that a reader that stops, such as a paused terminal, can't block the node.
-fn start_log(log: &Log) -> WorkerGuard {
-    let queue = NonBlockingBuilder::default().buffered_lines_limit(MAX_LOG_BACKLOG);
-    let (writer, guard) = queue.thread_name("aether-log").finish(io::stderr());
-    let log_lines = tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(&log.filter))
-        .with_writer(writer)
-        .with_ansi(io::stderr().is_terminal() && !output::no_color());
-    match log.format {
-        LogFormat::Human => log_lines.init(),
-        LogFormat::Json => log_lines.json().init(),
-    }
-    guard
-}
-
-/// Flushes the log on drop, unless its reader has stalled. The guard itself would then complain on
-/// standard output, which may be stalled too.
-struct FlushLog(Option<WorkerGuard>);
-
-impl Drop for FlushLog {
-    fn drop(&mut self) {
-        let (guard, (flushing, flushed)) = (self.0.take(), mpsc::channel::<()>());
-        if thread::Builder::new().spawn(move || drop((guard, flushing))).is_ok() {
-            let _ = flushed.recv_timeout(LOG_FLUSH_TIMEOUT);
-        }
-    }
+    while signals.next().await == Caught::Hangup {}
 }
 
 /// Creates the data folder, private to its owner, and checks up front that it is writable.

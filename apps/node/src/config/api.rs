@@ -6,8 +6,6 @@ use std::{
     path::PathBuf,
 };
 
-use rustls::RootCertStore;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Loaded, SettingsError};
@@ -72,15 +70,6 @@ impl Api {
     }
 }
 
-/// The contents of the API's TLS files.
-#[derive(Debug)]
-pub(crate) struct TlsFiles {
-    /// The configured certificate and its key.
-    pub(crate) identity: Option<Identity>,
-    /// The trust roots for client certificates.
-    pub(crate) clients: Option<RootCertStore>,
-}
-
 /// The API's authentication mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -118,28 +107,23 @@ impl Loaded {
         Ok(())
     }
 
-    /// Reads the user-provided TLS files of the API.
-    pub(crate) fn tls_files(&self) -> Result<TlsFiles, SettingsError> {
+    /// Checks the user-provided TLS files of the API.
+    pub(crate) fn check_tls_files(&self) -> Result<(), SettingsError> {
         let api = &self.settings.api;
         let wrong = |key: &str, error| self.invalid(key, output::error_chain(&error));
-        let identity = match (&api.certificate, &api.key) {
-            (Some(certificate), Some(key)) => {
-                let read = Identity::read(certificate, key);
-                Some(read.map_err(|error| {
-                    let of = if error.path() == key { "api.key" } else { "api.certificate" };
-                    wrong(of, error)
-                })?)
-            }
-            _ => None,
-        };
-        let roots =
-            |file: &PathBuf| tls::roots(file).map_err(|error| wrong("api.client_ca", error));
-        let clients = api.client_ca.as_ref().map(roots).transpose()?;
-        let is_own = api.is_tls() && identity.is_none();
+        if let (Some(certificate), Some(key)) = (&api.certificate, &api.key) {
+            Identity::read(certificate, key).map_err(|error| {
+                wrong(if error.path() == key { "api.key" } else { "api.certificate" }, error)
+            })?;
+        }
+        if let Some(file) = &api.client_ca {
+            tls::roots(file).map_err(|error| wrong("api.client_ca", error))?;
+        }
+        let is_own = api.is_tls() && api.certificate.is_none();
         if is_own && let Some(host) = api.hosts.iter().find(|host| !tls::is_name(host)) {
             let message = format!("{host:?} is no name or address that a certificate can be for");
             return Err(self.invalid("api.hosts", message));
         }
-        Ok(TlsFiles { identity, clients })
+        Ok(())
     }
 }

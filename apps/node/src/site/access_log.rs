@@ -11,6 +11,7 @@ use aether_cdn::Access;
 use anyhow::Context as _;
 use axum::http::HeaderValue;
 use serde_json::json;
+use tokio::sync::watch;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
 use crate::config::AccessLogFormat;
@@ -20,12 +21,13 @@ const MAX_LINES: usize = 32 << 10;
 /// How long a file stays open, so that a new one begins soon after it is rotated.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
-/// Opens a log. Dropping the guard writes the remaining lines.
+/// Opens a log, and again when `reopen` changes. Dropping the guard writes the remaining lines.
 pub(super) fn open(
     path: &Path,
     format: AccessLogFormat,
+    reopen: watch::Receiver<()>,
 ) -> anyhow::Result<(impl Fn(&Access) + use<>, WorkerGuard)> {
-    let file = LogFile::open(path.to_owned());
+    let file = LogFile::open(path.to_owned(), reopen);
     let file = file.with_context(|| format!("can't write cdn.access_log, {}", path.display()))?;
     let (writer, guard) =
         NonBlockingBuilder::default().buffered_lines_limit(MAX_LINES).finish(file);
@@ -88,20 +90,22 @@ struct LogFile {
     path: PathBuf,
     file: File,
     opened: Instant,
+    reopen: watch::Receiver<()>,
 }
 
 impl LogFile {
-    fn open(path: PathBuf) -> io::Result<Self> {
+    fn open(path: PathBuf, mut reopen: watch::Receiver<()>) -> io::Result<Self> {
+        reopen.mark_unchanged();
         let file = File::options().create(true).append(true).open(&path)?;
         #[expect(clippy::disallowed_methods, reason = "the writer's own clock")]
-        Ok(Self { path, file, opened: Instant::now() })
+        Ok(Self { path, file, opened: Instant::now(), reopen })
     }
 }
 
 impl Write for LogFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.opened.elapsed() > REOPEN_AFTER
-            && let Ok(again) = Self::open(self.path.clone())
+        if (self.opened.elapsed() > REOPEN_AFTER || self.reopen.has_changed().unwrap_or(false))
+            && let Ok(again) = Self::open(self.path.clone(), self.reopen.clone())
         {
             *self = again;
         }

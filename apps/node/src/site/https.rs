@@ -1,6 +1,6 @@
 //! HTTPS for sites: the certificate, and the redirect from plain HTTP.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use aether_cdn::{Body, Failure, Origin, Tls};
 use anyhow::{bail, ensure};
@@ -18,37 +18,39 @@ use super::{
 };
 use crate::{
     config::Settings,
-    tls::{self, Identity},
+    tls::{self, Certificates, Identity, Source},
 };
-
-/// Interval between checks for a new certificate file.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts to keep a certificate current, if the settings ask for HTTPS.
 pub(super) fn start(
     settings: &Settings,
     challenges: &Challenges,
+    certificates: &Certificates,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Option<Tls>> {
     let cdn = &settings.cdn;
-    let (sender, tls) = watch::channel(config(BTreeMap::new(), challenges)?);
-    let mut shown = Shown { sender, keys: BTreeMap::new(), challenges: challenges.clone() };
     match (&cdn.certificate, &cdn.key, &cdn.domains[..]) {
         (None, None, []) => {
             let none =
                 "cdn.redirect leads to HTTPS: set cdn.domains, or cdn.certificate and cdn.key";
             ensure!(cdn.redirect.is_none(), none);
-            return Ok(None);
+            Ok(None)
         }
-        (None, None, _) => tasks.spawn(Acme::new(settings, challenges.clone(), shown)?.start()),
+        (None, None, _) => {
+            let (sender, tls) = watch::channel(config(BTreeMap::new(), challenges)?);
+            let shown = Shown { sender, keys: BTreeMap::new(), challenges: challenges.clone() };
+            tasks.spawn(Acme::new(settings, challenges.clone(), shown)?.start());
+            Ok(Some(tls))
+        }
         (Some(certificate), Some(key), []) => {
-            shown.replace("", Identity::read(certificate, key)?)?;
-            tasks.spawn(reload((certificate.clone(), key.clone()), shown))
+            let source = Source::Files { certificate: certificate.clone(), key: key.clone() };
+            let challenges = challenges.clone();
+            let adapt = move |config: &mut ServerConfig| answer_challenges(config, &challenges);
+            certificates.add("edge", source, None, adapt).map(Some)
         }
         (_, _, []) => bail!("cdn.certificate and cdn.key go together: set both, or neither"),
         _ => bail!("cdn.domains orders a certificate: leave out either it or cdn.certificate"),
-    };
-    Ok(Some(tls))
+    }
 }
 
 /// Certificates by domain. A client that names none of these gets the first.
@@ -75,44 +77,41 @@ impl Shown {
 }
 
 fn config(keys: Keys, challenges: &Challenges) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let resolver = Resolver { keys, challenges: challenges.clone() };
     let config = ServerConfig::builder_with_provider(tls::provider());
     let config = config.with_safe_default_protocol_versions()?.with_no_client_auth();
-    let mut config = config.with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = [&b"h2"[..], b"http/1.1", ACME_ALPN].map(<[u8]>::to_vec).into();
+    let mut config = config.with_cert_resolver(Arc::new(ByDomain(keys)));
+    answer_challenges(&mut config, challenges);
     Ok(Arc::new(config))
 }
 
-#[derive(Debug)]
-struct Resolver {
-    keys: Keys,
-    challenges: Challenges,
+/// Makes a configuration offer HTTP, and answer the challenges of any edge of the site.
+fn answer_challenges(config: &mut ServerConfig, challenges: &Challenges) {
+    let site = Arc::clone(&config.cert_resolver);
+    config.cert_resolver = Arc::new(WithChallenges { site, challenges: challenges.clone() });
+    config.alpn_protocols = [&b"h2"[..], b"http/1.1", ACME_ALPN].map(<[u8]>::to_vec).into();
 }
 
-impl ResolvesServerCert for Resolver {
+#[derive(Debug)]
+struct ByDomain(Keys);
+
+impl ResolvesServerCert for ByDomain {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        match hello.alpn().is_some_and(|mut offered| offered.any(|it| it == ACME_ALPN)) {
-            true => self.challenges.certificate(hello.server_name()?).map(Arc::new),
-            false => {
-                let named = hello.server_name().and_then(|name| self.keys.get(name));
-                named.or_else(|| self.keys.values().next()).cloned()
-            }
-        }
+        let named = hello.server_name().and_then(|name| self.0.get(name));
+        named.or_else(|| self.0.values().next()).cloned()
     }
 }
 
-/// Periodically reloads a certificate and its key, to pick up a replacement.
-async fn reload(files: (PathBuf, PathBuf), mut shown: Shown) {
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let (certificate, key) = files.clone();
-        let read = tokio::task::spawn_blocking(move || Identity::read(&certificate, &key));
-        // It fails only if the program is shutting down.
-        let Ok(read) = read.await else { return };
-        if let Err(error) =
-            read.map_err(anyhow::Error::from).and_then(|it| Ok(shown.replace("", it)?))
-        {
-            tracing::warn!(error = %format!("{error:#}"), "the old certificate stays");
+#[derive(Debug)]
+struct WithChallenges {
+    site: Arc<dyn ResolvesServerCert>,
+    challenges: Challenges,
+}
+
+impl ResolvesServerCert for WithChallenges {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        match hello.alpn().is_some_and(|mut offered| offered.any(|name| name == ACME_ALPN)) {
+            true => self.challenges.certificate(hello.server_name()?).map(Arc::new),
+            false => self.site.resolve(hello),
         }
     }
 }

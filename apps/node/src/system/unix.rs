@@ -2,7 +2,10 @@
 
 use std::{
     env, fs, io,
-    os::unix::fs::{MetadataExt as _, lchown},
+    os::unix::{
+        fs::{MetadataExt as _, lchown},
+        net::{SocketAddr, UnixDatagram},
+    },
     path::{Path, PathBuf},
 };
 
@@ -71,6 +74,27 @@ impl Signals {
 fn is_hangup_ignored() -> bool {
     let child = std::process::Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).output();
     child.is_ok_and(|child| child.status.success())
+}
+
+/// Tells systemd of a change of state, such as `READY=1`, if it has asked (sd_notify(3)).
+pub(crate) fn notify_supervisor(state: &str) {
+    let Ok(path) = env::var("NOTIFY_SOCKET") else { return };
+    let send = || {
+        let address = match path.strip_prefix('@') {
+            #[cfg(target_os = "linux")]
+            Some(name) => {
+                use std::os::linux::net::SocketAddrExt as _;
+                SocketAddr::from_abstract_name(name)?
+            }
+            _ => SocketAddr::from_pathname(&path)?,
+        };
+        let socket = UnixDatagram::unbound()?;
+        socket.set_write_timeout(Some(std::time::Duration::from_secs(1)))?;
+        socket.send_to_addr(state.as_bytes(), &address)
+    };
+    if let Err(error) = send() {
+        tracing::warn!(%error, path, "can't send {state} to NOTIFY_SOCKET");
+    }
 }
 
 /// Prevents Ctrl-C from terminating the program.

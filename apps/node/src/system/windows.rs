@@ -57,6 +57,9 @@ impl Signals {
     }
 }
 
+/// Does nothing, as there is no systemd to tell.
+pub(crate) const fn notify_supervisor(_state: &str) {}
+
 /// Prevents Ctrl-C from terminating the program.
 pub(crate) fn catch_interrupt() -> io::Result<CtrlC> {
     windows::ctrl_c()

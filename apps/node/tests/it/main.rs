@@ -10,6 +10,7 @@ mod failures;
 mod groups;
 mod http_compat;
 mod ledgers;
+mod listeners;
 #[cfg(target_os = "linux")]
 mod memory;
 mod pmaps;

@@ -8,6 +8,7 @@ use std::{
     process::Output,
 };
 
+pub(crate) use self::tls::Authority;
 use crate::support::{aether, data, output, stderr, stdout};
 
 /// Issues an API token for the node in this home folder.

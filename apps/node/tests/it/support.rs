@@ -5,6 +5,7 @@ use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -39,7 +40,17 @@ where
 
 /// Returns a command for the program, with its own home folder and without the user's variables.
 pub(crate) fn aether(home: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_aether"));
+    isolated(Command::new(env!("CARGO_BIN_EXE_aether")), home)
+}
+
+/// The same, started by a shell after it has run `setup`.
+pub(crate) fn aether_after(setup: &str, home: &Path) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("{setup}; exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_aether")]);
+    isolated(shell, home)
+}
+
+fn isolated(mut command: Command, home: &Path) -> Command {
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
         if name.starts_with("AETHER_") || name.starts_with("XDG_") {
@@ -146,6 +157,7 @@ pub(crate) struct Node {
     pub(crate) program: Running,
     pub(crate) client: Client,
     pub(crate) home: TempDir,
+    log: Arc<Mutex<Vec<String>>>,
 }
 
 impl Node {
@@ -184,10 +196,25 @@ impl Node {
         })
         .await;
         // Drain the rest of the log, so that the node never blocks on a full pipe.
-        let mut log = program.0.stderr.take().expect("piped");
-        std::thread::spawn(move || std::io::copy(&mut log, &mut std::io::sink()));
+        let lines = BufReader::new(program.0.stderr.take().expect("piped")).lines();
+        let log = Arc::<Mutex<Vec<String>>>::default();
+        let kept = Arc::clone(&log);
+        let keep = move |line| kept.lock().expect("nobody panics with it").push(line);
+        std::thread::spawn(move || lines.map_while(Result::ok).for_each(keep));
         let client = file.client().expect("the file names the interface");
-        Self { program, client, home }
+        Self { program, client, home, log }
+    }
+
+    /// Returns the lines of the log so far that contain a text.
+    pub(crate) fn logged(&self, text: &str) -> Vec<String> {
+        let log = self.log.lock().expect("nobody panics with it");
+        log.iter().filter(|line| line.contains(text)).cloned().collect()
+    }
+
+    /// Waits for a line of the log that contains a text, and returns it.
+    pub(crate) async fn until_logged(&self, text: &str) -> String {
+        until(text, || async { !self.logged(text).is_empty() }).await;
+        self.logged(text).remove(0)
     }
 
     /// Starts two connected nodes, each listing the other as a member.

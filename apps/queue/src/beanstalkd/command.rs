@@ -94,6 +94,14 @@ pub(super) fn parse(line: &[u8]) -> Result<(&str, Command<'_>), &'static str> {
     read(&words).map(|command| (verb, command)).ok_or_else(refusal)
 }
 
+/// Whether a line belongs to the head of an HTTP request. A page can make its request line and its
+/// host's name too long to be read, but not the header that announces its body.
+pub(super) fn is_http(line: &[u8]) -> bool {
+    let line = line.to_ascii_lowercase();
+    [b" http/1.0", b" http/1.1"].iter().any(|version| line.ends_with(*version))
+        || ["host:", "content-length:"].iter().any(|name| line.starts_with(name.as_bytes()))
+}
+
 /// Returns a task's priority for a job's, of which the lowest is first. Those below 128 stay apart;
 /// of the others, only the three highest bits count.
 pub(super) const fn to_priority(job: u32) -> i8 {

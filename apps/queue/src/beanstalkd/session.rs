@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aether_core::Time;
+use aether_listener::Accepted;
 use aether_mesh::{Clock, memory::Reservation};
 use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -12,12 +13,12 @@ use tokio::{
 
 use super::{
     Door,
-    command::{Command, MAX_LINE, parse, to_priority},
+    command::{Command, MAX_LINE, is_http, parse, to_priority},
     stats::{self, Client},
 };
 use crate::{
     Broker, Error, Kind, MAX_PAYLOAD,
-    door::{hangup, random_name, read_line},
+    door::{hangup, random_name, read_command},
     error::missing,
     machine::{
         leases::MAX_QUEUES,
@@ -49,14 +50,21 @@ struct Session {
     listed: Option<Time>,
 }
 
-pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> {
+pub(super) async fn serve(
+    stream: TcpStream,
+    accepted: Accepted,
+    door: Arc<Door>,
+) -> io::Result<()> {
     let (name, client) = (format!("beanstalkd-{}", random_name()), Client::default());
     let (held, clock, mut stream) = (BTreeMap::new(), Clock::start(), BufReader::new(stream));
     let mut session = Session { door, clock, name, client, held, listed: None };
     session.publish();
     loop {
-        let line = read_line(&mut stream, MAX_LINE).await?;
+        let line = read_command(&mut stream, MAX_LINE, &accepted).await?;
+        accepted.set_established();
         let mut answer = match line.as_deref().ok_or("BAD_FORMAT").and_then(parse) {
+            // Any web page may post to this port, and its body would be taken for commands.
+            Err(_) if line.as_deref().is_some_and(is_http) => return Ok(()),
             Err(refusal) => refusal.into(),
             Ok((_, Command::Quit)) => return Ok(()),
             Ok((verb, command)) => {
@@ -71,6 +79,7 @@ pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> 
                         () = hangup(&mut stream), if may_wait => {
                             Ok("TIMED_OUT".into())
                         }
+                        () = accepted.stopping(), if may_wait => return Ok(()),
                     },
                 };
                 done.unwrap_or_else(|error| refusal(&error).into())

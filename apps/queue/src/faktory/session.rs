@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use aether_listener::Accepted;
 use data_encoding::HEXLOWER;
 use futures::future::join_all;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -19,7 +20,7 @@ use tokio::{
 use super::{Door, admin, job};
 use crate::{
     Broker, Error, Kind,
-    door::{hangup, random_name, read_line},
+    door::{hangup, random_name, read_command, read_line},
     error::{missing, require},
     machine::{
         op::{Action, Demand, Order, Report, TaskOp},
@@ -32,7 +33,7 @@ use crate::{
 
 /// The maximum length of a greeting, and of a command.
 const MAX_LINE: (usize, usize) = (16 << 10, 8 << 20);
-/// The time limit for a client's greeting, and for it to take an answer.
+/// The time limit for a client to take an answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The wait of a `FETCH`.
 const FETCH: Duration = Duration::from_secs(2);
@@ -99,19 +100,24 @@ async fn send(stream: &mut BufReader<TcpStream>, answer: Result<Answer, Error>) 
     timeout(PATIENCE, stream.write_all(text.as_bytes())).await?
 }
 
-pub(super) async fn serve(stream: TcpStream, door: Arc<Door>) -> io::Result<()> {
+pub(super) async fn serve(
+    stream: TcpStream,
+    accepted: Accepted,
+    door: Arc<Door>,
+) -> io::Result<()> {
     let (mut stream, salt) = (BufReader::new(stream), random_name());
     let challenge = door.password.as_ref().map(|_| format!(r#","i":{ITERATIONS},"s":"{salt}""#));
     let greeting = format!("+HI {{\"v\":2{}}}\r\n", challenge.unwrap_or_default());
     stream.write_all(greeting.as_bytes()).await?;
-    let line = timeout(PATIENCE, read_line(&mut stream, MAX_LINE.0)).await??.unwrap_or_default();
+    let line = read_line(&mut stream, MAX_LINE.0).await?.unwrap_or_default();
     let mut session = match Session::greet(door, &String::from_utf8_lossy(&line), &salt) {
         Ok(session) => session,
         Err(error) => return send(&mut stream, Err(error)).await,
     };
+    accepted.set_established();
     send(&mut stream, Ok(Answer::Ok)).await?;
     loop {
-        let line = read_line(&mut stream, MAX_LINE.1).await?;
+        let line = read_command(&mut stream, MAX_LINE.1, &accepted).await?;
         let answer = match line.as_deref().map(str::from_utf8) {
             None => {
                 Err(Error::Invalid("a command has at most 8 MiB, and must fit in memory".into()))

@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use aether_listener::Accepted;
 use aether_mesh::memory::Reservation;
 use bytes::{Buf as _, BytesMut};
 use tokio::{
@@ -29,14 +30,23 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which the rest of the input is discarded. Closing before would reset the
 /// connection, and the client could miss the reason.
 const LINGER: Duration = Duration::from_secs(1);
+/// When the door stops, the silence after which a client's requests count as answered, and the time
+/// after which a client that is never silent is disconnected.
+const STOP_SILENCE: Duration = Duration::from_millis(500);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves a connection until it ends.
-pub(super) async fn serve(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
+/// Serves a connection until it ends. A route has no listener, and so no `client`.
+pub(super) async fn serve(
+    stream: impl AsyncRead + AsyncWrite,
+    mut session: Session,
+    client: Option<&Accepted>,
+) {
     let (mut reader, writer) = io::split(stream);
     let (outbox, is_route) = (Arc::clone(&session.connection.outbox), session.is_route());
     let mut writing = pin!(write(writer, &outbox));
     let ended = tokio::select! {
-        ended = read(&mut reader, &mut session) => ended,
+        ended = read(&mut reader, &mut session, client) => ended,
+        () = after_stop(client, STOP_TIMEOUT) => Ok(()),
         written = &mut writing => {
             if written.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
                 tracing::warn!(is_route, "a slow consumer of NATS messages is cut off");
@@ -55,8 +65,19 @@ pub(super) async fn serve(stream: impl AsyncRead + AsyncWrite, mut session: Sess
     let _ = timeout(LINGER, io::copy(&mut reader, &mut io::sink())).await;
 }
 
+/// Waits until a client's door stops, and then for `delay`.
+async fn after_stop(client: Option<&Accepted>, delay: Duration) {
+    let Some(client) = client else { return std::future::pending().await };
+    client.stopping().await;
+    sleep(delay).await;
+}
+
 /// Hands the input to the session, until it ends or is refused.
-async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Result<(), Refusal> {
+async fn read(
+    mut reader: impl AsyncRead + Unpin,
+    session: &mut Session,
+    client: Option<&Accepted>,
+) -> Result<(), Refusal> {
     let (mut buffer, mut room, is_route) = (BytesMut::new(), READ.0, session.is_route());
     let mut login = pin!(sleep(session.login_limit().unwrap_or_default()));
     let mut pings = interval(session.ping_interval());
@@ -77,13 +98,18 @@ async fn read(mut reader: impl AsyncRead + Unpin, session: &mut Session) -> Resu
             }
             _ = pings.tick() => None,
             read = reader.read_buf(&mut buffer) => Some(read),
+            () = after_stop(client, STOP_SILENCE) => return Ok(()),
         };
         match read {
             None => session.ping()?,
             Some(Err(_) | Ok(0)) => return Ok(()),
             Some(Ok(len)) => {
                 room = if len < READ.0 { READ.0 } else { READ.1 };
-                buffer.advance(session.on_bytes(&buffer)?);
+                let done = session.on_bytes(&buffer)?;
+                buffer.advance(done);
+                if let Some(client) = client.filter(|_| done > 0) {
+                    client.set_established();
+                }
             }
         }
         // A message that is still arriving counts, with its copy when the buffer grows.

@@ -105,7 +105,7 @@ impl Shared {
             biased;
             _ = Box::pin(reads), if !may_write => {}
             () = role_changed => {}
-            () = Box::pin(connection::serve(stream, session)) => {}
+            () = Box::pin(connection::serve(stream, session, None)) => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use std::{
 
 use aether_core::SecretKey;
 use aether_ledger::{Address, RequestId, tokens::Call};
+use aether_listener::{Accepted, Listener};
 use anyhow::{Context as _, ensure};
 use axum::{
     Router,
@@ -17,6 +18,8 @@ use axum::{
     response::Html,
     routing::get,
 };
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::Mutex, time::Instant};
 
@@ -26,6 +29,7 @@ use super::{
 };
 use crate::{
     cli::{self, Common, Output, TimedOut},
+    listeners::serve_http,
     output,
     wallet::Wallet,
 };
@@ -79,7 +83,21 @@ pub(super) async fn run(
     }
     let faucet = Arc::new(Faucet { node, settings, key, paid_at: Mutex::default() });
     let app = Router::new().route("/", get(page).post(pay)).with_state(faucet);
-    Ok(axum::serve(listener, app.into_make_service_with_connect_info::<SocketAddr>()).await?)
+    let serve = |stream, accepted: Accepted| {
+        let app = TowerToHyperService::new(app.clone());
+        async move {
+            let answer = |mut request: hyper::Request<_>| {
+                request.extensions_mut().insert(ConnectInfo(accepted.peer()));
+                app.call(request)
+            };
+            serve_http(stream, &accepted, answer).await;
+        }
+    };
+    let refusal = aether_listener::http::refusal("text/plain", "too many connections\n");
+    // A request opens a connection to the node.
+    let listener = Listener::new("faucet", listener).refusal(refusal).files_per_connection(2);
+    listener.serve(std::future::pending(), serve).await;
+    Ok(())
 }
 
 /// Serves the form for requesting coins.

@@ -2,31 +2,27 @@
 //! user's commands find the API.
 
 use std::{
-    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
-    time::Duration,
 };
 
+use aether_listener::Tls;
 use aether_mesh::{
     PeerId,
     access::{MAX_TERM, Role, SecretKey, Wall, wall_now},
 };
 use anyhow::Context as _;
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 
 use crate::{
     api_tokens,
     client::ApiFile,
-    config::{Settings, TlsFiles},
-    tls::{self, CertResolver, Identity, TlsFileError},
+    config::Settings,
+    tls::{Certificates, ClientCa, Source},
 };
 
-/// The interval for checking for a new certificate, and whether the token in `api.json` needs
-/// renewal.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The API's name among the listeners that have certificates.
+const LISTENER: &str = "api";
 
 /// Binds the API's listening socket.
 pub(super) async fn bind(settings: &Settings) -> anyhow::Result<TcpListener> {
@@ -47,64 +43,26 @@ pub(super) async fn bind(settings: &Settings) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
-/// The source of the API's certificate.
-#[derive(Clone, Debug)]
-enum Source {
-    /// Files that are renewed externally.
-    Files { certificate: PathBuf, key: PathBuf },
-    /// A certificate that the node generates in its data folder.
-    SelfSigned { data: PathBuf, peer: PeerId, names: BTreeSet<String> },
-}
-
-impl Source {
-    fn read(&self, now: Wall) -> Result<Identity, TlsFileError> {
-        match self {
-            Self::Files { certificate, key } => Identity::read(certificate, key),
-            Self::SelfSigned { data, peer, names } => Identity::self_signed(data, peer, names, now),
-        }
-    }
-}
-
-/// The certificate that the API presents.
-#[derive(Clone, Debug)]
-pub(super) struct Certificate {
-    source: Source,
-    current: Arc<CertResolver>,
-}
-
-impl Certificate {
-    /// Reloads the certificate and returns whether it changed. Blocks on disk I/O.
-    fn renew(&self, now: Wall) -> anyhow::Result<bool> {
-        Ok(self.current.replace(self.source.read(now)?)?)
-    }
-}
-
-/// Returns the API's TLS acceptor and certificate, if TLS is enabled.
+/// Returns the API's TLS configuration, if TLS is enabled.
 pub(super) fn setup_tls(
     settings: &Settings,
-    files: TlsFiles,
-    peer: &PeerId,
-) -> anyhow::Result<Option<(TlsAcceptor, Certificate)>> {
+    certificates: &Certificates,
+    peer: PeerId,
+) -> anyhow::Result<Option<Tls>> {
     let api = &settings.api;
     if !api.is_tls() {
         return Ok(None);
     }
-    let source = match (&api.certificate, &api.key) {
-        (Some(certificate), Some(key)) => {
-            Source::Files { certificate: certificate.clone(), key: key.clone() }
-        }
-        _ => Source::SelfSigned { data: settings.data.clone(), peer: *peer, names: api.names() },
-    };
-    let identity = match files.identity {
-        Some(identity) => identity,
-        None => source.read(wall_now()).context("the interface has no certificate")?,
-    };
-    let current =
-        CertResolver::new(identity).context("the interface can't show its certificate")?;
-    let current = Arc::new(current);
-    let server = tls::server_with(current.clone(), files.clients);
-    let server = server.context("the interface can't speak TLS")?;
-    Ok(Some((TlsAcceptor::from(Arc::new(server)), Certificate { source, current })))
+    let source =
+        Source::files(api.certificate.as_deref(), api.key.as_deref()).unwrap_or_else(|| {
+            Source::SelfSigned { data: settings.data.clone(), peer, names: api.names() }
+        });
+    // Probes have no certificate.
+    let client_ca = api.client_ca.clone().map(|file| ClientCa { file, is_optional: true });
+    let tls = certificates.add(LISTENER, source, client_ca, |config| {
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    });
+    tls.map(Some).context("the interface can't speak TLS")
 }
 
 /// Returns the URL at which this machine can reach the API.
@@ -131,8 +89,7 @@ pub(super) struct ApiFileWriter {
     /// The key that signs the token, if the API requires one.
     key: Option<SecretKey>,
     issued: Wall,
-    /// The API's certificate, if TLS is enabled.
-    certificate: Option<Certificate>,
+    certificates: Certificates,
 }
 
 impl ApiFileWriter {
@@ -141,9 +98,9 @@ impl ApiFileWriter {
         file: ApiFile,
         data: PathBuf,
         key: Option<SecretKey>,
-        certificate: Option<Certificate>,
+        certificates: Certificates,
     ) -> anyhow::Result<Self> {
-        let mut writer = Self { file, data, key, issued: Wall::default(), certificate };
+        let mut writer = Self { file, data, key, issued: Wall::default(), certificates };
         writer.rewrite(wall_now()).context("can't write api.json into the data folder")?;
         Ok(writer)
     }
@@ -154,7 +111,7 @@ impl ApiFileWriter {
             let token = api_tokens::token(key, Role::Admin, now, now + MAX_TERM)?;
             file.token = Some(token.to_text());
         }
-        file.certificate = self.certificate.as_ref().map(|it| it.current.certificate());
+        file.certificate = self.certificates.shown_by(LISTENER);
         file.write(&self.data)?;
         (self.file, self.issued) = (file, now);
         Ok(())
@@ -165,35 +122,14 @@ impl ApiFileWriter {
         self.key.is_some() && (now < self.issued || now.since(self.issued) > MAX_TERM / 2)
     }
 
-    /// Periodically reloads the certificate and renews the token when due. Never returns.
-    pub(super) async fn run(&mut self) {
-        loop {
-            tokio::time::sleep(REFRESH_INTERVAL).await;
-            self.refresh(wall_now()).await;
-        }
-    }
-
-    async fn refresh(&mut self, now: Wall) {
-        self.renew(now).await;
-        let current = self.certificate.as_ref().map(|it| it.current.certificate());
-        if current == self.file.certificate && !self.is_due(now) {
+    /// Writes the file again if the certificate has changed, or the token is due.
+    pub(super) fn refresh(&mut self, now: Wall) {
+        if self.certificates.shown_by(LISTENER) == self.file.certificate && !self.is_due(now) {
             return;
         }
         match self.rewrite(now) {
             Ok(()) => tracing::info!("api.json is renewed"),
             Err(error) => tracing::warn!(%error, "api.json isn't renewed"),
-        }
-    }
-
-    async fn renew(&self, now: Wall) {
-        let Some(certificate) = self.certificate.clone() else { return };
-        match tokio::task::spawn_blocking(move || certificate.renew(now)).await {
-            Ok(Ok(true)) => tracing::info!("the interface shows a new certificate"),
-            Ok(Err(error)) => {
-                tracing::warn!(error = %format!("{error:#}"), "the old certificate stays")
-            }
-            // The certificate is unchanged, or the program is exiting.
-            Ok(Ok(false)) | Err(_) => {}
         }
     }
 
@@ -209,6 +145,8 @@ impl ApiFileWriter {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -225,8 +163,13 @@ mod tests {
         let (api, peer) = ("http://a".to_owned(), "p".to_owned());
         let file = ApiFile { api, pid: 1, peer, token: None, certificate: None };
         let key = SecretKey::from_bytes([1; 32]);
-        let mut writer =
-            ApiFileWriter::write(file.clone(), data.path().into(), Some(key), None).unwrap();
+        let mut writer = ApiFileWriter::write(
+            file.clone(),
+            data.path().into(),
+            Some(key),
+            Certificates::default(),
+        )
+        .unwrap();
         let first = ApiFile::read(data.path()).unwrap().unwrap().token.unwrap();
         let now = writer.issued;
         assert!(!writer.is_due(now) && !writer.is_due(now + MAX_TERM / 3));
@@ -238,38 +181,8 @@ mod tests {
         assert_ne!(ApiFile::read(data.path()).unwrap().unwrap().token.unwrap(), first);
         writer.remove();
         assert_eq!(ApiFile::read(data.path()).unwrap(), None);
-        let open = ApiFileWriter::write(file, data.path().into(), None, None).unwrap();
+        let open =
+            ApiFileWriter::write(file, data.path().into(), None, Certificates::default()).unwrap();
         assert!(!open.is_due(late) && open.file().token.is_none());
-    }
-
-    #[tokio::test]
-    async fn a_certificate_that_is_renewed_in_place_is_shown_and_reported() {
-        let [data, one, two] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let peer = PeerId::random();
-        let made = |folder: &tempfile::TempDir| {
-            let names = BTreeSet::from(["localhost".to_owned()]);
-            Identity::self_signed(folder.path(), &peer, &names, wall_now()).unwrap()
-        };
-        let (first, second) = (made(&one), tls::to_pem(&made(&two).chain[0]));
-        let at = |folder: &tempfile::TempDir, name| folder.path().join(name);
-        let (certificate, key) = (at(&one, "api-tls.pem"), at(&one, "api-tls.key"));
-        let current = Arc::new(CertResolver::new(first).unwrap());
-        let source = Source::Files { certificate: certificate.clone(), key: key.clone() };
-        let file =
-            ApiFile { api: "a".into(), pid: 1, peer: "p".into(), token: None, certificate: None };
-        let interface = Certificate { source, current: current.clone() };
-        let mut writer =
-            ApiFileWriter::write(file, data.path().into(), None, Some(interface)).unwrap();
-        let in_file = || ApiFile::read(data.path()).unwrap().unwrap().certificate.unwrap();
-        let before = in_file();
-        assert_eq!(before, current.certificate());
-
-        // A half-finished renewal is ignored.
-        std::fs::copy(at(&two, "api-tls.pem"), &certificate).unwrap();
-        writer.refresh(wall_now()).await;
-        assert_eq!((current.certificate(), in_file()), (before.clone(), before));
-        std::fs::copy(at(&two, "api-tls.key"), &key).unwrap();
-        writer.refresh(wall_now()).await;
-        assert_eq!((current.certificate(), in_file()), (second.clone(), second));
     }
 }

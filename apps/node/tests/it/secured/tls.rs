@@ -14,14 +14,14 @@ use super::{elsewhere, own_certificate, token};
 use crate::support::{DEADLINE, Node, aether, failure, http, output, stderr, within};
 
 /// A certificate authority, with a folder for the files that it issues.
-struct Authority {
+pub(crate) struct Authority {
     certificate: Certificate,
     key: KeyPair,
     folder: TempDir,
 }
 
 impl Authority {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let key = KeyPair::generate().expect("there is randomness");
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -32,12 +32,12 @@ impl Authority {
         Self { certificate, key, folder }
     }
 
-    fn ca(&self) -> PathBuf {
+    pub(crate) fn ca(&self) -> PathBuf {
         self.folder.path().join("ca.pem")
     }
 
     /// Issues a certificate for `name`, and returns the paths of the certificate and its key.
-    fn issue(&self, name: &str) -> (PathBuf, PathBuf) {
+    pub(crate) fn issue(&self, name: &str) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().expect("there is randomness");
         let mut params = CertificateParams::new([name.to_owned()]).expect("it is a name");
         params.distinguished_name.push(DnType::CommonName, name);

@@ -1,0 +1,156 @@
+//! A protocol's handle for one connection.
+
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
+    sync::watch,
+    time::timeout,
+};
+use tokio_rustls::{TlsAcceptor, rustls::ServerConfig, server::TlsStream};
+
+use crate::{
+    budget::{Files, Share},
+    now,
+    throttle::Throttle,
+};
+
+/// The time for which a rejected client's input is discarded.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// A TLS configuration that can be replaced at run time. Each connection uses the value that is
+/// current at its handshake.
+pub type Tls = watch::Receiver<Arc<ServerConfig>>;
+
+/// What a listener shares with its connections.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) name: &'static str,
+    pub(crate) share: Arc<Share>,
+    pub(crate) is_stopping: watch::Sender<bool>,
+    refusals: Throttle,
+    failed_handshakes: Throttle,
+}
+
+impl Shared {
+    pub(crate) fn new(name: &'static str) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            share: Share::new(),
+            is_stopping: watch::Sender::new(false),
+            refusals: Throttle::default(),
+            failed_handshakes: Throttle::default(),
+        })
+    }
+
+    pub(crate) fn log_refusal(&self, peer: SocketAddr, reason: &str) {
+        if let Some(skipped) = self.refusals.admit(now()) {
+            tracing::warn!(listener = self.name, %peer, skipped, "refused a client: {reason}");
+        }
+    }
+
+    pub(crate) fn log_lack_of_files(&self, peer: SocketAddr) {
+        self.log_refusal(peer, "too many open files; raise the limit (ulimit -n, LimitNOFILE)");
+    }
+}
+
+/// A handle for an accepted connection, by which its protocol and the listener inform each other.
+#[derive(Clone, Debug)]
+pub struct Accepted(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    listener: Arc<Shared>,
+    peer: SocketAddr,
+    is_established: AtomicBool,
+}
+
+impl Accepted {
+    pub(crate) fn new(listener: Arc<Shared>, peer: SocketAddr) -> Self {
+        Self(Arc::new(Inner { listener, peer, is_established: AtomicBool::new(false) }))
+    }
+
+    /// Returns the client's address.
+    pub fn peer(&self) -> SocketAddr {
+        self.0.peer
+    }
+
+    /// Notes that the client has sent its greeting or first request. Until then the connection is
+    /// closed at the [greeting timeout](crate::Listener::greeting_timeout), at a stop, and when a
+    /// new client needs its place.
+    pub fn set_established(&self) {
+        self.0.is_established.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_established(&self) -> bool {
+        self.0.is_established.load(Relaxed)
+    }
+
+    /// Waits until the listener stops. The protocol should then end its streams, finish the
+    /// requests in flight, and close the connection.
+    pub async fn stopping(&self) {
+        let mut is_stopping = self.0.listener.is_stopping.subscribe();
+        // It can't fail, as `self` holds the sender.
+        let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Counts one more file that is opened for this client. If there is none to spare, this is
+    /// logged, and the protocol should refuse the request.
+    pub fn reserve_file(&self) -> Option<Files> {
+        let file = self.0.listener.share.take(1);
+        if file.is_none() {
+            self.0.listener.log_lack_of_files(self.peer());
+        }
+        file
+    }
+
+    /// Performs the TLS handshake. A failure is logged with the client's address and the reason.
+    pub async fn handshake<S>(&self, stream: S, config: Arc<ServerConfig>) -> Option<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        match Box::pin(TlsAcceptor::from(config).accept(stream).into_fallible()).await {
+            Ok(stream) => Some(stream),
+            Err((error, stream)) => {
+                self.log_failed_handshake(&error);
+                self.reject(stream, b"").await;
+                None
+            }
+        }
+    }
+
+    fn log_failed_handshake(&self, error: &io::Error) {
+        let listener = self.0.listener.name;
+        let peer = self.peer();
+        // Checks of a port connect and leave. Errors of TLS itself have this kind.
+        if error.kind() != io::ErrorKind::InvalidData {
+            tracing::debug!(listener, %peer, %error, "a client left during the TLS handshake");
+        } else if let Some(skipped) = self.0.listener.failed_handshakes.admit(now()) {
+            // rustls has no variant for this error.
+            let hint = match error.to_string().contains("UnsupportedCertVersion") {
+                true => ": the client's certificate must be of X.509 version 3",
+                false => "",
+            };
+            tracing::warn!(listener, %peer, %error, skipped, "TLS handshake failed{hint}");
+        }
+    }
+
+    /// Sends last words and closes the connection. Discards input for a moment, since closing with
+    /// unread input resets the connection, and the client could miss the words.
+    pub async fn reject(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, words: &[u8]) {
+        let closing = async {
+            stream.write_all(words).await?;
+            stream.shutdown().await?;
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+        };
+        let _ = timeout(LINGER, closing).await;
+    }
+}

@@ -1,0 +1,53 @@
+//! The listener behind all of Aether's doors and its API: it accepts TCP clients, and hands each to
+//! a protocol.
+//!
+//! - **Clients can't use up the open files.** All listeners of a process share one [`budget`],
+//!   which leaves a reserve for the disk and peers, and a part for each listener. Past it, a new
+//!   client takes the place of one that has stayed silent, or is refused at once.
+//! - **One deadline covers all that precedes a client's first request**, such as a TLS handshake
+//!   and a greeting. TCP keepalive finds clients that vanish later.
+//! - **The port stays open** whatever error `accept` returns.
+//! - **At a stop, requests in flight get five seconds** to finish.
+//! - Refusals and failed handshakes are logged at a bounded rate.
+//!
+//! In reading order: [`Listener`] accepts; [`Accepted`] is a protocol's handle for one connection;
+//! `http`, with the feature of that name, has what servers of HTTP share.
+//!
+//! ```no_run
+//! use aether_listener::Listener;
+//! use tokio::{io::copy, net::TcpListener};
+//!
+//! # async fn example() -> std::io::Result<()> {
+//! let listener = Listener::new("echo", TcpListener::bind("127.0.0.1:7000").await?);
+//! let stop = async { drop(tokio::signal::ctrl_c().await) };
+//! let serving = listener.refusal("busy\n").serve(stop, |mut stream, accepted| async move {
+//!     stream.readable().await.ok()?;
+//!     accepted.set_established();
+//!     let (mut reader, mut writer) = stream.split();
+//!     tokio::select! {
+//!         copied = copy(&mut reader, &mut writer) => copied.ok(),
+//!         () = accepted.stopping() => None,
+//!     }
+//! });
+//! serving.await;
+//! # Ok(())
+//! # }
+//! ```
+
+mod accepted;
+pub mod budget;
+#[cfg(feature = "http")]
+pub mod http;
+mod listener;
+mod throttle;
+
+pub use self::{
+    accepted::{Accepted, Tls},
+    listener::Listener,
+};
+
+/// Returns the current time.
+#[expect(clippy::disallowed_methods, reason = "a listener is a driver")]
+fn now() -> tokio::time::Instant {
+    tokio::time::Instant::now()
+}

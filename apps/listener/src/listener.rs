@@ -1,0 +1,262 @@
+//! The accept loop.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read as _, Write as _},
+    net::SocketAddr,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    task::{AbortHandle, JoinSet},
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    accepted::{Accepted, Shared},
+    budget::Files,
+    now,
+    throttle::Throttle,
+};
+
+/// The maximum connections of one listener, however many files the process may open.
+const MAX_CONNECTIONS: usize = 16_384;
+/// The default time limit for all that precedes a client's first request.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which a silent client keeps its place when a new one needs it.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+/// The time that requests get to finish at a stop. Docker kills a program after twice that.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a failed `accept`, which would probably fail again at once.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// TCP probes a connection that has been silent for 30 seconds.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
+
+/// A listening socket, and the rules for its clients. It has a part of the [budget](crate::budget)
+/// for as long as it exists.
+#[derive(Debug)]
+pub struct Listener {
+    socket: TcpListener,
+    shared: Arc<Shared>,
+    refusal: Vec<u8>,
+    files_per_connection: usize,
+    greeting_timeout: Duration,
+    max_connections: usize,
+}
+
+impl Listener {
+    /// Wraps a socket, and raises its backlog. The log calls it by `name`.
+    pub fn new(name: &'static str, socket: TcpListener) -> Self {
+        // A burst overflows the default backlog of 128, and each dropped client waits a second. The
+        // system lowers this to its own maximum.
+        let _ = SockRef::from(&socket).listen(i32::MAX);
+        Self {
+            socket,
+            shared: Shared::new(name),
+            refusal: Vec::new(),
+            files_per_connection: 1,
+            greeting_timeout: GREETING_TIMEOUT,
+            max_connections: MAX_CONNECTIONS,
+        }
+    }
+
+    /// Sets what a client is sent, in the clear, if there is no room for it. Default: nothing.
+    #[must_use]
+    pub fn refusal(self, words: impl Into<Vec<u8>>) -> Self {
+        Self { refusal: words.into(), ..self }
+    }
+
+    /// Sets the files that each connection counts for, with its socket. Default: 1.
+    #[must_use]
+    pub fn files_per_connection(self, files_per_connection: usize) -> Self {
+        Self { files_per_connection, ..self }
+    }
+
+    /// Sets the time within which a connection must be [established](Accepted::set_established).
+    /// Default: 10 seconds.
+    #[must_use]
+    pub fn greeting_timeout(self, greeting_timeout: Duration) -> Self {
+        Self { greeting_timeout, ..self }
+    }
+
+    /// Sets the maximum number of connections. Default: 16,384.
+    #[must_use]
+    pub fn max_connections(self, max_connections: usize) -> Self {
+        Self { max_connections, ..self }
+    }
+
+    /// Runs `protocol` for each client, in a task of its own, until `stop` completes. Then closes
+    /// the port, and returns when all connections have ended, or cuts them off after five seconds.
+    /// Dropping the future cuts them off at once.
+    pub async fn serve<F>(
+        self,
+        stop: impl Future<Output = ()>,
+        protocol: impl Fn(TcpStream, Accepted) -> F,
+    ) where
+        F: Future + Send + 'static,
+    {
+        let mut connections = Connections::default();
+        let mut stop = pin!(stop);
+        let failures = Throttle::default();
+        loop {
+            let (stream, peer) = tokio::select! {
+                biased;
+                () = &mut stop => break,
+                Some(()) = connections.reap() => continue,
+                next = retry(self.shared.name, &failures, || self.socket.accept()) => next,
+            };
+            let Some(files) = self.find_room(&mut connections, peer).await else {
+                refuse(stream, &self.refusal);
+                continue;
+            };
+            // Both fail only if the client has left already, which the protocol finds out.
+            let _ = stream.set_nodelay(true);
+            let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+            let accepted = Accepted::new(Arc::clone(&self.shared), peer);
+            let serving = protocol(stream, accepted.clone());
+            connections.spawn(serving, accepted, files, self.greeting_timeout);
+        }
+        drop(self.socket);
+        self.shared.is_stopping.send_replace(true);
+        connections.drain(self.shared.name).await;
+    }
+
+    /// Returns the files for a new connection, for which it closes silent ones if it must.
+    async fn find_room(&self, connections: &mut Connections, peer: SocketAddr) -> Option<Files> {
+        loop {
+            let has_slot = connections.tasks.len() < self.max_connections;
+            if has_slot && let Some(files) = self.shared.share.take(self.files_per_connection) {
+                return Some(files);
+            }
+            if !connections.close_oldest_silent().await {
+                match has_slot {
+                    true => self.shared.log_lack_of_files(peer),
+                    false => self.shared.log_refusal(peer, "too many connections"),
+                }
+                return None;
+            }
+        }
+    }
+}
+
+/// Calls `accept` until it succeeds. Its errors are those of one client, or a shortage that passes.
+async fn retry<T, F>(listener: &str, failures: &Throttle, mut accept: impl FnMut() -> F) -> T
+where
+    F: Future<Output = io::Result<T>>,
+{
+    use io::ErrorKind::{ConnectionAborted, ConnectionReset};
+    loop {
+        match accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset) => {}
+            Err(error) => {
+                if let Some(skipped) = failures.admit(now()) {
+                    tracing::warn!(listener, %error, skipped, "can't accept a client: retrying");
+                }
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Sends a refusal and closes the connection without waiting, which would keep a file open.
+fn refuse(stream: TcpStream, words: &[u8]) {
+    let Ok(mut stream) = stream.into_std() else { return };
+    let _ = stream.write(words);
+    // Unread input would turn the close into a reset.
+    let _ = stream.read(&mut [0; 4096]);
+}
+
+/// The tasks that serve a listener's connections.
+#[derive(Default)]
+struct Connections {
+    /// Each returns its number.
+    tasks: JoinSet<u64>,
+    /// The connections that may not be established yet, by number, so the oldest is first.
+    newcomers: BTreeMap<u64, Newcomer>,
+    next_number: u64,
+}
+
+struct Newcomer {
+    accepted: Accepted,
+    since: Instant,
+    task: AbortHandle,
+}
+
+impl Connections {
+    fn spawn(
+        &mut self,
+        serving: impl Future + Send + 'static,
+        accepted: Accepted,
+        files: Files,
+        greeting_timeout: Duration,
+    ) {
+        let number = self.next_number;
+        self.next_number += 1;
+        let serving = Box::pin(serving);
+        let overdue = overdue(accepted.clone(), greeting_timeout);
+        let task = self.tasks.spawn(async move {
+            let _files = files;
+            tokio::select! {
+                _ = serving => {}
+                () = overdue => {}
+            }
+            number
+        });
+        self.newcomers.insert(number, Newcomer { accepted, since: now(), task });
+    }
+
+    /// Waits for a connection to end. Returns `None` if there is none.
+    async fn reap(&mut self) -> Option<()> {
+        match self.tasks.join_next().await? {
+            Ok(number) => drop(self.newcomers.remove(&number)),
+            Err(error) if error.is_panic() => {
+                self.newcomers.retain(|_, newcomer| newcomer.task.id() != error.id());
+            }
+            Err(_) => {}
+        }
+        Some(())
+    }
+
+    /// Closes the connection that has been silent the longest, unless all are new or established.
+    async fn close_oldest_silent(&mut self) -> bool {
+        while let Some(oldest) = self.newcomers.first_entry() {
+            if now() < oldest.get().since + MIN_SILENCE {
+                break;
+            }
+            let Newcomer { accepted, task, .. } = oldest.remove();
+            if !accepted.is_established() {
+                task.abort();
+                while !task.is_finished() && self.reap().await.is_some() {}
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn drain(mut self, listener: &str) {
+        let ended = async { while self.reap().await.is_some() {} };
+        if timeout(DRAIN_TIMEOUT, ended).await.is_err() {
+            let open = self.tasks.len();
+            tracing::warn!(listener, open, "requests did not end in time, and are cut off");
+            self.tasks.shutdown().await;
+        }
+    }
+}
+
+/// Completes if a connection isn't established in time, or when the listener stops.
+async fn overdue(accepted: Accepted, greeting_timeout: Duration) {
+    let _ = timeout(greeting_timeout, accepted.stopping()).await;
+    if accepted.is_established() {
+        std::future::pending().await
+    }
+    tracing::debug!(peer = %accepted.peer(), "closed a connection that had sent no request");
+}
+
+#[cfg(test)]
+mod tests;

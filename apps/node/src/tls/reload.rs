@@ -1,0 +1,157 @@
+//! The certificates, keys and client authorities of all listeners, which are read again on request.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use aether_listener::Tls;
+use aether_mesh::{PeerId, access::wall_now};
+use rustls::{
+    RootCertStore, ServerConfig,
+    pki_types::{CertificateDer, TrustAnchor},
+    server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+use tokio::sync::watch;
+
+use super::{Identity, TlsFileError, provider, roots, server, to_pem, unusable};
+
+/// The source of a listener's certificate and key.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    /// Files that are renewed externally.
+    Files { certificate: PathBuf, key: PathBuf },
+    /// A certificate that the node generates in its data folder.
+    SelfSigned { data: PathBuf, peer: PeerId, names: BTreeSet<String> },
+}
+
+impl Source {
+    /// Returns the files of a section of the settings, if it names both.
+    pub(crate) fn files(certificate: Option<&Path>, key: Option<&Path>) -> Option<Self> {
+        Some(Self::Files { certificate: certificate?.to_owned(), key: key?.to_owned() })
+    }
+
+    fn read(&self) -> Result<Identity, TlsFileError> {
+        match self {
+            Self::Files { certificate, key } => Identity::read(certificate, key),
+            Self::SelfSigned { data, peer, names } => {
+                Identity::self_signed(data, peer, names, wall_now())
+            }
+        }
+    }
+}
+
+/// The authorities of which a client's certificate must be.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientCa {
+    pub(crate) file: PathBuf,
+    /// Whether a client that shows none passes the handshake, to be judged by its requests.
+    pub(crate) is_optional: bool,
+}
+
+impl ClientCa {
+    fn verifier(&self, roots: RootCertStore) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let builder = if self.is_optional { builder.allow_unauthenticated() } else { builder };
+        builder.build().map_err(|error| unusable(&self.file, error))
+    }
+}
+
+/// A listener's own changes to its configuration, such as its ALPN protocols.
+type Adapt = Box<dyn Fn(&mut ServerConfig) + Send>;
+
+/// How a listener's configuration is made.
+struct Recipe {
+    source: Source,
+    client_ca: Option<ClientCa>,
+    adapt: Adapt,
+}
+
+/// The public part of what was read, by which a change is noticed.
+#[derive(PartialEq)]
+struct Contents {
+    chain: Vec<CertificateDer<'static>>,
+    authorities: Vec<TrustAnchor<'static>>,
+}
+
+impl Recipe {
+    fn read(&self) -> anyhow::Result<(Contents, Arc<ServerConfig>)> {
+        let identity = self.source.read()?;
+        let mut contents = Contents { chain: identity.chain.clone(), authorities: Vec::new() };
+        let mut clients: Arc<dyn ClientCertVerifier> = Arc::new(NoClientAuth);
+        if let Some(client_ca) = &self.client_ca {
+            let roots = roots(&client_ca.file)?;
+            contents.authorities.clone_from(&roots.roots);
+            clients = client_ca.verifier(roots)?;
+        }
+        let mut config = server(identity, clients)?;
+        (self.adapt)(&mut config);
+        Ok((contents, Arc::new(config)))
+    }
+}
+
+struct Entry {
+    listener: &'static str,
+    recipe: Recipe,
+    contents: Contents,
+    config: watch::Sender<Arc<ServerConfig>>,
+}
+
+impl Entry {
+    fn reload(&mut self) {
+        let listener = self.listener;
+        match self.recipe.read() {
+            // A new configuration resumes no session, so it replaces the old only if it must.
+            Ok((contents, _)) if contents == self.contents => {}
+            Ok((contents, config)) => {
+                self.contents = contents;
+                self.config.send_replace(config);
+                tracing::info!(listener, "loaded new certificates");
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(listener, error, "can't reload certificates: the old ones stay");
+            }
+        }
+    }
+}
+
+/// The TLS configurations of the node's listeners.
+#[derive(Clone, Default)]
+pub(crate) struct Certificates(Arc<Mutex<Vec<Entry>>>);
+
+impl Certificates {
+    fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads a listener's files, and returns a configuration that follows them.
+    pub(crate) fn add(
+        &self,
+        listener: &'static str,
+        source: Source,
+        client_ca: Option<ClientCa>,
+        adapt: impl Fn(&mut ServerConfig) + Send + 'static,
+    ) -> anyhow::Result<Tls> {
+        let recipe = Recipe { source, client_ca, adapt: Box::new(adapt) };
+        let (contents, config) = recipe.read()?;
+        let (config, tls) = watch::channel(config);
+        self.entries().push(Entry { listener, recipe, contents, config });
+        Ok(tls)
+    }
+
+    /// Reads all files again. A listener whose files can't be used keeps what it has.
+    pub(crate) async fn reload(&self) {
+        let all = self.clone();
+        let reload = move || all.entries().iter_mut().for_each(Entry::reload);
+        // It fails only if the program is exiting.
+        let _ = tokio::task::spawn_blocking(reload).await;
+    }
+
+    /// Returns the certificate that a listener shows, in PEM.
+    pub(crate) fn shown_by(&self, listener: &str) -> Option<String> {
+        let entries = self.entries();
+        entries.iter().find(|entry| entry.listener == listener)?.contents.chain.first().map(to_pem)
+    }
+}
