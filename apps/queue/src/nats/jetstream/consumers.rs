@@ -264,13 +264,13 @@ impl JetStream {
         let is_cycle = notes.deliver_subject.iter().any(|it| passes(&of.config.subjects, it));
         check(!is_cycle, 10081, "consumer deliver subject forms a cycle")?;
         // An ordered consumer or a watch, which its client makes anew when it is lost.
-        let is_reader = notes.durable_name.is_empty()
+        let is_ordered = notes.durable_name.is_empty()
             && (config.ack, config.paused_until) == (AckPolicy::None, None)
             && (notes.mem_storage || notes.num_replicas == 1)
             && (of.config.retention, &notes.deliver_group) == (Retention::Limits, &None);
         let (consumer, exists) = (stream.consumer(&name), of.consumers.contains(&name));
-        let is_reader = is_reader && !exists && mode != Mode::Update;
-        if self.client.is_read_only() && !is_reader {
+        let is_local = is_ordered && !exists && mode != Mode::Update;
+        if self.client.is_read_only() && !is_local {
             return Err(ApiError::needs_writer("a consumer other than an ordered one or a watch"));
         }
         let old = self.broker.local(|rows| consumer.status_in(rows).ok())?;
@@ -285,7 +285,7 @@ impl JetStream {
             config.notes = notes.encode();
         }
         let put = async {
-            if is_reader {
+            if is_local {
                 check_name(&name)?;
                 let reader = stream.read(config.filters.clone(), config.start).await?;
                 return self.feeds.add_reader(&consumer, config, reader);
