@@ -89,15 +89,15 @@ impl Route {
     /// Returns the first line that has a text, or nothing at the end.
     async fn find(&mut self, text: &str) -> String {
         let mut line = String::new();
-        while !line.contains(text) {
-            if line.starts_with("PING") {
-                self.send("PONG\n").await;
+        let search = async {
+            while self.0.read_line(&mut line).await.unwrap_or(0) > 0 && !line.contains(text) {
+                if line.starts_with("PING") {
+                    self.send("PONG\n").await;
+                }
+                line.clear();
             }
-            line.clear();
-            if soon(self.0.read_line(&mut line)).await.unwrap_or(0) == 0 {
-                break;
-            }
-        }
+        };
+        soon(search).await;
         line
     }
 }
