@@ -3,8 +3,6 @@
 //! The state machine creates the stream without limits, and takes letters beyond the quota. The
 //! limits are ordinary settings that the leader puts, so members of earlier releases obey them too.
 
-use std::time::Duration;
-
 use super::{DEAD_LETTERS, DEAD_SUBJECTS, Message, Retention, Stream, StreamConfig, find};
 use crate::{
     error::{Error, Kind, missing},
@@ -16,7 +14,6 @@ use crate::{
     },
 };
 
-const DEFAULT_MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The number of the headers that the broker puts before a letter's own.
 const ADDED_HEADERS: usize = 4;
 
@@ -33,10 +30,9 @@ fn letters(rows: &dyn Rows) -> Option<(StreamRow, Log)> {
     find(rows, &DEAD_LETTERS.to_owned()).ok()
 }
 
-/// Returns settings with the default size, and with the default age if they had no limits yet.
+/// Returns settings with the default size.
 fn with_defaults(config: StreamConfig, quota: u64) -> StreamConfig {
-    let max_age = config.max_age.or(config.max_bytes.is_none().then_some(DEFAULT_MAX_AGE));
-    StreamConfig { max_bytes: Some(default_max_bytes(quota)), max_age, ..config }
+    StreamConfig { max_bytes: Some(default_max_bytes(quota)), ..config }
 }
 
 fn update(config: StreamConfig) -> Op {

@@ -32,7 +32,7 @@ async fn dead_letters_keep_to_a_share_of_the_quota() {
     }
     let status = broker.stream(DEAD_LETTERS).status().await.unwrap();
     assert_eq!((status.messages, status.last), (3, 20));
-    assert!(status.config.max_age.is_some());
+    assert_eq!(status.config.max_age, None);
 
     broker.set_quota(800_000).await.unwrap();
     assert_eq!(max_bytes(&broker).await, Some(200_000));
