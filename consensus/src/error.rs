@@ -87,7 +87,7 @@ pub enum SubmitError {
     #[error("too many commands wait to be agreed on: try again later")]
     Busy,
     /// The command expired before it was seen to be final. Its outcome is unknown.
-    #[error("the group did not agree in time: a quorum of validators has to be up and linked")]
+    #[error("the group did not agree in time: a quorum of its voters has to be up and linked")]
     Expired,
     /// Like [`Expired`](Self::Expired), with a known cause: this member has no block and no link,
     /// and validators that it is connected to don't have the group open. The outcome is unknown.
@@ -126,6 +126,13 @@ pub enum SubmitError {
     /// This node is no longer a member of the Raft group. The command's outcome is unknown.
     #[error("this node was removed from the group: join it again with a ticket")]
     Removed,
+    /// Another Raft group has taken this one's place, and this member has stopped for good. It
+    /// keeps its copy. The command's outcome is unknown.
+    #[error("superseded: it was recovered or restored, and goes on with a new ticket at {by}")]
+    Superseded {
+        /// A node of the new group.
+        by: PeerId,
+    },
     /// The member has stopped. The command's outcome is unknown.
     #[error("the group was left")]
     Closed,

@@ -43,7 +43,12 @@
 //! log with one sync (`storage`). A `replica` connects one group's [protocol](proto) to them, to
 //! its `executor`, and to the `proposals` and `reads` of local callers. Queries run on the caller's
 //! thread, on a [`Snapshot`] that the replica has `published`.
+//!
+//! Beside the protocol, nodes ask each other for a `report` on their copies (`inquiry`). A `survey`
+//! of all members gives a group's [`Health`].
 
+#[cfg(feature = "net")]
+pub mod backup;
 pub mod proto;
 
 #[cfg(feature = "net")]
@@ -53,7 +58,11 @@ mod executor;
 #[cfg(feature = "net")]
 mod handle;
 #[cfg(feature = "net")]
+mod health;
+#[cfg(feature = "net")]
 mod host;
+#[cfg(feature = "net")]
+mod inquiry;
 #[cfg(feature = "net")]
 mod links;
 #[cfg(feature = "net")]
@@ -67,9 +76,13 @@ mod reads;
 #[cfg(feature = "net")]
 mod replica;
 #[cfg(feature = "net")]
+mod report;
+#[cfg(feature = "net")]
 mod storage;
 #[cfg(feature = "net")]
 mod subscriptions;
+#[cfg(feature = "net")]
+mod survey;
 #[cfg(feature = "net")]
 mod ticket;
 #[cfg(feature = "net")]
@@ -78,8 +91,10 @@ mod transfer;
 #[cfg(feature = "net")]
 pub use self::{
     error::OpenError,
-    handle::{MAX_COMMAND, Options, RaftGroup, forget, list},
+    handle::{MAX_COMMAND, Options, RaftGroup, check_successor, forget, list},
+    health::{Health, Member, MemberState},
     published::{Snapshot, Status},
     storage::KEYSPACES,
+    survey::{namesakes, survey},
     ticket::Ticket,
 };

@@ -76,6 +76,9 @@ pub enum OpenError {
     /// Rows can't be written.
     #[error("the group's rows can't be written")]
     Store(#[from] CommitError),
+    /// The rows that a group was to start from can't be read.
+    #[error("the rows for the new group can't be read")]
+    Rows(#[source] std::io::Error),
     /// The groups' thread can't be spawned.
     #[error("the groups' thread can't be started")]
     Thread(#[source] std::io::Error),

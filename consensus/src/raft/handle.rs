@@ -1,8 +1,9 @@
 //! The public handle to a Raft group.
 
-use std::{sync::Arc, time::Duration};
+mod members;
 
-use aether_core::PublicKey;
+use std::{io, sync::Arc, time::Duration};
+
 use aether_light::GroupId;
 use aether_mesh::{Closed, Node, Running, memory};
 use tokio::sync::{mpsc, oneshot};
@@ -10,12 +11,14 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     error::OpenError,
     host::{self, Admin, GroupRequest, Opened, Request, Target},
-    proto::{Change, Config, Input},
+    proto::Config,
     published::{Snapshot, Status},
-    storage::KEYSPACES,
+    storage::{KEYSPACES, Storage},
+    survey,
     ticket::{Invitation, MAX_CONTACTS, MAX_NAME, Ticket},
 };
 use crate::{
+    env::random_number,
     error::SubmitError,
     execution::machine::{Applied, StateMachine, View},
     founding::ticket::seeds_of,
@@ -25,8 +28,6 @@ use crate::{
 pub const MAX_COMMAND: usize = 8 << 20;
 /// The maximum number of voters.
 const MAX_VOTERS: u8 = 9;
-/// The interval at which an operator's request is repeated.
-const REPEAT: Duration = Duration::from_millis(100);
 
 /// A member's options for a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +69,7 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct RaftGroup<S> {
     node: Running,
+    beside: Node,
     machine: Arc<S>,
     requests: mpsc::Sender<Request>,
     pub(super) opened: Opened,
@@ -78,6 +80,7 @@ impl<S> Clone for RaftGroup<S> {
     fn clone(&self) -> Self {
         Self {
             node: self.node.clone(),
+            beside: self.beside.clone(),
             machine: Arc::clone(&self.machine),
             requests: self.requests.clone(),
             opened: self.opened.clone(),
@@ -115,6 +118,37 @@ pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
     admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
 }
 
+/// Asks the members that a ticket names whether their group supersedes this node's of the same
+/// name, and stops that if so. [`RaftGroup::join`] does this itself.
+///
+/// # Errors
+/// The node has stopped.
+pub async fn check_successor(node: &Node, ticket: &Ticket) -> Result<(), OpenError> {
+    let Some(own) = admin(node, |reply| Admin::Find(ticket.name().to_owned(), reply)).await? else {
+        return Ok(());
+    };
+    if own.secret == ticket.invitation.secret {
+        return Ok(());
+    }
+    let contacts = ticket.invitation.contacts.iter().copied().collect();
+    let health = survey::health_of(node, std::slice::from_ref(&own), contacts, None).await?;
+    match health.first().and_then(|health| health.successor) {
+        Some(successor) => admin(node, |done| Admin::Supersede(own.secret, successor, done)).await,
+        None => Ok(()),
+    }
+}
+
+fn check_founding(name: &str, voters: u8) -> Result<(), OpenError> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
+    if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
+        return Err(OpenError::Name { name: name.to_owned() });
+    }
+    if !(1..=MAX_VOTERS).contains(&voters) {
+        return Err(OpenError::Voters { voters });
+    }
+    Ok(())
+}
+
 impl<S: StateMachine + Sync> RaftGroup<S> {
     /// Founds a group that is to have this many voters. If the node is in a group of that name,
     /// reopens that instead, so a program can make the same call at every start.
@@ -128,18 +162,15 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         machine: S,
         options: Options,
     ) -> Result<Self, OpenError> {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
-        if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
-            return Err(OpenError::Name { name: name.to_owned() });
-        }
-        if !(1..=MAX_VOTERS).contains(&voters) {
-            return Err(OpenError::Voters { voters });
-        }
+        check_founding(name, voters)?;
         Self::open(node, Target::Found(name.to_owned(), voters), machine, options).await
     }
 
     /// Joins the group of a ticket, or reopens it. Returns before the group has answered: commands
     /// and linearizable queries wait until this member has caught up.
+    ///
+    /// Another group of the same name is deleted from this node if it is
+    /// [superseded](SubmitError::Superseded), or if the node never got any of it.
     ///
     /// # Errors
     /// The ticket is for another mesh, the name is taken, or storage fails.
@@ -155,6 +186,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         for seed in &ticket.seeds {
             node.dial(seed.clone()).await?;
         }
+        Box::pin(check_successor(node, ticket)).await?;
         Self::open(node, Target::Join(ticket.invitation.clone()), machine, options).await
     }
 
@@ -172,10 +204,11 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     }
 
     /// Founds a new group from this node's copy of one whose majority is lost for good. Other
-    /// handles of the old group fail, and its other members must [`forget`] it and join the new.
+    /// handles of the old group fail, and its other members must join the new.
     ///
     /// **Acknowledged commands that had not reached this node are lost**, and unacknowledged ones
-    /// in its log take effect. If the old group's majority returns, both groups run on their own.
+    /// in its log take effect. Members of the old group stop with [`SubmitError::Superseded`]
+    /// as soon as they reach one of the new; until then, a majority of them goes on by itself.
     ///
     /// # Errors
     /// The node is in no such group, or storage fails.
@@ -188,6 +221,34 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         Self::open(node, Target::Recover(name.to_owned()), machine, options).await
     }
 
+    /// Founds a group whose state starts with these rows, as from a backup. If the node is in a
+    /// group of that name, the new one takes its place in one step, once all rows are stored: this
+    /// node's copy is deleted, and the other members stop as after [`recover`](Self::recover).
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, `rows` fails, or storage does. Nothing has changed.
+    pub async fn restore(
+        node: &Node,
+        (name, voters): (&str, u8),
+        rows: impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + Send + 'static,
+        machine: S,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        check_founding(name, voters)?;
+        options.raft.check()?;
+        // A host that started later would delete the table as garbage.
+        host::of(node).await?;
+        let storage = Storage::open(node.store())?;
+        let table = random_number();
+        let fill = node.runtime().spawn_blocking(move || storage.fill(table, rows));
+        if let Err(error) = fill.await.map_err(|_| OpenError::Closed)? {
+            admin(node, |done| Admin::Discard(table, done)).await??;
+            return Err(error);
+        }
+        let target = Target::Restore { name: name.to_owned(), voters, table };
+        Self::open(node, target, machine, options).await
+    }
+
     async fn open(
         node: &Node,
         target: Target,
@@ -195,7 +256,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         options: Options,
     ) -> Result<Self, OpenError> {
         options.raft.check()?;
-        if matches!(target, Target::Found(..) | Target::Join(_)) && !node.may_write(&node.id()) {
+        if !matches!(target, Target::Reopen(_)) && !node.may_write(&node.id()) {
             let reason = "this node has the role reader, and members of a store or broker must be \
                           writers: ask an admin for `aether mesh admit ID --role writer`";
             return Err(OpenError::Invalid { reason });
@@ -204,7 +265,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         let erased = Arc::clone(&machine);
         let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;
         let (requests, timeout) = (host::of(node).await?, options.timeout);
-        Ok(Self { node: node.running(), machine, requests, opened, timeout })
+        Ok(Self { node: node.running(), beside: node.beside(), machine, requests, opened, timeout })
     }
 
     /// Submits a command, and waits until it is committed and applied on this member.
@@ -284,6 +345,21 @@ impl<S> RaftGroup<S> {
         Snapshot::new(&self.opened.storage, &self.opened.published.borrow())
     }
 
+    /// Returns a snapshot of this member's copy, also if the member has stopped: a copy that was
+    /// superseded, or whose disk has failed, can still be saved.
+    ///
+    /// **Consistency.** As [`local_snapshot`](Self::local_snapshot).
+    ///
+    /// # Errors
+    /// The node has no copy yet, or the copy was deleted or opened again.
+    pub fn last_snapshot(&self) -> Result<Snapshot, SubmitError> {
+        let published = self.opened.published.borrow();
+        if published.status.membership.voters.is_empty() {
+            return Err(SubmitError::Refused { reason: "this node has no copy yet".to_owned() });
+        }
+        Snapshot::last(&self.opened.storage, self.opened.slot, &published)
+    }
+
     /// Returns the group's status.
     ///
     /// # Errors
@@ -318,55 +394,6 @@ impl<S> RaftGroup<S> {
         let contacts = [me.node].into_iter().chain(others).take(MAX_CONTACTS).collect();
         let invitation = Invitation { contacts, ..Invitation::clone(&self.opened.group) };
         Ok(Ticket { mesh: node.mesh(), invitation, seeds: seeds_of(node).await? })
-    }
-
-    /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
-    /// learner takes its place; a voter that works stays until that has caught up. A removed node
-    /// deletes its copy of the group.
-    ///
-    /// # Errors
-    /// The node is the last member, or too few voters are up to go on without it.
-    pub async fn remove(&self, node: &PublicKey) -> Result<(), SubmitError> {
-        self.snapshot().await?;
-        let find =
-            |status: &Status| status.membership.members().find(|it| it.node == *node).copied();
-        let status = self.status()?;
-        if status.membership.members().all(|id| id.node == *node) {
-            return Err(SubmitError::Refused { reason: "it is the last member".to_owned() });
-        }
-        match self.change(|status| find(status).map(Change::Remove)).await {
-            Err(SubmitError::Removed) if *node == status.me.node => Ok(()),
-            result => result,
-        }
-    }
-
-    /// Hands the leadership to a voter, and waits until this member sees it lead.
-    ///
-    /// # Errors
-    /// The node is no voter, or did not take over in time.
-    pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), SubmitError> {
-        self.snapshot().await?;
-        let voter = self.status()?.membership.voters.iter().find(|id| id.node == *node).copied();
-        let voter =
-            voter.ok_or_else(|| SubmitError::Refused { reason: "it is no voter".into() })?;
-        self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
-    }
-
-    /// Repeats the change that the status calls for, until it calls for none.
-    async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
-        let repeat = async {
-            let mut status = self.status()?;
-            while let Some(change) = next(&status) {
-                self.send(GroupRequest::Input(Box::new(Input::Change(change)))).await?;
-                let is_step = |it: &Status| {
-                    (it.leader, &it.membership) != (status.leader, &status.membership)
-                };
-                let _ = tokio::time::timeout(REPEAT, self.wait_for(is_step)).await;
-                status = self.status()?;
-            }
-            Ok(())
-        };
-        tokio::time::timeout(self.timeout, repeat).await.unwrap_or(Err(SubmitError::Expired))
     }
 
     /// Stops this member, for all its handles. On return the group can be reopened.

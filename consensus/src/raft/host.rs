@@ -5,6 +5,7 @@
 //! commit shares the next, whichever group it is for.
 
 mod commit;
+mod inquiries;
 mod opening;
 mod tables;
 mod witness;
@@ -27,16 +28,20 @@ use tokio::{
 };
 
 pub(super) use self::opening::{Admin, Opened, Target};
-use self::{commit::Commit, opening::Deferred, tables::Done, witness::Witness};
+use self::{
+    commit::Commit, inquiries::Schedule, opening::Deferred, tables::Done, witness::Witness,
+};
 use super::{
     error::OpenError,
+    inquiry,
     links::{self, Envelope, Event, Greeting, Links},
     metrics::Families,
     proposals::Reply,
     proto::{Input, Mark, ReplicaId},
     reads::Waiter,
     replica::{Io, Replica, ReplicaRun},
-    storage::{Slot, Storage},
+    report::Report,
+    storage::{Slot, Storage, Succession},
     ticket::{Invitation, Secret},
     transfer,
 };
@@ -56,6 +61,8 @@ const MAX_REQUESTS: usize = 4096;
 const MAX_EVENTS: usize = 256;
 /// The maximum snapshots served at once.
 const MAX_SERVED: usize = 16;
+/// The maximum inquiries answered at once.
+const MAX_ANSWERED: usize = 256;
 
 /// A request from a handle to the host.
 #[derive(Debug)]
@@ -76,11 +83,16 @@ pub(super) enum GroupRequest {
 #[derive(Debug)]
 struct Host {
     node: Node,
+    /// The host's own request channel, for its tasks.
+    requests: mpsc::Sender<Request>,
     clock: Clock,
     io: Io,
     witness: Witness,
     /// All groups on the disk.
     groups: BTreeMap<Slot, Invitation>,
+    successions: BTreeMap<Slot, Succession>,
+    /// The last reports of groups that have failed or were superseded.
+    last_reports: BTreeMap<Slot, Report>,
     /// The open groups.
     replicas: BTreeMap<Slot, Replica>,
     slots: BTreeMap<Secret, Slot>,
@@ -96,6 +108,14 @@ struct Host {
     tasks: JoinSet<Done>,
     fetching: BTreeSet<ReplicaRun>,
     next_mark: Time,
+    inquiries: Schedule,
+}
+
+/// The streams that other nodes open.
+struct Streams {
+    links: Incoming,
+    fetchers: Incoming,
+    askers: Incoming,
 }
 
 /// Returns the request channel of a node's host, which is started if needed and ends with the node.
@@ -107,13 +127,19 @@ pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> 
     }
     let node = node.beside();
     let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
-    let streams = (accept(links::STREAM).await?, accept(transfer::STREAM).await?);
+    // Inquiries come first: a node that takes only the others passes for an older release.
+    let streams = Streams {
+        askers: accept(inquiry::STREAM).await?,
+        links: accept(links::STREAM).await?,
+        fetchers: accept(transfer::STREAM).await?,
+    };
     let ((sender, requests), (started, opened)) = (mpsc::channel(MAX_REQUESTS), oneshot::channel());
+    let own = sender.clone();
     let run = move || {
         let (link_events, events) = mpsc::channel(MAX_EVENTS);
         let runtime = runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(OpenError::Thread);
-        match runtime.and_then(|runtime| Ok((runtime, Host::open(node.clone(), link_events)?))) {
+        match runtime.and_then(|runtime| Ok((runtime, Host::open(node, own, link_events)?))) {
             Ok((runtime, host)) => {
                 let _ = started.send(Ok(()));
                 runtime.block_on(Box::pin(host.run(requests, events, streams)));
@@ -129,11 +155,16 @@ pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> 
 }
 
 impl Host {
-    fn open(node: Node, link_events: mpsc::Sender<Event>) -> Result<Self, OpenError> {
+    fn open(
+        node: Node,
+        requests: mpsc::Sender<Request>,
+        link_events: mpsc::Sender<Event>,
+    ) -> Result<Self, OpenError> {
         let storage = Storage::open(node.store())?;
         let mut inventory = storage.inventory()?;
         let (groups, garbage) = (mem::take(&mut inventory.groups), inventory.garbage.clone());
         let (deleted, mut batch) = (inventory.deleted.clone(), Batch::new());
+        let successions = mem::take(&mut inventory.successions);
         let witness = Witness::start(inventory, &storage, &mut batch);
         batch.use_reserve();
         storage.store.commit(batch, Durability::Synced).wait()?;
@@ -142,10 +173,13 @@ impl Host {
         let (metrics, syncs, fetches) = (Families::of(&node), Vec::new(), Vec::new());
         Ok(Self {
             node,
+            requests,
             clock: Clock::start(),
             io: Io { storage, links, metrics, batch, syncs, garbage, fetches },
             witness,
             groups,
+            successions,
+            last_reports: BTreeMap::new(),
             replicas: BTreeMap::new(),
             slots: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -156,6 +190,7 @@ impl Host {
             tasks: JoinSet::new(),
             fetching: BTreeSet::new(),
             next_mark: Time::ZERO,
+            inquiries: Schedule::default(),
         })
     }
 
@@ -163,11 +198,12 @@ impl Host {
         mut self,
         mut requests: mpsc::Receiver<Request>,
         mut events: mpsc::Receiver<Event>,
-        (mut links, mut fetchers): (Incoming, Incoming),
+        Streams { mut links, mut fetchers, mut askers }: Streams,
     ) {
         let (node, mut stop_at) = (self.node.clone(), None);
         let mut stopping = std::pin::pin!(node.stopping());
         let (mut served, (ask_snapshot, mut asked)) = (JoinSet::new(), mpsc::channel(1));
+        let mut answered = JoinSet::new();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while stop_at.is_none_or(|at| self.clock.now() < at && self.leads_others()) {
@@ -189,6 +225,12 @@ impl Host {
                     while served.try_join_next().is_some() {}
                     if served.len() < MAX_SERVED {
                         served.spawn(transfer::serve(stream, ask_snapshot.clone()));
+                    }
+                }
+                Some(stream) = askers.next() => {
+                    while answered.try_join_next().is_some() {}
+                    if answered.len() < MAX_ANSWERED {
+                        answered.spawn(inquiry::serve(stream, self.requests.clone()));
                     }
                 }
                 Some((group, reply)) = asked.recv() => self.serve_snapshot(&group, reply),
@@ -325,6 +367,7 @@ impl Host {
             }
         }
         self.io.links.prune(now);
+        self.inquire(now);
         self.is_write_due = true;
         if self.commit.as_ref().is_some_and(|commit| now > commit.started + 4 * TICK) {
             self.refusal = self.io.storage.store.check_room(1).err();

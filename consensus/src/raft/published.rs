@@ -6,7 +6,7 @@ use aether_store::{Keyspace, ReadError};
 
 use super::{
     proto::{Membership, ReplicaId},
-    storage::{APPLICATION, Head, Storage, Table, row_key},
+    storage::{APPLICATION, Head, Slot, Storage, Table, row_key},
 };
 use crate::{
     error::SubmitError,
@@ -34,6 +34,15 @@ impl Status {
     /// Whether this member believes that it leads. It may have been deposed without knowing.
     pub fn is_leader(&self) -> bool {
         self.leader == Some(self.me)
+    }
+
+    /// Whether this member has the place that it will keep: any former self of it is gone, and it
+    /// votes unless enough others do.
+    pub fn has_joined(&self) -> bool {
+        let Membership { voters, target, .. } = &*self.membership;
+        let mut selves = self.membership.members().filter(|id| id.node == self.me.node);
+        (selves.next(), selves.next()) == (Some(&self.me), None)
+            && (voters.contains(&self.me) || voters.len() >= usize::from(*target))
     }
 }
 
@@ -112,8 +121,27 @@ impl Snapshot {
         if let Some(reason) = &published.stopped {
             return Err(reason.clone());
         }
+        Ok(Self::of(storage, published))
+    }
+
+    fn of(storage: &Storage, published: &Published) -> Self {
         let rows = Layered::new(storage, published.head.table, published.layers.clone());
-        Ok(Self { rows, head: published.head.clone(), term: published.status.term })
+        Self { rows, head: published.head.clone(), term: published.status.term }
+    }
+
+    /// Returns the last state of a replica that may have stopped, unless the disk has moved on.
+    pub(super) fn last(
+        storage: &Storage,
+        slot: Slot,
+        published: &Published,
+    ) -> Result<Self, SubmitError> {
+        let snapshot = Self::of(storage, published);
+        let Some(reason) = &published.stopped else { return Ok(snapshot) };
+        // Checked afterwards: a table changes or is deleted only with or after its head.
+        let is_intact = storage.head(slot).is_ok_and(|stored| {
+            stored.table == snapshot.head.table && stored.applied.last.index <= snapshot.index()
+        });
+        if is_intact { Ok(snapshot) } else { Err(reason.clone()) }
     }
 
     /// Returns the index of the last entry in the snapshot.

@@ -1,11 +1,15 @@
 //! One open group: its protocol, connected to its state machine, its callers and the shared I/O.
 
-use std::{sync::Arc, time::Duration};
+mod inquiries;
+mod logging;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use aether_core::{Protocol as _, PublicKey, Time};
 use aether_store::Batch;
 use tokio::sync::watch;
 
+use self::{inquiries::RecentCommit, logging::Logged};
 use super::{
     error::OpenError,
     executor::{Executor, Machine},
@@ -69,6 +73,12 @@ pub(super) struct Replica {
     next_join: Time,
     /// The end of the log at the last tick.
     ticked_log_end: u64,
+    recent_commit: RecentCommit,
+    /// Members that an inquiry has found in touch with a leader.
+    found: BTreeSet<PublicKey>,
+    /// Whether another member has answered an inquiry since the group was opened.
+    is_confirmed: bool,
+    logged: Logged,
 }
 
 impl Replica {
@@ -84,6 +94,7 @@ impl Replica {
         let executor = Executor::open(storage, group.secret.id(), machine, head.clone())?;
         let status = status(&raft, &head);
         let changes = executor.changes.reader();
+        let logged = Logged::new(&status, now);
         let published = Published { status, head, layers: Vec::new(), changes, stopped: None };
         Ok(Self {
             slot,
@@ -100,6 +111,10 @@ impl Replica {
             fetched: None,
             next_join: now,
             ticked_log_end: 0,
+            recent_commit: RecentCommit::default(),
+            found: BTreeSet::new(),
+            is_confirmed: false,
+            logged,
         })
     }
 
@@ -131,16 +146,27 @@ impl Replica {
         for data in self.proposals.resend(now, false) {
             self.raft.handle(now, Input::Propose(data));
         }
-        // The protocol knows whom to ask only once it has a log, and would wait for an election.
-        let (me, membership) = (self.raft.id(), self.raft.log().membership());
-        let is_known = self.raft.log().membership_at(self.raft.commit()).1.contains(&me);
-        if !is_known && self.raft.leader().is_none() && now >= self.next_join {
+        self.recent_commit.update(now, &self.raft);
+        if self.raft.leader().is_none() && now >= self.next_join {
             self.next_join = now + JOIN_INTERVAL;
-            let voters = membership.voters.iter().map(|id| &id.node);
-            for node in voters.chain(&self.group.contacts).filter(|node| **node != me.node) {
-                let message = Message { term: 0, body: Body::Join { replica: me, member_at: 0 } };
-                self.send(links, ReplicaId { node: *node, incarnation: 0 }, message);
-            }
+            self.ask_to_join(links);
+        }
+    }
+
+    /// Asks to become a member, or whether this replica still is one. The protocol does that too,
+    /// but only after an election timeout, and it asks only the members that its log names.
+    fn ask_to_join(&self, links: &mut Links) {
+        let (me, log) = (self.raft.id(), self.raft.log());
+        let is_member = log.membership_at(self.raft.commit()).1.contains(&me);
+        let mut nodes = self.found.clone();
+        if !is_member {
+            nodes.extend(log.membership().voters.iter().map(|id| id.node));
+            nodes.extend(&self.group.contacts);
+        }
+        let member_at = if is_member { self.raft.commit() } else { 0 };
+        for node in nodes {
+            let message = Message { term: 0, body: Body::Join { replica: me, member_at } };
+            self.send(links, ReplicaId { node, incarnation: 0 }, message);
         }
     }
 
@@ -183,6 +209,7 @@ impl Replica {
             io.discard(unused.table);
         }
         self.publish();
+        self.logged.update(now, &self.group.name, &self.published.borrow().status);
         let applied = self.executor.head.applied.last.index;
         self.executor.changes.publish(applied);
         self.reads.release(applied);
@@ -246,14 +273,10 @@ impl Replica {
 
     /// Shows the current state to the handles, and wakes them if the status has changed.
     pub(super) fn publish(&self) {
-        let (head, name) = (&self.executor.head, &self.group.name);
+        let head = &self.executor.head;
         let status = status(&self.raft, head);
         self.metrics.update(&status);
         self.published.send_if_modified(|published| {
-            if status.leader != published.status.leader {
-                let leader = status.leader.map(|id| aether_mesh::identity::peer_id(&id.node));
-                tracing::debug!(group = name, term = status.term, ?leader, "leader changed");
-            }
             published.head.clone_from(head);
             published.layers.clear();
             published.layers.extend(self.executor.layers.iter().cloned());

@@ -13,6 +13,7 @@
 //! | 4, slot, 1 | its log's [`Base`] |
 //! | 4, slot, 2 | its state's [`Head`] |
 //! | 4, slot, 3, index | an [`Entry`] |
+//! | 4, slot, 4 | its [`Succession`], if it has one |
 //! | 5, table | nothing: the table is to be deleted |
 //!
 //! A *slot* is the random number under which this node stores a group; with the salt, it gives the
@@ -20,7 +21,7 @@
 //! state machine's rows after a 0, and its sessions after a 1. A snapshot is fetched into a new
 //! table, and installed by naming that in the head. Fixed-size numbers are big endian.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, io, ops::Range};
 
 use aether_core::{
     PublicKey,
@@ -31,7 +32,7 @@ use aether_store::{Batch, Keyspace, Slice, Store};
 use super::{
     error::OpenError,
     proto::{Base, Entry, HardState, Lineage, Log, Mark, ReplicaId, Stored, Write},
-    ticket::Invitation,
+    ticket::{Invitation, MAX_PREDECESSORS, Secret, Tombstone},
 };
 
 /// The keyspaces in which a node stores its Raft groups. They are of use only complete.
@@ -49,6 +50,7 @@ const HARD_STATE: u8 = 0;
 const BASE: u8 = 1;
 const HEAD: u8 = 2;
 const ENTRIES: u8 = 3;
+const SUCCESSION: u8 = 4;
 
 /// The first byte of the state machine's rows in a table.
 pub(super) const APPLICATION: u8 = 0;
@@ -57,6 +59,8 @@ pub(super) const SESSIONS: u8 = 1;
 
 /// The maximum rows in one commit while a table is filled or deleted.
 pub(super) const BULK_ROWS: usize = 1024;
+/// The bytes at which such a commit is full.
+const BULK_BYTES: usize = 1 << 20;
 
 /// The number under which a node stores a group.
 pub(super) type Slot = u64;
@@ -83,6 +87,34 @@ impl Head {
     }
 }
 
+/// A group's place among those of its name that were recovered or restored from each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Succession {
+    /// The groups that it supersedes, newest first.
+    pub(super) predecessors: Vec<Tombstone>,
+    /// A node of the group that supersedes it.
+    pub(super) successor: Option<PublicKey>,
+}
+
+impl Succession {
+    /// Returns the succession of a group that takes the place of this one, which has a secret.
+    pub(super) fn next(&self, secret: &Secret) -> Self {
+        let all = [secret.tombstone()].into_iter().chain(self.predecessors.iter().copied());
+        Self { predecessors: all.take(MAX_PREDECESSORS).collect(), successor: None }
+    }
+
+    /// Encodes the tombstones, and the successor's key (32) if there is one.
+    fn write(&self, writer: &mut Writer) {
+        Tombstone::write_all(&self.predecessors, writer);
+        self.successor.iter().for_each(|node| _ = writer.array(node.as_bytes()));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        let predecessors = Tombstone::read_all(reader)?;
+        Ok(Self { predecessors, successor: reader.array().ok().map(PublicKey::from_bytes) })
+    }
+}
+
 /// What a node stores about itself and its peers.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
@@ -92,6 +124,7 @@ pub(super) struct Inventory {
     pub(super) lineage: Lineage,
     pub(super) seen: BTreeMap<PublicKey, Mark>,
     pub(super) groups: BTreeMap<Slot, Invitation>,
+    pub(super) successions: BTreeMap<Slot, Succession>,
     pub(super) deleted: Vec<Slot>,
     pub(super) garbage: Vec<Table>,
 }
@@ -151,6 +184,11 @@ impl Storage {
                 _ => inventory.garbage.push(key.u64()?),
             }
         }
+        for slot in inventory.groups.keys() {
+            if let Some(bytes) = self.get(*slot, SUCCESSION)? {
+                inventory.successions.insert(*slot, Succession::read(&mut Reader::new(&bytes))?);
+            }
+        }
         Ok(inventory)
     }
 
@@ -169,6 +207,11 @@ impl Storage {
 
     pub(super) fn put_group(&self, batch: &mut Batch, slot: Slot, group: &Invitation) {
         batch.put(&self.meta, numbered(GROUPS, slot, &[]), &encode(|writer| group.write(writer)));
+    }
+
+    pub(super) fn put_succession(&self, batch: &mut Batch, slot: Slot, succession: &Succession) {
+        let bytes = encode(|writer| succession.write(writer));
+        batch.put(&self.meta, numbered(REPLICAS, slot, &[SUCCESSION]), &bytes);
     }
 
     pub(super) fn put_head(&self, batch: &mut Batch, slot: Slot, head: &Head) {
@@ -253,6 +296,31 @@ impl Storage {
             true => batch.put(&self.meta, key, &[]),
             false => batch.remove(&self.meta, key),
         };
+    }
+
+    /// Writes a state machine's rows into an empty table, which counts as garbage until a group
+    /// has it. Blocks.
+    pub(super) fn fill(
+        &self,
+        table: Table,
+        rows: impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>>,
+    ) -> Result<(), OpenError> {
+        let mut rows = rows.peekable();
+        while rows.peek().is_some() {
+            let mut batch = Batch::new();
+            let mut len = 0;
+            self.set_garbage(&mut batch, table, true);
+            for row in rows.by_ref().take(BULK_ROWS) {
+                let (key, value) = row.map_err(OpenError::Rows)?;
+                batch.put(&self.rows, row_key(table, APPLICATION, &key), &value);
+                len += key.len() + value.len();
+                if len >= BULK_BYTES {
+                    break;
+                }
+            }
+            self.store.commit_low_priority(batch)?;
+        }
+        Ok(())
     }
 
     /// Deletes some rows of a table after `cursor`. Returns the next cursor, unless the table is

@@ -14,6 +14,9 @@ use crate::founding::ticket::{TicketError, read_seeds, seal, unseal, write_seeds
 
 const PREFIX: &str = "raft-";
 const ID: Domain = Domain::new("aether 2026-12 raft group id v1");
+const TOMBSTONE: Domain = Domain::new("aether 2026-12 raft tombstone v1");
+/// The maximum number of predecessors that a group remembers.
+pub(super) const MAX_PREDECESSORS: usize = 32;
 /// The maximum number of members named in a ticket.
 pub(super) const MAX_CONTACTS: usize = 5;
 /// The maximum length of a group's name.
@@ -26,6 +29,31 @@ pub(super) struct Secret(pub(super) [u8; 16]);
 impl Secret {
     pub(super) fn id(&self) -> GroupId {
         GroupId::from_hash(ID.hash(&self.0))
+    }
+
+    pub(super) fn tombstone(&self) -> Tombstone {
+        Tombstone(TOMBSTONE.hash(&self.0))
+    }
+}
+
+/// The proof that a group is superseded. Making one takes the group's secret, so it is shown only
+/// once the group is to stop; from then on anybody may pass it on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Tombstone(Hash);
+
+impl Tombstone {
+    /// Encodes a count (1), and that many hashes (32).
+    pub(super) fn write_all(all: &[Self], writer: &mut Writer) {
+        writer.varint(all.len() as u64);
+        all.iter().for_each(|tombstone| _ = writer.array(tombstone.0.as_bytes()));
+    }
+
+    pub(super) fn read_all(reader: &mut Reader<'_>) -> Result<Vec<Self>, WireError> {
+        let len = reader.u8()?.into();
+        if len > MAX_PREDECESSORS {
+            return Err(WireError::TooLong { len, max: MAX_PREDECESSORS });
+        }
+        (0..len).map(|_| Ok(Self(Hash::from_bytes(reader.array()?)))).collect()
     }
 }
 
@@ -64,7 +92,7 @@ impl Invitation {
 ///
 /// As text it is `raft-` and, in the envelope of a [group ticket](crate::Ticket): the mesh's id,
 /// the group's secret and name, the keys of up to five members, and addresses to dial. It works
-/// while one of those members is still in the group.
+/// for as long as the group does: if those members are gone, the node asks the mesh for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     pub(super) mesh: MeshId,

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use aether_core::PublicKey;
+use aether_mesh::identity::peer_id;
 use aether_store::CommitError;
 use tokio::sync::{oneshot, watch};
 
@@ -15,10 +17,12 @@ use crate::{
         error::OpenError,
         executor::Machine,
         handle::Options,
-        proto::{ReplicaId, Stored},
+        inquiry::{Answer, Question},
+        proto::{Base, HardState, Log, LogId, ReplicaId, Stored, Write},
         published::Published,
-        replica::{Replica, ReplicaRun},
-        storage::{Head, Slot, Storage},
+        replica::{Io, Replica, ReplicaRun},
+        report::Report,
+        storage::{Head, Slot, Storage, Succession, Table},
         ticket::{Invitation, Secret},
     },
 };
@@ -34,6 +38,8 @@ pub(crate) enum Target {
     Reopen(String),
     /// A new group that continues the log of the stored one of this name.
     Recover(String),
+    /// A new group whose state is this table, in place of any stored one of this name.
+    Restore { name: String, voters: u8, table: Table },
 }
 
 /// A request that concerns the list of groups.
@@ -41,7 +47,14 @@ pub(crate) enum Target {
 pub(crate) enum Admin {
     Open(Target, Opener),
     List(oneshot::Sender<Vec<String>>),
+    Find(String, oneshot::Sender<Option<Invitation>>),
     Forget(String, Notify),
+    /// Stops the group with this secret, which a node has a successor of.
+    Supersede(Secret, PublicKey, oneshot::Sender<()>),
+    /// Deletes a table that no group has.
+    Discard(Table, Notify),
+    /// Answers a node's inquiry.
+    Answer(PublicKey, Vec<Question>, oneshot::Sender<Vec<Answer>>),
 }
 
 pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
@@ -98,6 +111,23 @@ impl Host {
                 Ok(slot) => self.delete(slot, reply),
                 Err(error) => drop(reply.send(Err(error))),
             },
+            Admin::Find(name, reply) => {
+                let _ = reply.send(self.find(&name).ok().map(|slot| self.groups[&slot].clone()));
+            }
+            Admin::Supersede(secret, successor, done) => {
+                let found = self.groups.iter().find(|(_, group)| group.secret == secret);
+                if let Some((&slot, _)) = found {
+                    self.on_superseded(slot, successor);
+                }
+                let _ = done.send(());
+            }
+            Admin::Discard(table, done) => {
+                self.io.discard(table);
+                self.deferred.push(Deferred::Notify(done));
+            }
+            Admin::Answer(asker, questions, reply) => {
+                let _ = reply.send(self.answer(asker, &questions));
+            }
             Admin::Open(target, opener) => match (self.prepare(&target), target) {
                 (Err(error), _) => drop(opener.2.send(Err(error))),
                 (Ok(slot), Target::Recover(_)) => {
@@ -135,9 +165,54 @@ impl Host {
                     self.replicas.entry(slot).and_modify(|it| it.group = group.clone());
                     Ok(slot)
                 }
+                Ok(slot) if self.is_replaceable(slot) => {
+                    self.delete(slot, oneshot::channel().0);
+                    Ok(self.add(group.clone()))
+                }
                 Ok(_) => Err(OpenError::Exists { name: group.name.clone() }),
             },
+            Target::Restore { name, voters, table } => Ok(self.restore(name, *voters, *table)),
         }
+    }
+
+    /// Whether a group is superseded, or this node has never got any of it.
+    fn is_replaceable(&self, slot: Slot) -> bool {
+        let is_empty = |replica: &Replica| replica.raft.log().last().index == 0;
+        self.succession(slot).successor.is_some() || self.replicas.get(&slot).is_some_and(is_empty)
+    }
+
+    /// Adds a group with a filled table. Its log begins after a snapshot, which joiners thus fetch.
+    fn restore(&mut self, name: &str, voters: u8, table: Table) -> Slot {
+        let old = self.find(name).ok();
+        let succession = old.map(|old| self.succession(old).next(&self.groups[&old].secret));
+        old.into_iter().for_each(|old| self.delete(old, oneshot::channel().0));
+        let slot = random_number();
+        let base = Base { last: LogId { term: 1, index: 1 }, ..Base::default() };
+        let Io { storage, batch, .. } = &mut self.io;
+        storage.set_garbage(batch, table, false);
+        storage.put_head(batch, slot, &Head { table, time: 0, applied: base.clone() });
+        storage.write(batch, slot, &Write::Install { base: base.clone(), remove: 0..0 });
+        let secret = Secret(random_nonce());
+        self.put_group(slot, Invitation { secret, name: name.to_owned(), contacts: Vec::new() });
+        self.put_succession(slot, succession.unwrap_or_default());
+        let hard = HardState { term: base.last.term, vote: None };
+        self.found(
+            slot,
+            Stored { hard, applied: base.last.index, log: Log::new(base, []) },
+            voters,
+        );
+        slot
+    }
+
+    pub(super) fn succession(&self, slot: Slot) -> Succession {
+        self.successions.get(&slot).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn put_succession(&mut self, slot: Slot, succession: Succession) {
+        self.io.storage.put_succession(&mut self.io.batch, slot, &succession);
+        self.successions.insert(slot, succession);
+        // This has the next commit synced.
+        self.deferred.push(Deferred::Notify(oneshot::channel().0));
     }
 
     fn add(&mut self, group: Invitation) -> Slot {
@@ -190,6 +265,7 @@ impl Host {
     fn recover(&mut self, slot: Slot) -> Result<(), OpenError> {
         let (group, (stored, _)) = (self.closed_group(slot)?, self.io.storage.load(slot)?);
         let voters = stored.log.membership().target.max(1);
+        self.put_succession(slot, self.succession(slot).next(&group.secret));
         let secret = Secret(random_nonce());
         self.put_group(slot, Invitation { secret, contacts: Vec::new(), ..group });
         self.found(slot, stored, voters);
@@ -204,12 +280,19 @@ impl Host {
     ) -> Result<Opened, OpenError> {
         let (group, storage) = (self.closed_group(slot)?, self.io.storage.clone());
         let (identity, now) = ((slot, self.replica_id(slot), group.clone()), self.clock.now());
-        let mut replica = Replica::open(&self.io, identity, (machine, options), now)?;
-        replica.on_tick(now, &mut self.io.links);
+        let replica = Replica::open(&self.io, identity, (machine, options), now)?;
         let (run, published) = (replica.run, replica.published.subscribe());
         self.slots.insert(group.secret, slot);
         self.replicas.insert(slot, replica);
-        self.dirty.insert(slot);
+        self.last_reports.remove(&slot);
+        match self.succession(slot).successor {
+            Some(node) => self.on_stopped(slot, SubmitError::Superseded { by: peer_id(&node) }),
+            None => {
+                self.replicas.entry(slot).and_modify(|new| new.on_tick(now, &mut self.io.links));
+                self.dirty.insert(slot);
+                self.inquiries.restart(now);
+            }
+        }
         Ok(Opened { slot, run, group: Arc::new(group), storage, published })
     }
 
@@ -228,6 +311,10 @@ impl Host {
             self.delete(slot, oneshot::channel().0);
         } else {
             tracing::error!(group, error = %reason, "a group has stopped on this node");
+            if let Some(replica) = self.replicas.get(&slot) {
+                self.last_reports
+                    .insert(slot, Report { is_running: false, ..replica.report(false) });
+            }
             self.close(slot, reason);
         }
     }
@@ -235,6 +322,8 @@ impl Host {
     fn delete(&mut self, slot: Slot, done: Notify) {
         self.close(slot, SubmitError::Removed);
         self.groups.remove(&slot);
+        self.successions.remove(&slot);
+        self.last_reports.remove(&slot);
         self.io.storage.unlist_group(&mut self.io.batch, slot);
         self.deferred.push(Deferred::Delete(slot, done));
     }

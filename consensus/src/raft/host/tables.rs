@@ -1,6 +1,6 @@
 //! Work on whole tables in the background: serving, fetching and deleting them.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use aether_core::PublicKey;
 use tokio::sync::oneshot;
@@ -9,6 +9,7 @@ use super::Host;
 use crate::{
     env::random_number,
     raft::{
+        inquiry::Finding,
         published::Snapshot,
         replica::{Replica, ReplicaRun},
         storage::{Head, Slot, Table},
@@ -20,8 +21,19 @@ use crate::{
 /// The result of a background task.
 #[derive(Debug)]
 pub(super) enum Done {
-    Fetched { slot: Slot, run: ReplicaRun, table: Table, result: io::Result<(u64, Head)> },
+    Fetched {
+        slot: Slot,
+        run: ReplicaRun,
+        table: Table,
+        result: io::Result<(u64, Head)>,
+    },
     Purged,
+    /// The other nodes of the mesh.
+    Listed(BTreeSet<PublicKey>),
+    Asked {
+        peer: PublicKey,
+        findings: Vec<((Slot, ReplicaRun), Finding)>,
+    },
 }
 
 impl Host {
@@ -50,7 +62,21 @@ impl Host {
     }
 
     pub(super) fn on_done(&mut self, done: Done) {
-        let Done::Fetched { slot, run, table, result } = done else { return };
+        match done {
+            Done::Fetched { slot, run, table, result } => self.on_fetched(slot, run, table, result),
+            Done::Purged => {}
+            Done::Listed(nodes) => self.on_listed(nodes),
+            Done::Asked { peer, findings } => self.on_findings(peer, findings),
+        }
+    }
+
+    fn on_fetched(
+        &mut self,
+        slot: Slot,
+        run: ReplicaRun,
+        table: Table,
+        result: io::Result<(u64, Head)>,
+    ) {
         let now = self.clock.now();
         self.fetching.remove(&run);
         match (self.replica(slot, run), result) {

@@ -1,0 +1,121 @@
+//! A handle's calls on the group's members: their health, removing them, and moving the leader.
+
+use std::time::Duration;
+
+use aether_core::PublicKey;
+use aether_mesh::identity::peer_id;
+
+use super::RaftGroup;
+use crate::{
+    error::SubmitError,
+    raft::{
+        health::Health,
+        host::GroupRequest,
+        proto::{Change, Input},
+        published::Status,
+        survey,
+    },
+};
+
+/// The interval at which an operator's request is repeated.
+const REPEAT: Duration = Duration::from_millis(100);
+
+impl<S> RaftGroup<S> {
+    /// Asks every member how it is doing. Needs no majority, and works after this member has
+    /// stopped. A node that doesn't answer delays the result by two seconds.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn health(&self) -> Result<Health, SubmitError> {
+        self.health_without(None).await
+    }
+
+    async fn health_without(&self, skipped: Option<PublicKey>) -> Result<Health, SubmitError> {
+        let membership = self.opened.published.borrow().status.membership.clone();
+        let peers = membership.members().map(|id| id.node).collect();
+        let group = std::slice::from_ref(&*self.opened.group);
+        let health = survey::health_of(&self.beside, group, peers, skipped).await;
+        health.ok().and_then(|mut health| health.pop()).ok_or(SubmitError::Closed)
+    }
+
+    /// Waits until this member is ready: it has the place that it will keep, a majority follows
+    /// its leader, and it has applied all that was committed before. It fails at once if the member
+    /// knows no leader or is still joining.
+    ///
+    /// # Errors
+    /// The member is not ready, or has stopped.
+    pub async fn ready(&self) -> Result<(), SubmitError> {
+        let status = self.status()?;
+        if status.leader.is_none() || !status.has_joined() {
+            return Err(SubmitError::Expired);
+        }
+        self.call(GroupRequest::Read).await
+    }
+
+    /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
+    /// learner takes its place; a voter that works stays until that has caught up. A removed node
+    /// deletes its copy of the group.
+    ///
+    /// # Errors
+    /// The node is the last member, or too few voters are up to go on without it.
+    pub async fn remove(&self, node: &PublicKey) -> Result<(), SubmitError> {
+        self.snapshot().await?;
+        let find =
+            |status: &Status| status.membership.members().find(|it| it.node == *node).copied();
+        let status = self.status()?;
+        if status.membership.members().all(|id| id.node == *node) {
+            return Err(SubmitError::Refused { reason: "it is the last member".to_owned() });
+        }
+        if status.membership.voters.iter().any(|id| id.node == *node) {
+            check_removal(&self.health_without(Some(*node)).await?, node)?;
+        }
+        match self.change(|status| find(status).map(Change::Remove)).await {
+            Err(SubmitError::Removed) if *node == status.me.node => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Hands the leadership to a voter, and waits until this member sees it lead.
+    ///
+    /// # Errors
+    /// The node is no voter, or did not take over in time.
+    pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), SubmitError> {
+        self.snapshot().await?;
+        let voter = self.status()?.membership.voters.iter().find(|id| id.node == *node).copied();
+        let voter =
+            voter.ok_or_else(|| SubmitError::Refused { reason: "it is no voter".into() })?;
+        self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
+    }
+
+    /// Repeats the change that the status calls for, until it calls for none.
+    async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
+        let repeat = async {
+            let mut status = self.status()?;
+            while let Some(change) = next(&status) {
+                self.send(GroupRequest::Input(Box::new(Input::Change(change)))).await?;
+                let is_step = |it: &Status| {
+                    (it.leader, &it.membership) != (status.leader, &status.membership)
+                };
+                let _ = tokio::time::timeout(REPEAT, self.wait_for(is_step)).await;
+                status = self.status()?;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(self.timeout, repeat).await.unwrap_or(Err(SubmitError::Expired))
+    }
+}
+
+/// Refuses a removal that would halt the group.
+fn check_removal(health: &Health, node: &PublicKey) -> Result<(), SubmitError> {
+    if health.may_remove(node) {
+        return Ok(());
+    }
+    let absent = health.voters().filter(|voter| !voter.state.is_up() && voter.id.node != *node);
+    let absent: Vec<String> = absent.map(|voter| peer_id(&voter.id.node).to_string()).collect();
+    let reason = format!(
+        "removing {} would leave too few voters up; first bring back or remove {}",
+        peer_id(node),
+        absent.join(" and ")
+    );
+    Err(SubmitError::Refused { reason })
+}

@@ -1,0 +1,247 @@
+//! The health of a group, judged from what its members report. Pure.
+
+use std::collections::BTreeMap;
+
+use aether_core::PublicKey;
+
+use super::{
+    inquiry::Finding,
+    proto::{LogId, ReplicaId},
+    report::Report,
+};
+
+/// The health of a Raft group at one moment, as its members themselves report it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Health {
+    /// The voters, then the learners. Empty if no node with a copy has answered.
+    pub members: Vec<Member>,
+    /// The number of voters that the group is to have.
+    pub target: u8,
+    /// A node that has a group which supersedes this one, if any was asked.
+    pub successor: Option<PublicKey>,
+    /// The nodes that have answered with a copy, members or not, and where each one's log ends.
+    pub copies: BTreeMap<PublicKey, LogId>,
+}
+
+/// A member in a [`Health`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// The replica. A node that has lost its data and joined again is two members for a moment.
+    pub id: ReplicaId,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// Its state.
+    pub state: MemberState,
+    /// The number of committed entries that it lacks, if the leader has answered.
+    pub lag: Option<u64>,
+}
+
+/// The state of a [`Member`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemberState {
+    /// It follows the leader or leads, and has all that was committed two seconds ago.
+    Current,
+    /// It follows the leader, and is catching up.
+    Behind,
+    /// It runs, but is not in touch with a leader.
+    NoLeader,
+    /// Its disk takes no writes.
+    DiskFull,
+    /// Its node has the copy, but doesn't run it.
+    Stopped,
+    /// Its node answers, but has lost this copy.
+    NoCopy,
+    /// Its node doesn't answer.
+    Down,
+    /// It, or its leader, runs an older release that doesn't report.
+    Unknown,
+}
+
+impl MemberState {
+    /// Whether the member runs, with its copy.
+    pub const fn is_up(self) -> bool {
+        !matches!(self, Self::Stopped | Self::NoCopy | Self::Down)
+    }
+}
+
+impl Finding {
+    pub(super) const fn report(&self) -> Option<&Report> {
+        match self {
+            Self::Copy { report, .. } => report.as_ref(),
+            _ => None,
+        }
+    }
+}
+
+/// The leader of a group, as far as the findings show one.
+#[derive(Clone, Copy)]
+enum Leader<'a> {
+    None,
+    /// Others follow it, but it runs an older release.
+    Silent(ReplicaId),
+    Reporting(&'a Report),
+}
+
+impl<'a> Leader<'a> {
+    fn find(findings: &'a BTreeMap<PublicKey, Finding>) -> Self {
+        let running = || findings.values().filter_map(Finding::report).filter(|r| r.is_running);
+        let term = running().map(|report| report.term).max();
+        let mut latest = running().filter(|report| Some(report.term) == term);
+        if let Some(report) = latest.clone().find(|report| report.leads()) {
+            return Self::Reporting(report);
+        }
+        let is_silent = |id: &ReplicaId| findings.get(&id.node) == Some(&Finding::OlderRelease);
+        latest.find_map(|report| report.leader).filter(is_silent).map_or(Self::None, Self::Silent)
+    }
+
+    const fn id(self) -> Option<ReplicaId> {
+        match self {
+            Self::None => None,
+            Self::Silent(id) => Some(id),
+            Self::Reporting(report) => Some(report.replica),
+        }
+    }
+
+    /// Returns the state of a member that runs, or may.
+    fn state_of(self, id: &ReplicaId) -> MemberState {
+        let report = match self {
+            Self::None => return MemberState::NoLeader,
+            Self::Silent(_) => return MemberState::Unknown,
+            Self::Reporting(report) if report.replica == *id => return MemberState::Current,
+            Self::Reporting(report) => report,
+        };
+        match report.followers.iter().find(|follower| follower.id == *id) {
+            Some(follower) if follower.is_active && follower.is_current => MemberState::Current,
+            Some(follower) if follower.is_active => MemberState::Behind,
+            _ => MemberState::NoLeader,
+        }
+    }
+
+    fn lag_of(self, id: &ReplicaId) -> Option<u64> {
+        let Self::Reporting(report) = self else { return None };
+        let follower = report.followers.iter().find(|follower| follower.id == *id);
+        Some(follower.map_or(0, |follower| report.commit.saturating_sub(follower.matched)))
+    }
+}
+
+/// Returns a member's state. Its own answer is the fresher one, and the leader's the better one.
+fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> MemberState {
+    match finding {
+        None | Some(Finding::Down) => MemberState::Down,
+        Some(Finding::NoCopy | Finding::Namesake | Finding::Successor) => MemberState::NoCopy,
+        Some(Finding::OlderRelease) if leader.id().is_none() => MemberState::Unknown,
+        Some(Finding::OlderRelease) => leader.state_of(id),
+        Some(Finding::Copy { report: None, .. }) => MemberState::Stopped,
+        Some(Finding::Copy { report: Some(report), .. }) => match report {
+            _ if report.replica != *id => MemberState::NoCopy,
+            Report { is_running: false, .. } => MemberState::Stopped,
+            Report { is_writable: false, .. } => MemberState::DiskFull,
+            _ => leader.state_of(id),
+        },
+    }
+}
+
+impl Health {
+    pub(super) fn judge(findings: &BTreeMap<PublicKey, Finding>) -> Self {
+        let leader = Leader::find(findings);
+        let reports = findings.values().filter_map(Finding::report);
+        let reports = reports.filter(|report| !report.membership.voters.is_empty());
+        let best = match leader {
+            Leader::Reporting(report) => Some(report),
+            Leader::None | Leader::Silent(_) => reports.clone().max_by_key(|report| report.last),
+        };
+        let membership = best.map(|report| report.membership.clone()).unwrap_or_default();
+        let member = |id: &ReplicaId| Member {
+            id: *id,
+            is_voter: membership.voters.contains(id),
+            is_leader: leader.id() == Some(*id),
+            state: state(id, findings.get(&id.node), leader),
+            lag: leader.lag_of(id),
+        };
+        let successor = findings.iter().find(|(_, finding)| **finding == Finding::Successor);
+        Self {
+            members: membership.members().map(member).collect(),
+            target: membership.target,
+            successor: successor.map(|(node, _)| *node),
+            copies: reports.map(|report| (report.replica.node, report.last)).collect(),
+        }
+    }
+
+    /// Returns the voters.
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.is_voter)
+    }
+
+    /// Returns the number of voters that make a majority.
+    pub fn majority(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    fn count_voters(&self, counts: impl Fn(&Member) -> bool) -> usize {
+        self.voters().filter(|voter| counts(voter)).count()
+    }
+
+    /// Whether a majority of the voters is up. The group then has a leader, or will soon.
+    pub fn has_majority(&self) -> bool {
+        self.count_voters(|voter| voter.state.is_up()) >= self.majority()
+    }
+
+    /// Whether the group takes writes: it has a leader, which a majority follows.
+    pub fn is_available(&self) -> bool {
+        use MemberState::{Behind, Current, Unknown};
+        let following =
+            self.count_voters(|voter| matches!(voter.state, Current | Behind | Unknown));
+        self.members.iter().any(|member| member.is_leader) && following >= self.majority()
+    }
+
+    /// Returns how many more voters may fail without stopping the group.
+    pub fn spare(&self) -> usize {
+        let current = self.count_voters(|voter| voter.state == MemberState::Current);
+        current.saturating_sub(self.majority())
+    }
+
+    /// Whether the group goes on, and loses nothing, if a node is stopped or loses its disk now.
+    pub fn may_stop(&self, node: &PublicKey) -> bool {
+        let Some(member) = self.members.iter().rfind(|member| member.id.node == *node) else {
+            return true;
+        };
+        let others = self
+            .count_voters(|voter| voter.id.node != *node && voter.state == MemberState::Current);
+        let voters = self.voters().count();
+        let is_promoted_next = !member.is_voter && voters < self.target.into();
+        2 * others > voters + usize::from(is_promoted_next)
+    }
+
+    /// Whether a node has caught up, and has the place that it will keep: its former self is gone,
+    /// and it votes unless enough others do.
+    pub fn has_joined(&self, node: &PublicKey) -> bool {
+        let mut selves = self.members.iter().filter(|member| member.id.node == *node);
+        let (Some(member), None) = (selves.next(), selves.next()) else { return false };
+        matches!(member.state, MemberState::Current | MemberState::Unknown)
+            && (member.is_voter || self.voters().count() >= self.target.into())
+    }
+
+    /// Whether a majority of the voters would be up after a node's removal.
+    pub(super) fn may_remove(&self, node: &PublicKey) -> bool {
+        let staying = || self.members.iter().filter(|member| member.id.node != *node);
+        let has_successor = staying().any(|member| !member.is_voter && member.state.is_up());
+        let voters = staying().filter(|member| member.is_voter).count();
+        let up = staying().filter(|member| member.is_voter && member.state.is_up()).count();
+        2 * up > voters || (has_successor && 2 * (up + 1) > voters + 1)
+    }
+
+    /// Returns a node whose copy has all committed entries that any of the [`copies`](Self::copies)
+    /// has: `preferred`, if its copy is as good as any.
+    pub fn best_copy(&self, preferred: &PublicKey) -> Option<PublicKey> {
+        let best = self.copies.iter().max_by_key(|(node, last)| (**last, *node == preferred));
+        best.map(|(node, _)| *node)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,146 @@
+use std::sync::Arc;
+
+use super::{MemberState::*, *};
+use crate::raft::{proto::Membership, report::Follower};
+
+fn key(node: u8) -> PublicKey {
+    PublicKey::from_bytes([node; 32])
+}
+
+fn id(node: u8) -> ReplicaId {
+    ReplicaId { node: key(node), incarnation: 1 }
+}
+
+/// The findings of a group that is to have three voters, in which node 0 leads and all is well.
+struct Group(BTreeMap<PublicKey, Finding>);
+
+impl Group {
+    fn new(voters: &[u8], learners: &[u8]) -> Self {
+        let ids = |nodes: &[u8]| nodes.iter().map(|node| id(*node)).collect();
+        let membership =
+            Arc::new(Membership { voters: ids(voters), learners: ids(learners), target: 3 });
+        let follower = |id| Follower { id, matched: 10, is_active: true, is_current: true };
+        let followers: Vec<_> = membership.members().skip(1).copied().map(follower).collect();
+        let report = |replica: &ReplicaId| Report {
+            replica: *replica,
+            is_running: true,
+            is_writable: true,
+            term: 2,
+            leader: Some(id(0)),
+            last: LogId { term: 2, index: 10 },
+            commit: 10,
+            membership: Arc::clone(&membership),
+            followers: if *replica == id(0) { followers.clone() } else { Vec::new() },
+        };
+        let copy = |id| Finding::Copy { predecessors: Vec::new(), report: Some(report(id)) };
+        Self(membership.members().map(|id| (id.node, copy(id))).collect())
+    }
+
+    fn found(mut self, node: u8, finding: Finding) -> Self {
+        self.0.insert(key(node), finding);
+        self
+    }
+
+    fn reporting(mut self, node: u8, change: impl FnOnce(&mut Report)) -> Self {
+        match self.0.get_mut(&key(node)) {
+            Some(Finding::Copy { report: Some(report), .. }) => change(report),
+            other => panic!("node {node} has no report: {other:?}"),
+        }
+        self
+    }
+
+    fn health(&self) -> Health {
+        Health::judge(&self.0)
+    }
+}
+
+fn three() -> Group {
+    Group::new(&[0, 1, 2], &[])
+}
+
+fn stoppable(health: &Health) -> Vec<u8> {
+    let nodes = health.members.iter().map(|member| member.id.node);
+    nodes.filter(|node| health.may_stop(node)).map(|node| node.as_bytes()[0]).collect()
+}
+
+#[test]
+fn any_one_of_three_current_voters_may_stop() {
+    let health = three().health();
+    assert!(health.is_available() && health.has_joined(&key(2)));
+    assert_eq!((health.spare(), stoppable(&health)), (1, vec![0, 1, 2]));
+}
+
+#[test]
+fn a_voter_that_is_not_current_is_the_only_one_that_may_stop() {
+    let cases = [
+        // The leader still counts these as active.
+        (three().found(2, Finding::Down), Down),
+        (three().found(2, Finding::NoCopy), NoCopy),
+        (three().found(2, Finding::Namesake), NoCopy),
+        (three().reporting(2, |report| report.replica.incarnation = 3), NoCopy),
+        (three().reporting(2, |report| report.is_running = false), Stopped),
+        (three().reporting(2, |report| report.is_writable = false), DiskFull),
+        (three().reporting(0, |report| report.followers[1].is_current = false), Behind),
+        (three().reporting(0, |report| report.followers[1].is_active = false), NoLeader),
+    ];
+    for (group, state) in cases {
+        let health = group.health();
+        assert_eq!(health.members[2].state, state);
+        assert!(health.is_available() && !health.has_joined(&key(2)), "{state:?}");
+        assert_eq!((health.spare(), stoppable(&health)), (0, vec![2]), "{state:?}");
+    }
+}
+
+#[test]
+fn a_leader_without_a_majority_or_of_an_earlier_term_serves_nobody() {
+    let alone = three().found(1, Finding::Down).found(2, Finding::NoCopy).health();
+    assert!(!alone.is_available() && !alone.has_majority() && stoppable(&alone).is_empty());
+    let deposed = three().reporting(1, |report| (report.term, report.leader) = (3, None)).health();
+    assert!(!deposed.is_available() && deposed.has_majority());
+}
+
+#[test]
+fn a_learner_may_not_stop_if_its_promotion_would_halt_the_group() {
+    assert_eq!(stoppable(&Group::new(&[0], &[1]).health()), [0_u8; 0]);
+    assert_eq!(stoppable(&Group::new(&[0, 1], &[2]).health()), [2]);
+    let full = Group::new(&[0, 1, 2], &[3]).found(2, Finding::Down).health();
+    assert_eq!(stoppable(&full), [2, 3]);
+}
+
+#[test]
+fn a_node_has_not_joined_while_it_is_due_for_promotion_or_its_former_self_votes() {
+    assert!(!Group::new(&[0, 1], &[2]).health().has_joined(&key(2)));
+    assert!(Group::new(&[0, 1, 2], &[3]).health().has_joined(&key(3)));
+    let reborn = ReplicaId { incarnation: 3, ..id(2) };
+    let group = three().reporting(2, |report| report.replica = reborn).reporting(0, |report| {
+        Arc::make_mut(&mut report.membership).learners.insert(reborn);
+        report.followers.push(Follower { id: reborn, ..report.followers[0] });
+    });
+    let health = group.health();
+    assert_eq!((health.members[2].state, health.members[3].state), (NoCopy, Current));
+    assert!(!health.has_joined(&key(2)));
+}
+
+#[test]
+fn a_live_voter_may_be_removed_beside_a_dead_one_only_for_a_learner() {
+    let short = three().found(2, Finding::Down).health();
+    assert!(short.may_remove(&key(2)) && !short.may_remove(&key(1)));
+    let with_learner = Group::new(&[0, 1, 2], &[3]).found(2, Finding::Down).health();
+    assert!(with_learner.may_remove(&key(1)));
+}
+
+#[test]
+fn members_of_an_older_release_are_judged_by_the_leader_or_not_at_all() {
+    assert_eq!(three().found(2, Finding::OlderRelease).health().spare(), 1);
+    let health = three().found(0, Finding::OlderRelease).health();
+    assert!(health.is_available() && health.members.iter().all(|member| member.state == Unknown));
+    assert!(stoppable(&health).is_empty());
+}
+
+#[test]
+fn the_best_copy_has_the_latest_term_before_the_longest_log() {
+    let group = three().found(0, Finding::Down);
+    assert_eq!(group.health().best_copy(&key(1)), Some(key(1)));
+    let group = group.reporting(1, |report| report.last = LogId { term: 1, index: 99 });
+    assert_eq!(group.health().best_copy(&key(1)), Some(key(2)));
+}

@@ -1,0 +1,159 @@
+//! The host's part in [inquiries](crate::raft::inquiry): it answers them, and makes its own for
+//! groups that may have lost touch with their members or been superseded.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use aether_core::{PublicKey, Time};
+use aether_mesh::identity::peer_id;
+
+use super::{Host, tables::Done};
+use crate::{
+    env::random_number,
+    error::SubmitError,
+    raft::{
+        inquiry::{self, Answer, Finding, MAX_QUESTIONS, Parties, Question},
+        replica::ReplicaRun,
+        storage::Slot,
+        survey,
+        ticket::Tombstone,
+    },
+};
+
+/// The interval at which a group in doubt asks the members that it knows.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
+/// The first interval at which it asks other nodes of the mesh. It doubles up to the longest.
+const FIRST_MESH_INTERVAL: Duration = Duration::from_millis(250);
+const LONGEST_MESH_INTERVAL: Duration = Duration::from_secs(8);
+/// The number of those nodes that are drawn each time.
+const MESH_SAMPLE: usize = 32;
+
+/// The schedule of the host's own inquiries.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    next_members: Time,
+    next_mesh: Time,
+    mesh_interval: Duration,
+    /// The nodes whose answer is awaited.
+    asked: BTreeSet<PublicKey>,
+}
+
+impl Schedule {
+    /// Starts over, for a group that has just been opened.
+    pub(super) fn restart(&mut self, now: Time) {
+        self.next_members = now;
+        self.next_mesh = now;
+        self.mesh_interval = Duration::ZERO;
+    }
+}
+
+impl Host {
+    pub(super) fn answer(&self, asker: PublicKey, questions: &[Question]) -> Vec<Answer> {
+        let parties = Parties { asker, answerer: self.node.secret_key().public() };
+        let slots: BTreeMap<&str, Slot> =
+            self.groups.iter().map(|(slot, group)| (group.name.as_str(), *slot)).collect();
+        let is_writable = self.refusal.is_none() && self.io.storage.store.check_room(1).is_ok();
+        let answer = |question: &Question| {
+            let Some(slot) = slots.get(question.name.as_str()) else { return Answer::NOTHING };
+            let report = || match self.replicas.get(slot) {
+                Some(replica) => Some(replica.report(is_writable)),
+                None => self.last_reports.get(slot).cloned(),
+            };
+            parties.answer(question, &self.groups[slot].secret, &self.succession(*slot), report)
+        };
+        questions.iter().map(answer).collect()
+    }
+
+    /// Starts the inquiries that are due.
+    pub(super) fn inquire(&mut self, now: Time) {
+        if now < self.inquiries.next_members.min(self.inquiries.next_mesh) {
+            return;
+        }
+        if now >= self.inquiries.next_members {
+            self.inquiries.next_members = now + MEMBERS_INTERVAL;
+            let doubtful = self.replicas.values().filter(|replica| replica.is_in_doubt());
+            let members = doubtful.flat_map(|replica| replica.known_nodes()).collect();
+            self.ask(members);
+        }
+        if now >= self.inquiries.next_mesh {
+            let is_needed = self.replicas.values().any(|replica| replica.is_out_of_touch());
+            let interval =
+                if is_needed { 2 * self.inquiries.mesh_interval } else { Duration::ZERO };
+            let interval = interval.clamp(FIRST_MESH_INTERVAL, LONGEST_MESH_INTERVAL);
+            self.inquiries.mesh_interval = interval;
+            self.inquiries.next_mesh = now + interval;
+            if is_needed {
+                let node = self.node.clone();
+                self.tasks.spawn(async move {
+                    Done::Listed(survey::mesh_nodes(&node).await.unwrap_or_default())
+                });
+            }
+        }
+    }
+
+    /// Asks a random sample of the mesh's nodes.
+    pub(super) fn on_listed(&mut self, nodes: BTreeSet<PublicKey>) {
+        let mut nodes = Vec::from_iter(nodes);
+        nodes.sort_by_cached_key(|_| random_number());
+        self.ask(nodes.into_iter().take(MESH_SAMPLE).collect());
+    }
+
+    /// Asks nodes about all groups that are in doubt.
+    fn ask(&mut self, mut peers: BTreeSet<PublicKey>) {
+        let doubtful = self.replicas.iter().filter(|(_, replica)| replica.is_in_doubt());
+        let (runs, groups): (Vec<_>, Vec<_>) =
+            doubtful.map(|(slot, replica)| ((*slot, replica.run), replica.group.clone())).unzip();
+        peers.remove(&self.node.secret_key().public());
+        peers.retain(|peer| !groups.is_empty() && self.inquiries.asked.insert(*peer));
+        for peer in peers {
+            let node = self.node.clone();
+            let host = self.requests.clone();
+            let (runs, groups) = (runs.clone(), groups.clone());
+            self.tasks.spawn(async move {
+                let mut findings = Vec::new();
+                for groups in groups.chunks(MAX_QUESTIONS) {
+                    findings.extend(inquiry::ask(&node, &host, peer, groups).await);
+                }
+                Done::Asked { peer, findings: runs.into_iter().zip(findings).collect() }
+            });
+        }
+    }
+
+    pub(super) fn on_findings(
+        &mut self,
+        peer: PublicKey,
+        findings: Vec<((Slot, ReplicaRun), Finding)>,
+    ) {
+        self.inquiries.asked.remove(&peer);
+        for ((slot, run), finding) in findings {
+            let Some(replica) = self.replica(slot, run) else { continue };
+            replica.on_finding(peer, &finding);
+            match finding {
+                Finding::Successor => self.on_superseded(slot, peer),
+                Finding::Copy { predecessors, .. } => self.learn_predecessors(slot, &predecessors),
+                _ => {}
+            }
+        }
+    }
+
+    /// Stops a group for good, and keeps its copy.
+    pub(super) fn on_superseded(&mut self, slot: Slot, successor: PublicKey) {
+        let mut succession = self.succession(slot);
+        if succession.successor.replace(successor).is_some() {
+            return;
+        }
+        self.put_succession(slot, succession);
+        self.on_stopped(slot, SubmitError::Superseded { by: peer_id(&successor) });
+    }
+
+    /// Notes the groups that another member knows to be superseded, so that any member can tell.
+    fn learn_predecessors(&mut self, slot: Slot, predecessors: &[Tombstone]) {
+        let mut succession = self.succession(slot);
+        if succession.predecessors.is_empty() && !predecessors.is_empty() {
+            succession.predecessors = predecessors.to_vec();
+            self.put_succession(slot, succession);
+        }
+    }
+}

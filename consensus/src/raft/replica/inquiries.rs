@@ -1,0 +1,97 @@
+//! A replica's part in [inquiries](crate::raft::inquiry): its report, and what it learns from
+//! others'.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use aether_core::{PublicKey, Time};
+
+use super::Replica;
+use crate::raft::{
+    inquiry::Finding,
+    proto::{Raft, Replication, Role},
+    report::{Follower, Report},
+    ticket::MAX_CONTACTS,
+};
+
+/// The interval at which a leader samples its commit index.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The commit index of one to two seconds ago. Under load every follower lacks the very latest
+/// entries, but one that lacks these is behind.
+#[derive(Debug, Default)]
+pub(super) struct RecentCommit {
+    index: u64,
+    next: u64,
+    sampled: Time,
+}
+
+impl RecentCommit {
+    pub(super) fn update(&mut self, now: Time, raft: &Raft) {
+        if raft.role() != Role::Leader {
+            *self = Self { index: raft.commit(), next: raft.commit(), sampled: now };
+        } else if now >= self.sampled + SAMPLE_INTERVAL {
+            *self = Self { index: self.next, next: raft.commit(), sampled: now };
+        }
+    }
+}
+
+impl Replica {
+    pub(in crate::raft) fn report(&self, is_writable: bool) -> Report {
+        let log = self.raft.log();
+        // Followers that lack the latest membership could not elect a successor for this leader.
+        let (changed_at, membership) = log.membership_at(u64::MAX);
+        let needed = self.recent_commit.index.max(changed_at);
+        let follower = |Replication { id, matched, is_active }| Follower {
+            id,
+            matched,
+            is_active,
+            is_current: matched >= needed,
+        };
+        Report {
+            replica: self.raft.id(),
+            is_running: true,
+            is_writable,
+            term: self.raft.term(),
+            leader: self.raft.leader(),
+            last: log.last(),
+            commit: self.raft.commit(),
+            membership: Arc::clone(membership),
+            followers: self.raft.replication().into_iter().map(follower).collect(),
+        }
+    }
+
+    /// Whether the replica has no leader, or leads members that are silent. Its members may then
+    /// have changed without it, or gone on as another group.
+    pub(in crate::raft) fn is_out_of_touch(&self) -> bool {
+        self.raft.leader().is_none()
+            || self.raft.replication().iter().any(|follower| !follower.is_active)
+    }
+
+    /// Whether the replica should ask other nodes about its group.
+    pub(in crate::raft) fn is_in_doubt(&self) -> bool {
+        !self.is_confirmed || self.is_out_of_touch()
+    }
+
+    /// Returns the nodes that are members as far as this replica knows.
+    pub(in crate::raft) fn known_nodes(&self) -> BTreeSet<PublicKey> {
+        let members = self.raft.log().membership().members().map(|id| id.node);
+        let nodes: BTreeSet<_> = members.chain(self.raft.leader().map(|id| id.node)).collect();
+        if nodes.is_empty() { self.group.contacts.iter().copied().collect() } else { nodes }
+    }
+
+    pub(in crate::raft) fn on_finding(&mut self, peer: PublicKey, finding: &Finding) {
+        let has_leader = finding.report().is_some_and(|r| r.is_running && r.leader.is_some());
+        let is_older_member =
+            *finding == Finding::OlderRelease && self.known_nodes().contains(&peer);
+        // Only the leader has certainly heard of the group's predecessors.
+        let is_leader =
+            self.raft.leader().is_some_and(|id| id.node == peer || id == self.raft.id());
+        self.is_confirmed |= is_leader && (has_leader || is_older_member);
+        if !has_leader {
+            self.found.remove(&peer);
+        } else if self.found.insert(peer) && self.found.len() > MAX_CONTACTS {
+            let other = self.found.iter().copied().find(|node| *node != peer);
+            self.found.retain(|node| Some(*node) != other);
+        }
+    }
+}

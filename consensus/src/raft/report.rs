@@ -1,0 +1,93 @@
+//! What a replica reports about itself when it is [asked](super::inquiry), and its encoding.
+
+use std::sync::Arc;
+
+use aether_core::wire::{Reader, WireError, Writer};
+
+use super::proto::{LogId, Membership, ReplicaId};
+
+/// A replica's account of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Report {
+    pub(super) replica: ReplicaId,
+    pub(super) is_running: bool,
+    /// Whether its disk takes writes.
+    pub(super) is_writable: bool,
+    pub(super) term: u64,
+    pub(super) leader: Option<ReplicaId>,
+    /// The last entry of its log.
+    pub(super) last: LogId,
+    pub(super) commit: u64,
+    /// The latest membership in its log, which is the one that counts for majorities.
+    pub(super) membership: Arc<Membership>,
+    /// The other members, if it leads.
+    pub(super) followers: Vec<Follower>,
+}
+
+/// A leader's account of another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Follower {
+    pub(super) id: ReplicaId,
+    /// The index through which it has the log on disk.
+    pub(super) matched: u64,
+    /// Whether it has replied within an election timeout.
+    pub(super) is_active: bool,
+    /// Whether it has the latest membership, and all that was committed a moment ago.
+    pub(super) is_current: bool,
+}
+
+pub(super) fn read_flag(reader: &mut Reader<'_>) -> Result<bool, WireError> {
+    Ok(reader.u8()? != 0)
+}
+
+/// Reads a count, and that many items.
+pub(super) fn read_list<'a, T>(
+    reader: &mut Reader<'a>,
+    mut read: impl FnMut(&mut Reader<'a>) -> Result<T, WireError>,
+) -> Result<Vec<T>, WireError> {
+    (0..reader.varint()?).map(|_| read(reader)).collect()
+}
+
+impl Report {
+    /// Whether the replica runs, and believes that it leads.
+    pub(super) fn leads(&self) -> bool {
+        self.is_running && self.leader == Some(self.replica)
+    }
+
+    /// Encodes the fields in order. A flag is a byte, and one precedes the leader.
+    pub(super) fn write(&self, writer: &mut Writer) {
+        self.replica.write(writer);
+        writer.u8(self.is_running.into()).u8(self.is_writable.into()).varint(self.term);
+        writer.u8(self.leader.is_some().into());
+        self.leader.iter().for_each(|leader| leader.write(writer));
+        self.last.write(writer);
+        self.membership.write(writer.varint(self.commit));
+        writer.varint(self.followers.len() as u64);
+        for follower in &self.followers {
+            follower.id.write(writer);
+            writer.varint(follower.matched);
+            writer.u8(follower.is_active.into()).u8(follower.is_current.into());
+        }
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self {
+            replica: ReplicaId::read(reader)?,
+            is_running: read_flag(reader)?,
+            is_writable: read_flag(reader)?,
+            term: reader.varint()?,
+            leader: read_flag(reader)?.then(|| ReplicaId::read(reader)).transpose()?,
+            last: LogId::read(reader)?,
+            commit: reader.varint()?,
+            membership: Arc::new(Membership::read(reader)?),
+            followers: read_list(reader, |reader| {
+                Ok(Follower {
+                    id: ReplicaId::read(reader)?,
+                    matched: reader.varint()?,
+                    is_active: read_flag(reader)?,
+                    is_current: read_flag(reader)?,
+                })
+            })?,
+        })
+    }
+}

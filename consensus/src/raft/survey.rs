@@ -1,0 +1,100 @@
+//! Asking several nodes about some groups: for their health, or for others of the same name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aether_core::PublicKey;
+use aether_mesh::{Node, identity::public_key};
+use futures::{StreamExt as _, stream};
+
+use super::{
+    error::OpenError,
+    health::Health,
+    host,
+    inquiry::{self, Finding, MAX_QUESTIONS},
+    ticket::{Invitation, Secret, Ticket},
+};
+use crate::env::random_nonce;
+
+/// The maximum number of nodes that are asked at a time.
+const MAX_ASKED: usize = 128;
+/// The maximum rounds of a survey: the given nodes, the leaders that they name, and their members.
+const MAX_ROUNDS: usize = 3;
+
+/// Asks nodes about groups, and returns each node's findings.
+async fn ask_all(
+    node: &Node,
+    peers: BTreeSet<PublicKey>,
+    groups: &[Invitation],
+) -> Result<Vec<(PublicKey, Vec<Finding>)>, OpenError> {
+    let host = host::of(node).await?;
+    let mut asks = Vec::new();
+    for peer in peers {
+        let host = &host;
+        asks.push(async move { (peer, inquiry::ask(node, host, peer, groups).await) });
+    }
+    Ok(stream::iter(asks).buffer_unordered(MAX_ASKED).collect().await)
+}
+
+/// Asks this node, `peers`, and the members that those name. The `skipped` node counts as down.
+pub(super) async fn health_of(
+    node: &Node,
+    groups: &[Invitation],
+    mut peers: BTreeSet<PublicKey>,
+    skipped: Option<PublicKey>,
+) -> Result<Vec<Health>, OpenError> {
+    let mut findings = vec![BTreeMap::new(); groups.len()];
+    let mut asked = BTreeSet::from_iter(skipped);
+    peers.retain(|peer| !asked.contains(peer));
+    peers.insert(node.secret_key().public());
+    for _ in 0..MAX_ROUNDS {
+        asked.extend(&peers);
+        for (peer, found) in ask_all(node, std::mem::take(&mut peers), groups).await? {
+            for (all, finding) in findings.iter_mut().zip(found) {
+                if let Some(report) = finding.report() {
+                    let named = report.membership.members().chain(&report.leader);
+                    peers.extend(named.map(|id| id.node).filter(|node| !asked.contains(node)));
+                }
+                all.insert(peer, finding);
+            }
+        }
+    }
+    Ok(findings.iter().map(Health::judge).collect())
+}
+
+/// Returns the health of several groups, of which this node needn't be a member. It asks `peers`,
+/// and the members that they name. See [`RaftGroup::health`](super::RaftGroup::health).
+///
+/// # Errors
+/// The node has stopped.
+pub async fn survey(
+    node: &Node,
+    tickets: &[Ticket],
+    peers: &BTreeSet<PublicKey>,
+) -> Result<Vec<Health>, OpenError> {
+    let mut health = Vec::new();
+    for tickets in tickets.chunks(MAX_QUESTIONS) {
+        let groups: Vec<_> = tickets.iter().map(|ticket| ticket.invitation.clone()).collect();
+        health.extend(health_of(node, &groups, peers.clone(), None).await?);
+    }
+    Ok(health)
+}
+
+/// Returns the other nodes of the mesh: its members, and connected peers that aren't listed yet.
+pub(super) async fn mesh_nodes(node: &Node) -> Result<BTreeSet<PublicKey>, OpenError> {
+    let members = node.members().await?.into_iter().map(|member| member.peer);
+    let connected = node.status().await?.connections.into_iter().map(|connection| connection.peer);
+    Ok(members.chain(connected).filter_map(|peer| public_key(&peer)).collect())
+}
+
+/// Returns the other nodes of the mesh that say that they are in a group of this name, which is not
+/// superseded. Nodes that are down or run an older release are missed.
+///
+/// # Errors
+/// The node has stopped.
+pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+    let unknown =
+        Invitation { secret: Secret(random_nonce()), name: name.to_owned(), contacts: Vec::new() };
+    let found = ask_all(node, mesh_nodes(node).await?, &[unknown]).await?;
+    let found = found.into_iter().filter(|(_, findings)| findings[..] == [Finding::Namesake]);
+    Ok(found.map(|(peer, _)| peer).collect())
+}
