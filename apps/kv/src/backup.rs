@@ -1,39 +1,47 @@
 //! Backups: a store's current keys and leases in one file.
 //!
-//! The file is the line `aether kv backup 1`, the revision and the quota (8 bytes each), and parts
-//! of about a MiB, each a length (4) and an [`Import`]. A length of 0 ends them. Zeros then pad the
-//! file to a multiple of 512 bytes, and a SHA-256 of all that follows: `etcdctl snapshot save`
-//! insists on both.
+//! The file is an [envelope](aether_consensus::raft::backup) with the line `aether kv backup 1`.
+//! Its header is the revision and the quota (8 bytes each), and each part is an [`Import`].
 
 use std::io::{self, Read, Seek};
 
-use aether_consensus::{View, raft::OpenError};
+use aether_consensus::{
+    View,
+    raft::{
+        OpenError, RaftGroup, Snapshot,
+        backup::{Decoder, Encoder, FULL_PART, ReadError},
+    },
+};
 use aether_mesh::Node;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
-use tokio::sync::mpsc;
+use tokio::{runtime::Handle, sync::mpsc};
 
 use crate::{
     error::Error,
-    machine::{Grant, Import, Op, range::live, rows::Rows as _},
-    store::{Options, Store},
+    machine::{
+        Grant, Import, Machine, Op,
+        range::live,
+        rows::{Meta, Rows as _},
+    },
+    store::{Options, PREFIX, Store, group_name},
 };
 
-const MAGIC: &[u8; 19] = b"aether kv backup 1\n";
-/// The size at which a part is full, and the size that none reaches.
-const PART: (usize, usize) = (1 << 20, 4 << 20);
+const LINE: &str = "aether kv backup 1";
 /// The number of leases in a part.
 const LEASES: usize = 16_384;
 
-/// An error restoring a backup.
+/// An error checking or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// The file is not a store's backup.
-    #[error("this is no backup of a store; etcd's own can be moved by `etcdctl make-mirror`")]
+    /// The file is not a backup.
+    #[error("this is no backup of Aether's; etcd's own can be moved by `etcdctl make-mirror`")]
     Foreign,
+    /// The file is a backup of another kind, or of a later version.
+    #[error(transparent)]
+    Kind(ReadError),
     /// The file is cut off or altered.
     #[error("the backup is cut off or damaged")]
     Damaged,
@@ -48,19 +56,88 @@ pub enum RestoreError {
     Store(#[from] Error),
 }
 
+impl From<ReadError> for RestoreError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Foreign => Self::Foreign,
+            ReadError::Damaged => Self::Damaged,
+            ReadError::Io(error) => Self::Io(error),
+            error => Self::Kind(error),
+        }
+    }
+}
+
+/// The parts of a store's or a sharded map's backup.
+#[derive(Debug)]
+pub(crate) struct Parts<R>(pub(crate) Decoder<R>);
+
+impl<R: Read + Seek> Parts<R> {
+    fn next(&mut self) -> Result<Option<Import>, RestoreError> {
+        let part = self.0.next_part()?.map(|bytes| Import::decode(Bytes::from(bytes)));
+        part.transpose().map_err(|_| RestoreError::Damaged)
+    }
+
+    /// Decodes all parts, and returns the numbers of keys and of leases. Blocks.
+    pub(crate) fn count(&mut self) -> Result<(u64, u64), RestoreError> {
+        let (mut keys, mut leases) = (0, 0);
+        while let Some(part) = self.next()? {
+            keys += part.kvs.len() as u64;
+            leases += part.leases.len() as u64;
+        }
+        self.0.rewind()?;
+        Ok((keys, leases))
+    }
+
+    /// Reads the parts on a thread that may block.
+    pub(crate) fn read(mut self, runtime: &Handle) -> mpsc::Receiver<Result<Import, RestoreError>>
+    where
+        R: Send + 'static,
+    {
+        let (sender, parts) = mpsc::channel(2);
+        runtime.spawn_blocking(move || {
+            std::iter::from_fn(|| self.next().transpose())
+                .try_for_each(|part| sender.blocking_send(part).ok())
+        });
+        parts
+    }
+}
+
+/// A store's backup that has been checked.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Backup<R> {
+    /// The store's revision.
+    pub revision: i64,
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of leases.
+    pub leases: u64,
+    quota: u64,
+    parts: Parts<R>,
+}
+
+impl<R: Read + Seek> Backup<R> {
+    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    ///
+    /// # Errors
+    /// The file is not a store's backup, is damaged, or can't be read.
+    pub fn check(file: R) -> Result<Self, RestoreError> {
+        let (decoder, header) = Decoder::open::<16>(file, LINE)?;
+        let header = u128::from_be_bytes(header);
+        let mut parts = Parts(decoder);
+        let (keys, leases) = parts.count()?;
+        Ok(Self { revision: (header >> 64) as i64, keys, leases, quota: header as u64, parts })
+    }
+}
+
 /// Sends the file in chunks, except for its end. Returns that, unless the reader has left.
 fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
-    let (meta, mut hasher, mut len) = (view.meta(), Sha256::new(), 0);
-    let mut send = |chunk: Vec<u8>| {
-        hasher.update(&chunk);
-        len += chunk.len();
-        chunks.blocking_send(Ok(chunk.into())).ok()
-    };
-    send([&MAGIC[..], &meta.revision.to_be_bytes(), &meta.quota.to_be_bytes()].concat())?;
-    let mut send_part = |part: Import| {
-        let bytes = part.encode_to_vec();
-        send([&u32::try_from(bytes.len()).ok()?.to_be_bytes()[..], &bytes].concat())
-    };
+    let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
+    let Meta { revision, quota, .. } = view.meta();
+    let header = [revision.to_be_bytes(), quota.to_be_bytes()].concat();
+    let (mut encoder, start) = Encoder::start(LINE, &header);
+    send(start)?;
+    let mut send_part = |part: Import| send(encoder.part(&part.encode_to_vec()));
     let leases: Vec<Grant> = view.leases().map(|(id, it)| Grant { id, ttl: it.ttl }).collect();
     for leases in leases.chunks(LEASES) {
         send_part(Import { leases: leases.to_vec(), kvs: Vec::new() })?;
@@ -68,49 +145,13 @@ fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option
     let mut kvs = live(view, (&[0], &[0]), 0).map(|(key, it)| view.load(key, &it)).peekable();
     while kvs.peek().is_some() {
         let (mut part, mut size) = (Import::default(), 0);
-        while let Some(kv) = kvs.next_if(|_| size < PART.0) {
+        while let Some(kv) = kvs.next_if(|_| size < FULL_PART) {
             size += kv.encoded_len() + 4;
             part.kvs.push(kv);
         }
         send_part(part)?;
     }
-    let mut end = vec![0; (len + 4).next_multiple_of(512) - len];
-    hasher.update(&end);
-    end.extend(hasher.finalize());
-    Some(end.into())
-}
-
-fn read<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    file.read_exact(&mut bytes).map(|()| bytes)
-}
-
-/// Checks a whole file, and leaves it at its first part. Returns the revision and the quota.
-fn verify(file: &mut (impl Read + Seek)) -> Result<(i64, u64), RestoreError> {
-    let len = file.seek(io::SeekFrom::End(0))?;
-    file.rewind()?;
-    if !read(file).is_ok_and(|magic| magic == *MAGIC) {
-        return Err(RestoreError::Foreign);
-    }
-    file.rewind()?;
-    let (mut hasher, mut block) = (Sha256::new(), [0; 512]);
-    for _ in 0..len / 512 {
-        file.read_exact(&mut block)?;
-        hasher.update(block);
-    }
-    if len % 512 != 32 || hasher.finalize()[..] != read::<32>(file)? {
-        return Err(RestoreError::Damaged);
-    }
-    file.seek(io::SeekFrom::Start(MAGIC.len() as u64))?;
-    Ok((i64::from_be_bytes(read(file)?), u64::from_be_bytes(read(file)?)))
-}
-
-fn read_part(file: &mut impl Read) -> Result<Option<Import>, RestoreError> {
-    let len = u32::from_be_bytes(read(file)?) as usize;
-    let mut bytes = vec![0; len.min(PART.1)];
-    file.read_exact(&mut bytes)?;
-    let part = Import::decode(Bytes::from(bytes)).map_err(|_| RestoreError::Damaged)?;
-    Ok((len > 0).then_some(part))
+    Some(encoder.finish().into())
 }
 
 impl Store {
@@ -120,10 +161,26 @@ impl Store {
     /// # Errors
     /// The group doesn't answer. The stream ends with an error if a row can't be read.
     pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
-        let (snapshot, (sender, mut chunks)) = (self.0.group.snapshot().await?, mpsc::channel(2));
+        self.save(self.0.group.snapshot().await?)
+    }
+
+    /// Like [`backup`](Self::backup), of this member's copy: it needs no majority, works after the
+    /// member has stopped, and may lack the latest writes.
+    ///
+    /// # Errors
+    /// The node has no copy. The stream ends with an error if a row can't be read.
+    pub fn backup_local(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+        self.save(self.0.group.last_snapshot()?)
+    }
+
+    fn save(
+        &self,
+        snapshot: Snapshot,
+    ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         if snapshot.read(|view| view.meta().is_restoring)? {
             return Err(Error::Incomplete);
         }
+        let (sender, mut chunks) = mpsc::channel(2);
         self.0.runtime.spawn_blocking(move || {
             // The end is sent only if every row was read.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
@@ -148,23 +205,35 @@ impl Store {
         if Self::list(node).await?.iter().any(|known| known == name) {
             return Err(OpenError::Exists { name: name.to_owned() }.into());
         }
-        let (verified, checked) = tokio::sync::oneshot::channel();
-        let (sender, mut parts) = mpsc::channel(2);
-        node.runtime().spawn_blocking(move || {
-            let mut file = io::BufReader::new(file);
-            let is_wanted = verified.send(verify(&mut file)).is_ok();
-            let parts = std::iter::from_fn(|| read_part(&mut file).transpose());
-            parts.take_while(|_| is_wanted).try_for_each(|part| sender.blocking_send(part).ok())
-        });
-        let (revision, quota) = checked.await.map_err(|_| OpenError::Closed)??;
-        let store = Self::create(node, name, voters, options).await?;
+        let checked = node.runtime().spawn_blocking(move || Backup::check(file)).await;
+        let backup = checked.map_err(|_| OpenError::Closed)??;
+        Self::restore_over(node, (name, voters), backup, options).await
+    }
+
+    /// Like [`restore`](Self::restore), in place of the node's store of that name if it has one.
+    /// **This node's copy of that is deleted.** Its other members stop when they learn of the new
+    /// store, and keep their copies until they [join](Self::join) it.
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, or the file or storage fails.
+    pub async fn restore_over(
+        node: &Node,
+        (name, voters): (&str, u8),
+        backup: Backup<impl Read + Seek + Send + 'static>,
+        options: Options,
+    ) -> Result<Self, RestoreError> {
+        let group = group_name(PREFIX, name)?;
+        let rows = [Ok(Meta::restoring_row())].into_iter();
+        let group =
+            RaftGroup::restore(node, (&group, voters), rows, Machine, options.group).await?;
+        let store = Self::start(node, group, options);
+        let mut parts = backup.parts.read(node.runtime());
         let fill = async {
-            store.submit(Op::Import(Import::default())).await?;
             while let Some(part) = parts.recv().await {
                 store.submit(Op::Import(part?)).await?;
             }
-            store.set_quota(quota).await?;
-            Ok(store.submit(Op::Advance(revision)).await?)
+            store.set_quota(backup.quota).await?;
+            Ok(store.submit(Op::Advance(backup.revision)).await?)
         };
         if let Err(error) = fill.await {
             Self::forget(node, name).await?;

@@ -70,7 +70,7 @@ pub enum Error {
     #[error("the request has taken effect, but its response was too large to keep")]
     Unrecorded,
     /// The store holds only a part of a backup.
-    #[error("restoring this store was interrupted: leave it by force, and restore it again")]
+    #[error("restoring this store was interrupted: restore it again, in place of this one")]
     Incomplete,
     /// A setting's value isn't JSON of the expected type.
     #[error("the value doesn't fit the setting's type: {reason}")]

@@ -60,7 +60,7 @@ pub use aether_consensus::raft::{OpenError, Ticket};
 #[cfg(feature = "door")]
 pub use self::door::Door;
 pub use self::{
-    backup::RestoreError,
+    backup::{Backup, RestoreError},
     error::Error,
     lease::Lease,
     lock::{Fence, Lock},

@@ -26,13 +26,17 @@
 //! `replica` of the right shard, on this node or another.
 //!
 //! The table only guides. A shard refuses keys that it doesn't own, so a stale table costs a
-//! retry and never an answer.
+//! retry and never an answer. Nor does it say who has a copy: `health` asks the groups for that,
+//! and `recovery` acts on what they say.
 
 mod agent;
+mod backup;
 mod directory;
 mod handle;
+mod health;
 mod keys;
 mod operations;
+mod recovery;
 mod replica;
 mod router;
 mod split;
@@ -40,7 +44,10 @@ mod table;
 mod watch;
 
 pub use self::{
+    backup::Backup,
     handle::ShardedMap,
+    health::Health,
+    recovery::{RecoverError, Recovery},
     table::{Layout, MAX_SHARDS, Shard, Table},
     watch::{Cursor, Watch},
 };

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The prefix of the names of Raft groups that are stores.
-const PREFIX: &str = "kv/";
+pub(crate) const PREFIX: &str = "kv/";
 
 /// A member's options for a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +113,8 @@ impl Store {
     }
 
     /// Joins the store of a ticket, or opens it again. Calls wait until the member has caught up.
+    /// A copy of another store of that name is deleted if that store was superseded by a
+    /// [recovery](Self::recover) or a [restore](Self::restore_over).
     ///
     /// # Errors
     /// The ticket is not for a store of this mesh, the name is taken, or storage fails.
@@ -163,6 +165,15 @@ impl Store {
         Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
     }
 
+    /// Returns the other nodes of the mesh that are in a store of this name. Nodes that are down or
+    /// run an older release are missed.
+    ///
+    /// # Errors
+    /// The name is out of bounds, or the node has stopped.
+    pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+        raft::namesakes(node, &group_name(PREFIX, name)?).await
+    }
+
     /// Returns the name of the store that a ticket is for.
     ///
     /// # Errors
@@ -171,7 +182,7 @@ impl Store {
         ticket.name().strip_prefix(PREFIX).ok_or(OpenError::NoTicket)
     }
 
-    fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
+    pub(crate) fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
         let (hub, timers) = (Arc::new(Hub::default()), Arc::new(LeaseTimers::default()));
         let (mut tasks, runtime) = (JoinSet::new(), node.runtime().clone());
         let ((running, stopped), follow) =
@@ -227,6 +238,24 @@ impl Store {
             size_in_use: meta.size.saturating_sub(meta.superseded),
             quota: meta.quota,
         })
+    }
+
+    /// Asks every member how it is doing; see [`RaftGroup::health`].
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn health(&self) -> Result<raft::Health, Error> {
+        Ok(self.0.group.health().await?)
+    }
+
+    /// Checks that this member has joined, has caught up, and reaches a majority; see
+    /// [`RaftGroup::ready`].
+    ///
+    /// # Errors
+    /// The member is not ready.
+    pub async fn ready(&self) -> Result<(), Error> {
+        self.status()?;
+        Ok(self.0.group.ready().await?)
     }
 
     /// Whether this node has left the store or was removed from it, and has deleted its copy.

@@ -1,5 +1,6 @@
 //! The handle to a broker: opening it, its members, and reading its rows.
 
+mod backup;
 mod batcher;
 mod maintenance;
 mod metrics;
@@ -16,6 +17,7 @@ use aether_core::PublicKey;
 use aether_mesh::{Closed, Node};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
+pub use self::backup::{Backup, RestoreError};
 pub(crate) use self::batcher::{Pending, max_fetches};
 use self::{batcher::Batcher, signals::Signals, usage::Usage};
 use crate::{
@@ -135,6 +137,8 @@ impl Broker {
     }
 
     /// Joins the broker of a ticket, or opens it again. Calls wait until the member has caught up.
+    /// A copy of another broker of that name is deleted if that broker was superseded by a
+    /// [recovery](Self::recover) or a [restore](Self::restore).
     ///
     /// # Errors
     /// The ticket is not for a broker of this mesh, the name is taken, or storage fails.
@@ -182,6 +186,15 @@ impl Broker {
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
         let groups = raft::list(node).await?;
         Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
+    }
+
+    /// Returns the other nodes of the mesh that are in a broker of this name. Nodes that are down
+    /// or run an older release are missed.
+    ///
+    /// # Errors
+    /// The name is out of bounds, or the node has stopped.
+    pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+        raft::namesakes(node, &group_name(name)?).await
     }
 
     /// Returns the name of the broker that a ticket is for.
@@ -239,6 +252,28 @@ impl Broker {
         Ok(Status { group: self.0.group.status()?, size: meta.size, quota: meta.quota })
     }
 
+    /// Asks every member how it is doing; see [`RaftGroup::health`].
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn health(&self) -> Result<raft::Health, Error> {
+        Ok(self.0.group.health().await?)
+    }
+
+    /// Checks that this member has joined, has caught up, and reaches a majority; see
+    /// [`RaftGroup::ready`].
+    ///
+    /// # Errors
+    /// The member is not ready.
+    pub async fn ready(&self) -> Result<(), Error> {
+        Ok(self.0.group.ready().await?)
+    }
+
+    /// Returns why this member has stopped, if it has.
+    pub fn stop_reason(&self) -> Option<SubmitError> {
+        self.0.group.status().err()
+    }
+
     /// Whether this node has left the broker or was removed from it, and has deleted its copy.
     pub fn is_removed(&self) -> bool {
         matches!(self.0.group.status(), Err(SubmitError::Removed))
@@ -261,6 +296,14 @@ impl Broker {
     /// The node is the last member, or too few voters are up.
     pub async fn remove_member(&self, node: &PublicKey) -> Result<(), Error> {
         self.0.group.remove(node).await.map_err(|error| Error::from(error).of_write())
+    }
+
+    /// Hands the leadership to a voter.
+    ///
+    /// # Errors
+    /// The node is no voter, or did not take over in time.
+    pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), Error> {
+        Ok(self.0.group.transfer_leadership(node).await?)
     }
 
     /// Sets the size at which new messages and tasks are refused. Default: 8 GiB.

@@ -50,7 +50,7 @@ pub mod tasks;
 pub use aether_consensus::raft::{OpenError, Ticket};
 
 pub use self::{
-    broker::{Broker, BrokerSlot, Options, Status},
+    broker::{Backup, Broker, BrokerSlot, Options, RestoreError, Status},
     error::{Error, Kind, Rule},
 };
 

@@ -3,7 +3,7 @@
 use aether_consensus::raft::proto::ReplicaId;
 use aether_core::{Domain, PublicKey};
 use aether_mesh::identity::peer_id;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::Either, stream};
 use prost::Message as _;
 use tonic::{Code, Status};
 
@@ -126,9 +126,13 @@ pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<Has
     })
 }
 
-/// Streams a [backup](crate::Store::backup).
+/// Streams a [backup](crate::Store::backup): without a majority, of this member's copy.
 pub(super) fn snapshot(caller: Caller, _: Messages<Empty>) -> Messages<SnapshotResponse> {
-    let chunks = stream::once(async move { caller.store.backup().await }).try_flatten();
+    let backup = async move {
+        let agreed = caller.store.backup().await.map(Either::Left);
+        agreed.or_else(|_| caller.store.backup_local().map(Either::Right))
+    };
+    let chunks = stream::once(backup).try_flatten();
     let responses = stream::unfold(Box::pin(chunks.peekable()), |mut chunks| async move {
         let blob = chunks.next().await?;
         // The size isn't known in advance, and clients stop reading at 0.

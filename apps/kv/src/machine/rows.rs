@@ -83,6 +83,11 @@ impl Meta {
         row.map_or(Self { revision: 1, quota: DEFAULT_QUOTA, ..Self::default() }, decode)
     }
 
+    /// Returns the only row of a store into which a backup is about to be imported.
+    pub(crate) fn restoring_row() -> (Vec<u8>, Vec<u8>) {
+        (META.to_vec(), Self { is_restoring: true, ..Self::from_row(None) }.encode_to_vec())
+    }
+
     /// Checks that there is room for more bytes.
     pub(super) const fn admit(&self, bytes: u64) -> Result<(), Error> {
         if self.size.saturating_add(bytes) > self.quota { Err(Error::NoSpace) } else { Ok(()) }

@@ -67,6 +67,14 @@ pub(super) async fn forget_shards(node: &Node, directory: &str) -> Result<(), Op
     Ok(())
 }
 
+/// Deletes the shards that are left of a map whose directory is gone, lest a new one take them over.
+pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), OpenError> {
+    if raft::list(node).await?.iter().any(|name| name == directory) {
+        return Ok(());
+    }
+    forget_shards(node, directory).await
+}
+
 /// Opens the stored shards, which then work whether or not the directory has a majority.
 pub(super) async fn open_shards(router: &Router) -> Result<(), OpenError> {
     let (node, directory) = (&router.node, router.directory.group.name());
@@ -98,6 +106,9 @@ pub(super) async fn run(router: Arc<Router>) {
     let (directory, clock) = (&router.directory, Clock::start());
     // After a crash, this node's table may be older than its groups.
     while directory.current().await.is_err() && directory.group.status().is_ok() {}
+    if let Err(error) = forget_surplus(&router).await {
+        tracing::debug!(map = directory.group.name(), %error, "surplus shards were not deleted");
+    }
     let (mut shards, mut forgiven) = (JoinSet::new(), clock.now());
     while let Ok(table) = directory.table() {
         for number in shards.len()..table.shards.len() {
@@ -115,8 +126,19 @@ pub(super) async fn run(router: Arc<Router>) {
     shards.shutdown().await;
     if matches!(directory.group.status(), Err(SubmitError::Removed)) {
         // Normally none is left, but a node that was down has missed its removal from them.
-        let _ = forget_shards(&router.node, directory.group.name()).await;
+        let _ = clear_remains(&router.node, directory.group.name()).await;
     }
+}
+
+/// Deletes the shards that the table has no entry for. They belong to a map that was superseded.
+async fn forget_surplus(router: &Router) -> Result<(), StepError> {
+    let (node, directory) = (&router.node, router.directory.group.name());
+    let count = router.directory.table()?.shards.len();
+    for number in stored_shards(node, directory).await?.into_iter().filter(|n| *n >= count) {
+        set_replica(router, number, None);
+        raft::forget(node, &group_name(directory, number)).await?;
+    }
+    Ok(())
 }
 
 /// Starts moves and sees drained nodes off, if this node leads the directory.
@@ -179,13 +201,26 @@ impl Agent<'_> {
 
     async fn step(&self) -> Result<(), StepError> {
         let Some(Secret(ticket)) = &self.shard.ticket else { return self.found().await };
-        let Some(replica) = self.router.replica(self.number) else {
-            return if self.shard.wants(&self.me) {
-                self.join(ticket.parse()?).await
-            } else {
-                Ok(())
-            };
-        };
+        let ticket: Ticket = ticket.parse()?;
+        let replica = self.router.replica(self.number);
+        match (self.shard.recovering, replica) {
+            (Some(node), Some(replica)) if node == self.me => self.recover(&replica, &ticket).await,
+            // The other copies stay until the new group is there.
+            (Some(_), _) => Ok(()),
+            (None, Some(rival)) if rival.group.id() != ticket.id() => self.forget().await,
+            (None, Some(replica)) => self.maintain(&replica).await,
+            (None, None) if self.shard.wants(&self.me) => self.join(ticket).await,
+            (None, None) => Ok(()),
+        }
+    }
+
+    async fn forget(&self) -> Result<(), StepError> {
+        set_replica(self.router, self.number, None);
+        Ok(raft::forget(&self.router.node, &self.name()).await?)
+    }
+
+    /// Takes the next step for a copy of the shard's group.
+    async fn maintain(&self, replica: &Replica) -> Result<(), StepError> {
         let status = match replica.group.status() {
             Err(SubmitError::Removed) => {
                 set_replica(self.router, self.number, None);
@@ -200,19 +235,17 @@ impl Agent<'_> {
             && self.shard.joining.contains(&self.me)
             && members.len() > 1
             && members.iter().all(|node| *node == self.me || !self.shard.involves(node));
-        let is_rival = ticket.parse::<Ticket>()?.id() != replica.group.id();
-        if !self.shard.involves(&self.me) || is_forgotten || is_rival {
-            set_replica(self.router, self.number, None);
-            return Ok(raft::forget(&self.router.node, &self.name()).await?);
+        if !self.shard.involves(&self.me) || is_forgotten {
+            return self.forget().await;
         }
         if self.shard.joining.contains(&self.me) {
-            self.catch_up(&replica).await
+            self.catch_up(replica).await
         } else if !status.is_leader() {
             Ok(())
         } else if self.shard.is_splitting {
-            self.fill(&replica).await
+            self.fill(replica).await
         } else if self.shard.joining.is_empty() {
-            self.lead(&replica, &members).await
+            self.lead(replica, &members).await
         } else {
             Ok(())
         }
@@ -224,12 +257,17 @@ impl Agent<'_> {
             let replica = self.router.replica(number);
             replica.is_some_and(|it| it.group.status().is_ok_and(|status| status.is_leader()))
         };
-        if !self.shard.wants(&self.me) || !self.shard.parent.is_none_or(leads) {
+        let parent = self.shard.parent.filter(|_| self.shard.is_splitting);
+        if !self.shard.wants(&self.me) || !parent.is_none_or(leads) {
             return Ok(());
         }
         let (node, options) = (&self.router.node, self.router.options.group);
         let group = match self.router.replica(self.number) {
-            Some(replica) => replica.group.clone(),
+            Some(replica) if self.shard.recovering.is_none() || replica.is_sole_member() => {
+                replica.group.clone()
+            }
+            // This is an empty member of the group that was lost.
+            Some(_) => return self.forget().await,
             None => {
                 RaftGroup::found(node, &self.name(), self.table.replicas, Machine, options).await?
             }
@@ -238,8 +276,27 @@ impl Agent<'_> {
         let (start, end) = (self.shard.points.start, self.shard.points.end);
         let end = if self.shard.is_splitting { start } else { end };
         submit(&group, Op::Own(Points { start, end })).await?;
-        let ticket = group.ticket(node).await.map_err(OpenError::from)?.through([]);
-        self.report(Report::Founded(self.me, Secret(ticket.to_string()))).await
+        if self.shard.recovering.is_some() {
+            submit(&group, Op::Advance(0)).await?;
+        }
+        self.report(Report::Founded(self.me, self.secret_of(&group).await?)).await
+    }
+
+    /// Founds a new group from this node's copy, unless an interrupted round has done so.
+    async fn recover(&self, replica: &Replica, lost: &Ticket) -> Result<(), StepError> {
+        let mut group = replica.group.clone();
+        if group.id() == lost.id() {
+            let options = self.router.options.group;
+            group = RaftGroup::recover(&self.router.node, &self.name(), Machine, options).await?;
+            set_replica(self.router, self.number, Some(group.clone()));
+        }
+        // No revision that a lost replica has given out may come again.
+        submit(&group, Op::Advance(0)).await?;
+        self.report(Report::Recovered(self.me, self.secret_of(&group).await?)).await
+    }
+
+    async fn secret_of(&self, group: &RaftGroup<Machine>) -> Result<Secret, OpenError> {
+        Ok(Secret(group.ticket(&self.router.node).await?.through([]).to_string()))
     }
 
     async fn join(&self, ticket: Ticket) -> Result<(), StepError> {
@@ -252,10 +309,7 @@ impl Agent<'_> {
 
     /// Notes in the table that this node has the shard, once it has caught up.
     async fn catch_up(&self, replica: &Replica) -> Result<(), StepError> {
-        let status = replica.group.status()?;
-        let (me, membership) = (&status.me, &status.membership);
-        let is_full = membership.voters.len() >= membership.target.into();
-        if !(membership.voters.contains(me) || membership.learners.contains(me) && is_full) {
+        if !replica.group.status()?.has_joined() {
             return Ok(());
         }
         replica.group.snapshot().await?;
@@ -266,7 +320,9 @@ impl Agent<'_> {
     async fn fill(&self, replica: &Replica) -> Result<(), StepError> {
         let voters = replica.group.status()?.membership.voters.clone();
         let votes = |node: &PeerId| voters.iter().any(|id| peer_id(&id.node) == *node);
-        let nodes = || self.shard.replicas.iter().chain(&self.shard.joining);
+        // After a recovery, a shard may name nodes that are no longer in the map.
+        let wanted = &(&self.shard.replicas | &self.shard.joining) & &self.table.nodes;
+        let nodes = || wanted.iter();
         let is_whole = nodes().all(|node| votes(node) || self.table.draining.contains(node));
         let parent = self.shard.parent.and_then(|number| self.router.replica(number));
         let Some(parent) = parent.filter(|_| is_whole && 2 * voters.len() > nodes().count()) else {

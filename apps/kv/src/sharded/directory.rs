@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use aether_consensus::{Context, State, StateMachine, SubmitError, raft::RaftGroup};
+use aether_consensus::{
+    Context, State, StateMachine, SubmitError,
+    raft::{RaftGroup, Snapshot},
+};
 use aether_mesh::{PeerId, identity::peer_id};
 
 use super::table::{Report, Table};
@@ -48,6 +51,12 @@ pub(super) struct Directory {
     turn: tokio::sync::Mutex<()>,
 }
 
+fn read_table(snapshot: &Snapshot) -> Result<Arc<Table>, Error> {
+    let table = snapshot.read(|view| view.get(TABLE))?.map(|json| serde_json::from_slice(&json));
+    let unknown = |_| SubmitError::Read { reason: "a later release wrote it".to_owned() };
+    Ok(Arc::new(table.transpose().map_err(unknown)?.unwrap_or_default()))
+}
+
 impl Directory {
     pub(super) fn new(group: RaftGroup<Register>) -> Self {
         Self { group, cached: Mutex::default(), reports: Mutex::default(), turn: ().into() }
@@ -58,15 +67,14 @@ impl Directory {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if self.group.status()?.applied != cached.0 {
             let snapshot = self.group.local_snapshot()?;
-            let table =
-                snapshot.read(|view| view.get(TABLE))?.map(|it| serde_json::from_slice(&it));
-            let unknown = |_| SubmitError::Read { reason: "a later release wrote it".to_owned() };
-            *cached = (
-                snapshot.index(),
-                Arc::new(table.transpose().map_err(unknown)?.unwrap_or_default()),
-            );
+            *cached = (snapshot.index(), read_table(&snapshot)?);
         }
         Ok(Arc::clone(&cached.1))
+    }
+
+    /// Returns this node's copy of the table, also after the directory has stopped on it.
+    pub(super) fn last_table(&self) -> Result<Arc<Table>, Error> {
+        self.table().or_else(|_| read_table(&self.group.last_snapshot()?))
     }
 
     /// Returns the current table. Linearizable.

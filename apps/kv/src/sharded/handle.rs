@@ -9,6 +9,7 @@ use aether_consensus::{
     SubmitError,
     raft::{self, OpenError, RaftGroup, Ticket},
 };
+use aether_core::PublicKey;
 use aether_mesh::{Closed, Node, PeerId, ServeError, ServiceHandle};
 use tokio::task::JoinSet;
 
@@ -16,7 +17,7 @@ use super::{
     agent,
     directory::{Directory, Register},
     router::Router,
-    table::{Layout, MAX_SHARDS, Table},
+    table::{Layout, Table},
 };
 use crate::{
     error::Error,
@@ -24,7 +25,7 @@ use crate::{
 };
 
 /// The prefix of the names of Raft groups that belong to sharded maps.
-const PREFIX: &str = "map/";
+pub(super) const PREFIX: &str = "map/";
 
 /// A handle to a node's part in a map whose keys are spread over shards. Every node takes every
 /// call. Cloning is cheap; when the last handle is dropped, the node's shards stop until the map
@@ -58,18 +59,25 @@ impl ShardedMap {
         layout: Layout,
         options: Options,
     ) -> Result<Self, OpenError> {
-        if !(1..=MAX_SHARDS).contains(&layout.shards) || layout.split_size == 0 {
-            let reason = "a map has 1 to 256 shards, and a size above 0 at which they split";
-            return Err(OpenError::Invalid { reason });
-        }
+        layout.check()?;
         let name = group_name(PREFIX, name)?;
-        clear_remains(node, &name).await?;
+        agent::clear_remains(node, &name).await?;
         let group = RaftGroup::found(node, &name, layout.replicas, Register, options.group).await?;
+        Self::found(node, group, Table::new(node.id(), layout), options).await
+    }
+
+    /// Starts a map, with this table unless its directory has one.
+    pub(super) async fn found(
+        node: &Node,
+        group: RaftGroup<Register>,
+        first: Table,
+        options: Options,
+    ) -> Result<Self, OpenError> {
         let map = Self::start(node, group, options).await?;
         let directory = &map.0.router.directory;
         let begin = |table: &mut Table| {
             if table.epoch == 0 {
-                *table = Table::new(node.id(), layout);
+                table.clone_from(&first);
             }
             Ok(())
         };
@@ -86,12 +94,17 @@ impl ShardedMap {
     }
 
     /// Joins the map of a ticket, or opens it again. The node takes calls as soon as it has heard
-    /// from the others, and fetches its share of the shards in the background.
+    /// from the others, and fetches its share of the shards in the background: see
+    /// [`Health::has_joined`](super::Health::has_joined).
+    ///
+    /// If the node is in a map of that name that was [recovered](Self::recover) or
+    /// [restored](Self::restore) elsewhere, shut that down first. Its shards stay if they are still
+    /// of use, and are deleted otherwise.
     ///
     /// # Errors
     /// The ticket is not for a map of this mesh, the name is taken, or storage fails.
     pub async fn join(node: &Node, ticket: &Ticket, options: Options) -> Result<Self, OpenError> {
-        clear_remains(node, &group_name(PREFIX, Self::name_in(ticket)?)?).await?;
+        agent::clear_remains(node, &group_name(PREFIX, Self::name_in(ticket)?)?).await?;
         let group = RaftGroup::join(node, ticket, Register, options.group).await?;
         Self::start(node, group, options).await
     }
@@ -106,12 +119,17 @@ impl ShardedMap {
             .await
     }
 
-    async fn start(
+    pub(super) async fn start(
         node: &Node,
         group: RaftGroup<Register>,
         options: Options,
     ) -> Result<Self, OpenError> {
         let router = Arc::new(Router::new(node, Directory::new(group), options));
+        if router.directory.table().is_ok_and(|table| table.is_restoring) {
+            let reason =
+                "restoring this map was interrupted: restore it again, in place of this one";
+            return Err(OpenError::Invalid { reason });
+        }
         agent::open_shards(&router).await?;
         let service = node.serve(router.client.service(), router.service()).await;
         let service = service.map_err(|error| match error {
@@ -141,6 +159,15 @@ impl ShardedMap {
     /// The list can't be read, or the node has stopped.
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
         Ok(raft::list(node).await?.iter().filter_map(|it| Some(map_name(it)?.to_owned())).collect())
+    }
+
+    /// Returns the other nodes of the mesh that are in a map of this name. Nodes that are down or
+    /// run an older release are missed.
+    ///
+    /// # Errors
+    /// The name is out of bounds, or the node has stopped.
+    pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
+        raft::namesakes(node, &group_name(PREFIX, name)?).await
     }
 
     /// Returns the name of the map that a ticket is for.
@@ -178,7 +205,8 @@ impl ShardedMap {
     }
 
     /// Waits, without a timeout, until this node's table satisfies a condition, such as
-    /// [`Table::is_settled`]. Cancel safe.
+    /// [`Table::is_settled`]. The table says where shards belong, and [`health`](Self::health)
+    /// whether they are there. Cancel safe.
     ///
     /// # Errors
     /// The node was drained, or the map has stopped on it.
@@ -195,6 +223,15 @@ impl ShardedMap {
     /// Whether this node has been drained, and has deleted its part of the map.
     pub fn is_removed(&self) -> bool {
         matches!(self.0.router.directory.group.status(), Err(SubmitError::Removed))
+    }
+
+    /// Whether this map would give way to another of its name that the node [joins](Self::join): it
+    /// was superseded, or the node has never heard from it.
+    pub fn is_replaceable(&self) -> bool {
+        match self.0.router.directory.group.status() {
+            Ok(status) => status.applied == 0,
+            Err(reason) => matches!(reason, SubmitError::Superseded { .. }),
+        }
     }
 
     /// Starts to drain a node, dead or alive, which may be this one. Its shards move to the others
@@ -239,12 +276,4 @@ impl ShardedMap {
 /// Returns the name of the map whose directory has this name.
 fn map_name(group: &str) -> Option<&str> {
     group.strip_prefix(PREFIX).filter(|name| !name.contains('/'))
-}
-
-/// Deletes the shards that a crash has left of a forgotten map, lest a new one take them over.
-async fn clear_remains(node: &Node, directory: &str) -> Result<(), OpenError> {
-    if raft::list(node).await?.iter().any(|name| name == directory) {
-        return Ok(());
-    }
-    agent::forget_shards(node, directory).await
 }

@@ -154,6 +154,16 @@ impl ShardedMap {
         prefix: &[u8],
         after: Option<&[u8]>,
     ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
+        self.scan_copies(prefix, after, false)
+    }
+
+    /// Scans linearizably or, if `is_local`, any copy of each shard.
+    pub(super) fn scan_copies(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        is_local: bool,
+    ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
         let is_tagged = keys::tag(prefix).is_some();
         let start = if is_tagged { stored(prefix) } else { first_key(0).into() };
         let from =
@@ -165,7 +175,7 @@ impl ShardedMap {
             async move {
                 let Some(from) = from else { return Ok(None) };
                 let owner = Target::Owner(point_in(&from));
-                let scan = Request::Scan(Scan { prefix, from, is_tagged });
+                let scan = Request::Scan(Scan { prefix, from, is_tagged, is_local });
                 let mut page = map.router().call(owner, scan).await?;
                 page.kvs.iter_mut().for_each(keys::strip);
                 Ok::<_, Error>(Some((stream::iter(page.kvs).map(Ok), page.next)))

@@ -1,6 +1,9 @@
 //! A node's copy of one shard, and the requests that it serves.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
 use aether_consensus::{
     SubmitError, View,
@@ -10,6 +13,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::{runtime::Handle, task::JoinSet};
 
+use super::table::{Shard, Table};
 use crate::{
     error::Error,
     machine::{
@@ -43,6 +47,12 @@ pub(super) enum Request {
     Poll(Poll),
 }
 
+impl Request {
+    pub(super) const fn is_local(&self) -> bool {
+        matches!(self, Self::Scan(Scan { is_local: true, .. }))
+    }
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Read {
     #[prost(uint32)]
@@ -62,6 +72,9 @@ pub(super) struct Scan {
     /// Whether all keys with the prefix are at the point of `from`.
     #[prost(bool)]
     pub(super) is_tagged: bool,
+    /// Whether any copy will do, however old, so that no majority is needed.
+    #[prost(bool)]
+    pub(super) is_local: bool,
 }
 
 /// A request for some events of the keys with a prefix.
@@ -100,6 +113,8 @@ pub(super) struct Response {
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) group: RaftGroup<Machine>,
+    /// An epoch at which the table has named this group as the shard's.
+    confirmed: AtomicU64,
     runtime: Handle,
     _compaction: JoinSet<()>,
 }
@@ -108,7 +123,25 @@ impl Replica {
     pub(super) fn new(group: RaftGroup<Machine>, history: Duration, runtime: &Handle) -> Self {
         let mut compaction = JoinSet::new();
         compaction.spawn_on(maintenance::compact(group.clone(), history), runtime);
-        Self { group, runtime: runtime.clone(), _compaction: compaction }
+        Self { group, confirmed: 0.into(), runtime: runtime.clone(), _compaction: compaction }
+    }
+
+    /// Whether the table names another group as the shard's: this copy is then of a map or a shard
+    /// that was superseded, and the agent is about to delete it.
+    pub(super) fn is_rival(&self, table: &Table, number: usize) -> bool {
+        if self.confirmed.load(Relaxed) == table.epoch {
+            return false;
+        }
+        let ticket = table.shards.get(number).and_then(Shard::parsed_ticket);
+        let is_rival = ticket.is_some_and(|ticket| ticket.id() != self.group.id());
+        if !is_rival {
+            self.confirmed.store(table.epoch, Relaxed);
+        }
+        is_rival
+    }
+
+    pub(super) fn is_sole_member(&self) -> bool {
+        self.group.status().is_ok_and(|status| status.membership.members().eq([&status.me]))
     }
 
     /// Returns the local state's summary.
@@ -116,7 +149,7 @@ impl Replica {
         Ok(self.group.query_local(|_, view| view.meta())?)
     }
 
-    /// Serves a request, linearizably.
+    /// Serves a request: linearizably, unless it is local.
     pub(super) async fn serve(&self, request: &Request) -> Result<Response, Error> {
         let (txn, if_large) = match request {
             Request::Write(command) => {
@@ -131,7 +164,11 @@ impl Replica {
                 (self.group.query(read).await??, Error::LargeResponse)
             }
             Request::Scan(request) => {
-                let (snapshot, request) = (self.group.snapshot().await?, request.clone());
+                let snapshot = match request.is_local {
+                    true => self.group.last_snapshot()?,
+                    false => self.group.snapshot().await?,
+                };
+                let request = request.clone();
                 return self.read_blocking(snapshot, move |view| scan(view, &request)).await;
             }
             Request::Poll(request) => return self.poll(request.clone()).await,
@@ -184,7 +221,7 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
     page.next = (!is_last).then(|| first_key(end).into());
     for (count, (key, version)) in live(view, (&request.from, &first_key(end)), 0).enumerate() {
         if count >= FULL_PAGE.0 || len >= FULL_PAGE.1 {
-            page.next = Some(key);
+            page.next = Some(end_before_tag(&mut page.kvs, key, point));
             break;
         }
         if has_prefix(&key, &request.prefix) {
@@ -197,6 +234,17 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
         }
     }
     Ok(page)
+}
+
+/// Takes the keys of the tag at which a page is full off the page, so that the next one reads that
+/// tag at one revision. Returns the key at which that begins. The page's first tag stays.
+fn end_before_tag(kvs: &mut Vec<KeyValue>, next: Bytes, first_point: u32) -> Bytes {
+    let point = point_in(&next);
+    if point == first_point {
+        return next;
+    }
+    kvs.truncate(kvs.partition_point(|kv| point_in(&kv.key) < point));
+    first_key(point.into()).into()
 }
 
 fn events(view: &View<'_>, after: i64, prefix: &[u8]) -> Result<Response, Error> {

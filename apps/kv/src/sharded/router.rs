@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     directory::Directory,
     replica::{Replica, Request, Response},
-    table::Shard,
+    table::{Shard, Table},
 };
 use crate::{error::Error, store::Options};
 
@@ -121,7 +121,7 @@ impl Router {
 
     async fn serve_peer(&self, call: Call<Bytes>) -> Result<Response, Error> {
         // Only a holder of the ticket gets into the table.
-        if !self.directory.table()?.nodes.contains(&call.caller) {
+        if !self.directory.last_table()?.nodes.contains(&call.caller) {
             return Err(unavailable("this node is not known as one of the map's"));
         } else if !self.node.may_write(&call.caller) {
             return Err(unavailable("this node has the role reader, and a map needs writers"));
@@ -133,15 +133,25 @@ impl Router {
 
     async fn serve(&self, number: usize, request: &Request) -> Result<Response, Error> {
         let replica = self.replica(number).ok_or_else(|| unavailable("its copy has moved"))?;
-        let status = replica.group.status().map_err(unavailable)?;
-        if !status.membership.contains(&status.me) {
-            return Err(unavailable("its copy is still being fetched"));
+        if replica.is_rival(&*self.table_for(request).map_err(unavailable)?, number) {
+            return Err(unavailable("its copy is superseded"));
+        }
+        match replica.group.status() {
+            Ok(status) if status.membership.contains(&status.me) => {}
+            Ok(_) => return Err(unavailable("its copy is still being fetched")),
+            Err(_) if request.is_local() => {}
+            Err(stopped) => return Err(unavailable(stopped)),
         }
         replica.serve(request).await.map_err(|error| match error {
             Error::Group(SubmitError::Store(cause)) => unavailable(cause),
             Error::Group(cause) => unavailable(cause),
             error => error,
         })
+    }
+
+    /// Returns the table. A local request is served also by a map that has stopped on this node.
+    fn table_for(&self, request: &Request) -> Result<Arc<Table>, Error> {
+        if request.is_local() { self.directory.last_table() } else { self.directory.table() }
     }
 
     /// The time that one replica gets. Within a call's time, a majority of five can be tried.
@@ -208,7 +218,7 @@ impl Router {
         let (mut failure, mut backoff) = (None, BACKOFF.0);
         let rounds = async {
             loop {
-                let table = self.directory.table()?;
+                let table = self.table_for(&request)?;
                 let numbers: Vec<usize> = match target {
                     Target::Owner(point) => table.owners(point).collect(),
                     Target::Shard(number) => vec![number],
@@ -231,7 +241,7 @@ impl Router {
         };
         match timeout(self.options.group.timeout, Box::pin(rounds)).await {
             Ok(answer) => answer,
-            Err(_) if self.directory.table()?.epoch == 0 => {
+            Err(_) if self.table_for(&request)?.epoch == 0 => {
                 Err(unavailable("this node has not heard from the map's other nodes yet"))
             }
             Err(_) => Err(failure.unwrap_or_else(|| unavailable(Error::Moving))),

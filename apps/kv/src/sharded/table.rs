@@ -6,6 +6,7 @@ use std::{
     ops::Range,
 };
 
+use aether_consensus::raft::{OpenError, Ticket};
 use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,14 @@ pub struct Layout {
     pub replicas: u8,
     /// The bytes of current keys and values at which a shard splits by itself. Default: 1 GiB.
     pub split_size: u64,
+}
+
+impl Layout {
+    pub(super) fn check(&self) -> Result<(), OpenError> {
+        let reason = "a map has 1 to 256 shards, and a size above 0 at which they split";
+        let is_valid = (1..=MAX_SHARDS).contains(&self.shards) && self.split_size > 0;
+        is_valid.then_some(()).ok_or(OpenError::Invalid { reason })
+    }
 }
 
 impl Default for Layout {
@@ -51,6 +60,9 @@ pub struct Table {
     pub draining: BTreeSet<PeerId>,
     /// The shards. An index here is a shard's number, which never changes.
     pub shards: Vec<Shard>,
+    /// Whether the map holds only a part of a backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_restoring: bool,
 }
 
 /// A shard's entry in the [`Table`].
@@ -69,6 +81,9 @@ pub struct Shard {
     pub parent: Option<usize>,
     /// Whether it is still taking over keys from that.
     pub is_splitting: bool,
+    /// The node that is to found its group anew, after it has lost its majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovering: Option<PeerId>,
     /// The ticket of its group, once that is founded.
     pub(super) ticket: Option<Secret>,
 }
@@ -88,6 +103,8 @@ impl fmt::Debug for Secret {
 pub(super) enum Report {
     /// The node has founded a group for it.
     Founded(PeerId, Secret),
+    /// The node has founded a new group from its copy.
+    Recovered(PeerId, Secret),
     /// The node has caught up with it.
     Fetched(PeerId),
     /// It has all keys of its points, and its parent none.
@@ -101,13 +118,22 @@ impl Shard {
         match report {
             Report::Founded(node, ticket) if self.ticket.is_none() => {
                 self.ticket = Some(ticket.clone());
+                self.recovering = None;
                 self.enter(&Report::Fetched(*node));
+            }
+            Report::Recovered(node, ticket) if self.recovering == Some(*node) => {
+                self.ticket = Some(ticket.clone());
+                self.recovering = None;
             }
             Report::Fetched(node) if self.joining.remove(node) => _ = self.replicas.insert(*node),
             Report::Filled => self.is_splitting = false,
             Report::Moved(entry) if entry == self => self.leaving.clear(),
             _ => {}
         }
+    }
+
+    pub(super) fn parsed_ticket(&self) -> Option<Ticket> {
+        self.ticket.as_ref()?.0.parse().ok()
     }
 
     /// Whether a node has the shard or is fetching it, and is to keep it.
@@ -120,10 +146,10 @@ impl Shard {
         self.wants(node) || self.leaving.contains(node)
     }
 
-    /// Whether the shard is neither being founded, nor moved, nor filled by a split.
+    /// Whether the shard is neither being founded or recovered, nor moved, nor filled by a split.
     pub fn is_settled(&self) -> bool {
         let is_moving = !self.joining.is_empty() || !self.leaving.is_empty();
-        self.ticket.is_some() && !is_moving && !self.is_splitting
+        self.ticket.is_some() && self.recovering.is_none() && !is_moving && !self.is_splitting
     }
 
     fn replace(&mut self, old: Option<PeerId>, new: Option<PeerId>) {
@@ -216,6 +242,29 @@ impl Table {
         Ok(())
     }
 
+    /// Has a shard that has lost its majority go on from one node's copy. The `others` fetch it.
+    pub(super) fn recover(&mut self, number: usize, from: PeerId, others: &BTreeSet<PeerId>) {
+        let shard = &mut self.shards[number];
+        let is_kept = |node: &&PeerId| **node != from && shard.wants(node);
+        shard.joining = others.iter().filter(is_kept).copied().collect();
+        shard.replicas = [from].into();
+        shard.leaving.clear();
+        shard.recovering = Some(from);
+    }
+
+    /// Has a shard of which no copy is left start empty: on `node`, or beside the shard that it is
+    /// being split from.
+    pub(super) fn start_empty(&mut self, number: usize, node: PeerId) {
+        let Shard { points, parent, is_splitting, .. } = self.shards[number].clone();
+        let joining = match parent.filter(|_| is_splitting) {
+            Some(parent) => &self.shards[parent].replicas | &self.shards[parent].joining,
+            None => [node].into(),
+        };
+        let recovering = Some(node);
+        self.shards[number] =
+            Shard { points, joining, parent, is_splitting, recovering, ..Shard::default() };
+    }
+
     fn staying(&self) -> impl Iterator<Item = PeerId> {
         self.nodes.difference(&self.draining).copied()
     }
@@ -235,7 +284,7 @@ impl Table {
     }
 
     /// Returns a shard with a node to leave it, a node to join it, or both.
-    fn next_move(&self) -> Option<(usize, Option<PeerId>, Option<PeerId>)> {
+    pub(super) fn next_move(&self) -> Option<(usize, Option<PeerId>, Option<PeerId>)> {
         let loads: BTreeMap<PeerId, usize> =
             self.staying().map(|it| (it, self.load(&it))).collect();
         let mut moves = BTreeMap::<PeerId, usize>::new();
@@ -246,7 +295,7 @@ impl Table {
         let is_going = |node: &&PeerId| !loads.contains_key(node);
         let (mut balancing, in_splits) = (None, self.in_splits());
         for (number, shard) in self.shards.iter().enumerate() {
-            if shard.ticket.is_none() || in_splits.contains(&number) {
+            if shard.ticket.is_none() || shard.recovering.is_some() || in_splits.contains(&number) {
                 continue;
             }
             let others = loads.iter().filter(|(node, _)| !shard.wants(node));

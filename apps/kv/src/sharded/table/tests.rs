@@ -122,3 +122,20 @@ fn one_large_tag_causes_few_splits() {
     }
     assert_eq!(world.table.shards.len(), 16 + 3);
 }
+
+#[test]
+fn a_recovering_shard_stays_where_it_is_until_its_node_has_founded_it() {
+    let mut world = World::new(Layout { shards: 1, ..Layout::default() }, 0);
+    world.members.extend([node(1), node(2)]);
+    world.settle();
+    let mut table = world.table;
+    table.recover(0, node(1), &[node(1), node(2)].into());
+    // After a recovery of the directory, the node with the copy is no member yet.
+    table.plan(&[node(0)].into());
+    let shard = &mut table.shards[0];
+    assert_eq!((&shard.replicas, &shard.joining), (&[node(1)].into(), &[node(2)].into()));
+    shard.enter(&Report::Recovered(node(2), Secret("other".to_owned())));
+    assert_eq!(shard.recovering, Some(node(1)));
+    shard.enter(&Report::Recovered(node(1), Secret("new".to_owned())));
+    assert_eq!((shard.recovering, &shard.ticket), (None, &Some(Secret("new".to_owned()))));
+}

@@ -1,0 +1,169 @@
+//! Backups of a sharded map: its layout, and a scan of its keys.
+//!
+//! The file is an [envelope](aether_consensus::raft::backup) with the line `aether map backup 1`.
+//! Its header is the number of shards (4), of replicas (1) and the split size (8), and each part is
+//! an [`Import`] of keys.
+
+use std::io::{Read, Seek};
+
+use aether_consensus::raft::{
+    RaftGroup,
+    backup::{Decoder, Encoder, FULL_PART},
+};
+use aether_core::wire::{Reader, WireError, Writer};
+use aether_mesh::Node;
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+
+use super::{
+    agent,
+    directory::Register,
+    handle::{PREFIX, ShardedMap},
+    table::{Layout, Table},
+};
+use crate::{
+    backup::{Parts, RestoreError},
+    error::Error,
+    machine::{Import, Op},
+    maintenance::submit,
+    store::{Options, group_name},
+};
+
+const LINE: &str = "aether map backup 1";
+
+/// A sharded map's backup that has been checked.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Backup<R> {
+    /// The map's layout, with as many shards as it had.
+    pub layout: Layout,
+    /// The number of keys.
+    pub keys: u64,
+    parts: Parts<R>,
+}
+
+fn header(table: &Table) -> Vec<u8> {
+    let mut writer = Writer::default();
+    let shards = u32::try_from(table.shards.len()).expect("a map has at most 256 shards");
+    writer.u32(shards).u8(table.replicas).u64(table.split_size);
+    writer.finish()
+}
+
+fn read_layout(reader: &mut Reader<'_>) -> Result<Layout, WireError> {
+    Ok(Layout { shards: reader.u32()?, replicas: reader.u8()?, split_size: reader.u64()? })
+}
+
+impl<R: Read + Seek> Backup<R> {
+    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    ///
+    /// # Errors
+    /// The file is not a sharded map's backup, is damaged, or can't be read.
+    pub fn check(file: R) -> Result<Self, RestoreError> {
+        let (decoder, header) = Decoder::open::<13>(file, LINE)?;
+        let layout = read_layout(&mut Reader::new(&header)).map_err(|_| RestoreError::Damaged)?;
+        let mut parts = Parts(decoder);
+        Ok(Self { layout, keys: parts.count()?.0, parts })
+    }
+}
+
+impl ShardedMap {
+    /// Returns the chunks of a backup, which has every write that was acknowledged before the call.
+    ///
+    /// **Consistency.** As a [scan](Self::scan): there is no one moment for the whole map. The keys
+    /// of a tag are read together if they have less than 1 MiB and are fewer than 4,096.
+    ///
+    /// # Errors
+    /// The table's group doesn't answer. The stream ends with an error if a shard doesn't.
+    pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+        Ok(self.save(&*self.router().directory.current().await?, false))
+    }
+
+    /// Like [`backup`](Self::backup), of any copy of each shard: it needs no majority, works after
+    /// the map was superseded, and may lack the latest writes.
+    ///
+    /// # Errors
+    /// The node has no table. The stream ends with an error if no copy of a shard is reached.
+    pub fn backup_local(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+        match self.router().directory.last_table()? {
+            table if table.epoch == 0 => Err(Error::Invalid("this node has no copy yet")),
+            table => Ok(self.save(&table, true)),
+        }
+    }
+
+    fn save(
+        &self,
+        table: &Table,
+        is_local: bool,
+    ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
+        let (encoder, start) = Encoder::start(LINE, &header(table));
+        let kvs = self.scan_copies(b"", None, is_local).boxed().fuse();
+        let rest = stream::try_unfold((kvs, Some(encoder)), |(mut kvs, encoder)| async move {
+            let Some(mut encoder) = encoder else { return Ok(None) };
+            let (mut part, mut size) = (Import::default(), 0);
+            while size < FULL_PART
+                && let Some(kv) = kvs.try_next().await?
+            {
+                size += kv.encoded_len() + 4;
+                part.kvs.push(kv);
+            }
+            Ok(Some(match part.kvs.is_empty() {
+                true => (encoder.finish(), (kvs, None)),
+                false => (encoder.part(&part.encode_to_vec()), (kvs, Some(encoder))),
+            }))
+        });
+        stream::iter([Ok(start)]).chain(rest).map_ok(Bytes::from)
+    }
+
+    /// Creates a map from a backup, with all its shards on this node. Revisions start far ahead,
+    /// and versions anew. If it fails, nothing is left; after a crash, a map that can't be opened.
+    ///
+    /// If the node is in a map of that name, shut that down first. **This node's part of it is
+    /// deleted.** Its other nodes stop when they learn of the new map, and keep their parts until
+    /// they [join](Self::join) it.
+    ///
+    /// # Errors
+    /// The name is out of bounds, or the file or storage fails.
+    pub async fn restore(
+        node: &Node,
+        name: &str,
+        backup: Backup<impl Read + Seek + Send + 'static>,
+        options: Options,
+    ) -> Result<Self, RestoreError> {
+        backup.layout.check()?;
+        let directory = group_name(PREFIX, name)?;
+        let founding = (directory.as_str(), backup.layout.replicas);
+        let no_rows = std::iter::empty();
+        let group = RaftGroup::restore(node, founding, no_rows, Register, options.group).await?;
+        agent::forget_shards(node, &directory).await?;
+        let table = Table { is_restoring: true, ..Table::new(node.id(), backup.layout) };
+        let map = Self::found(node, group, table, options).await?;
+        if let Err(error) = map.fill(backup.parts).await {
+            map.shutdown().await;
+            Self::forget(node, name).await?;
+            return Err(error);
+        }
+        Ok(map)
+    }
+
+    async fn fill(
+        &self,
+        parts: Parts<impl Read + Seek + Send + 'static>,
+    ) -> Result<(), RestoreError> {
+        let router = self.router();
+        for replica in (0..self.table()?.shards.len()).filter_map(|number| router.replica(number)) {
+            // No revision that a client has from the old map may match again.
+            submit(&replica.group, Op::Advance(0)).await?;
+        }
+        let mut parts = parts.read(router.node.runtime());
+        while let Some(part) = parts.recv().await {
+            let pairs: Vec<_> = part?.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect();
+            self.put_all(pairs).await?;
+        }
+        let finish = |table: &mut Table| {
+            table.is_restoring = false;
+            Ok(())
+        };
+        Ok(router.directory.update(finish).await?)
+    }
+}

@@ -1,0 +1,150 @@
+//! The health of a sharded map: its table, held against what its groups report.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use aether_consensus::{
+    SubmitError,
+    raft::{self, MemberState},
+};
+use aether_mesh::{
+    PeerId,
+    identity::{peer_id, public_key},
+};
+use futures::future::try_join_all;
+
+use super::{
+    handle::ShardedMap,
+    table::{Shard, Table},
+};
+use crate::error::Error;
+
+/// The health of a sharded map at one moment, as its nodes themselves report it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Health {
+    /// This node's copy of the table.
+    pub table: Arc<Table>,
+    /// The group that holds the table, and has all nodes as members.
+    pub directory: raft::Health,
+    /// The group of each shard, by its number, if it has been founded.
+    pub shards: Vec<Option<raft::Health>>,
+}
+
+impl Health {
+    /// Returns the directory, and the shards that have been founded.
+    pub fn groups(&self) -> impl Iterator<Item = &raft::Health> {
+        [&self.directory].into_iter().chain(self.shards.iter().flatten())
+    }
+
+    /// Whether every key can be read and written, and the table changed.
+    pub fn is_available(&self) -> bool {
+        let is_covered = |shard: &Shard| shard.ticket.is_some() || shard.is_splitting;
+        self.table.shards.iter().all(is_covered) && self.groups().all(raft::Health::is_available)
+    }
+
+    /// Returns how many more nodes may fail, whichever they are, without stopping any group.
+    pub fn spare(&self) -> usize {
+        self.groups().map(raft::Health::spare).min().unwrap_or(0)
+    }
+
+    /// Returns the state of a node in the directory, which says whether it is up and in the map.
+    pub fn state_of(&self, node: &PeerId) -> MemberState {
+        let selves = self.directory.members.iter().filter(|m| peer_id(&m.id.node) == *node);
+        let states = selves.map(|member| member.state);
+        states.max_by_key(|state| state.is_up()).unwrap_or(MemberState::Down)
+    }
+
+    /// Returns the number of shards that the table gives a node, but that it has yet to fetch.
+    pub fn missing(&self, node: &PeerId) -> usize {
+        let has = |group: &raft::Health| public_key(node).is_some_and(|key| group.has_joined(&key));
+        let shards = self.table.shards.iter().zip(&self.shards);
+        shards
+            .filter(|(shard, group)| shard.wants(node) && !group.as_ref().is_some_and(has))
+            .count()
+    }
+
+    /// Whether the table has seen every node that has joined or left.
+    fn is_table_current(&self) -> bool {
+        let members = self.directory.members.iter().map(|member| peer_id(&member.id.node));
+        self.table.epoch > 0 && members.collect::<BTreeSet<_>>() == self.table.nodes
+    }
+
+    /// Whether a node has its share: it has caught up with the table and with each of its shards,
+    /// and no shard is on its way to a node that is up.
+    pub fn has_joined(&self, node: &PeerId) -> bool {
+        let is_at_rest = |shard: &Shard| {
+            let is_absent = |node: &PeerId| !self.state_of(node).is_up();
+            let splitters = shard.replicas.iter().filter(|_| shard.is_splitting);
+            let mut needed = shard.joining.iter().chain(&shard.recovering).chain(splitters);
+            // A shard whose other nodes are away after a recovery has no agent to finish a move.
+            let is_led =
+                |shard: &Shard| !shard.replicas.iter().chain(&shard.leaving).any(is_absent);
+            shard.is_settled() || needed.any(is_absent) || !is_led(shard)
+        };
+        self.is_table_current()
+            && self.table.next_move().is_none()
+            && self.table.shards.iter().all(is_at_rest)
+            && public_key(node).is_some_and(|key| self.directory.has_joined(&key))
+            && self.missing(node) == 0
+    }
+
+    /// Whether nothing is under way, and every node that answers has its share.
+    pub fn is_settled(&self) -> bool {
+        let is_done = |node| self.state_of(node) == MemberState::Down || self.has_joined(node);
+        self.is_table_current() && self.table.is_settled() && self.table.nodes.iter().all(is_done)
+    }
+
+    /// Whether the map goes on, and loses nothing, if a node is stopped or loses its disk now. While
+    /// shards move or split, that is said of no node.
+    pub fn may_stop(&self, node: &PeerId) -> bool {
+        let Some(key) = public_key(node) else { return true };
+        self.is_table_current()
+            && self.table.is_settled()
+            && self.is_available()
+            && self.groups().all(|group| group.may_stop(&key))
+    }
+}
+
+impl ShardedMap {
+    /// Asks every node about its copies. Needs no majority, and works after the map has stopped on
+    /// this node. A node that doesn't answer delays the result by two seconds.
+    ///
+    /// # Errors
+    /// The node has stopped, or was drained.
+    pub async fn health(&self) -> Result<Health, Error> {
+        let router = self.router();
+        let table = router.directory.last_table()?;
+        let founded: Vec<_> = table.shards.iter().map(Shard::parsed_ticket).collect();
+        let directory = self.ticket().await.map_err(|_| SubmitError::Closed)?;
+        let tickets: Vec<_> = founded.iter().flatten().cloned().chain([directory]).collect();
+        let holders = table
+            .shards
+            .iter()
+            .flat_map(|shard| shard.replicas.iter().chain(&shard.joining).chain(&shard.leaving));
+        let peers = table.nodes.iter().chain(holders).filter_map(public_key).collect();
+        let groups = raft::survey(&router.node, &tickets, &peers).await;
+        let mut groups = groups.map_err(|_| SubmitError::Closed)?.into_iter();
+        let shards = founded.iter().map(|ticket| ticket.as_ref().and_then(|_| groups.next()));
+        let shards = shards.collect();
+        Ok(Health { table, shards, directory: groups.next().unwrap_or_default() })
+    }
+
+    /// Checks that this node is [ready](raft::RaftGroup::ready) in the directory, and in each shard
+    /// that the table counts on it for.
+    ///
+    /// # Errors
+    /// The node is not ready.
+    pub async fn ready(&self) -> Result<(), Error> {
+        let router = self.router();
+        router.directory.group.ready().await?;
+        let table = self.table()?;
+        let mut checks = Vec::new();
+        for (number, shard) in table.shards.iter().enumerate() {
+            if shard.replicas.contains(&router.node.id()) {
+                let replica = router.replica(number).ok_or(SubmitError::Expired)?;
+                checks.push(async move { replica.group.ready().await });
+            }
+        }
+        Ok(try_join_all(checks).await.map(drop)?)
+    }
+}

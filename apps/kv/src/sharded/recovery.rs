@@ -1,0 +1,111 @@
+//! Going on after the directory or some shards have lost their majority for good.
+//!
+//! The directory is recovered on the node that is asked. For each lost shard, the table then names
+//! the node with the best copy, whose agent founds the shard's group anew.
+
+use std::collections::BTreeSet;
+
+use aether_consensus::raft::{OpenError, RaftGroup};
+use aether_core::PublicKey;
+use aether_mesh::{PeerId, identity::peer_id};
+
+use super::{directory::Register, handle::ShardedMap, health::Health, table::Table};
+use crate::error::Error;
+
+/// What it takes to recover a map, as [`Health::recovery`] finds it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Recovery {
+    /// Whether the directory has lost its majority. The map then gets a new ticket, with which all
+    /// other nodes must join again.
+    pub needs_new_ticket: bool,
+    /// The shards that go on from one copy, and the node that has it.
+    pub recovered: Vec<(usize, PeerId)>,
+    /// The shards of which no node that answers has a copy. They start empty.
+    pub emptied: Vec<usize>,
+    /// The nodes that have a running copy of any recovered shard.
+    survivors: BTreeSet<PeerId>,
+}
+
+/// An error recovering a map.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoverError {
+    /// The directory can't be recovered. The map is closed, and must be opened again.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The table can't be changed. The map is closed; open it, and recover it again.
+    #[error(transparent)]
+    Table(#[from] Error),
+}
+
+impl Recovery {
+    /// Whether every group has a majority, so that there is nothing to recover.
+    pub fn is_empty(&self) -> bool {
+        !self.needs_new_ticket && self.recovered.is_empty() && self.emptied.is_empty()
+    }
+
+    fn enter(&self, table: &mut Table, me: PeerId) {
+        for (number, from) in &self.recovered {
+            table.recover(*number, *from, &self.survivors);
+        }
+        self.emptied.iter().for_each(|number| table.start_empty(*number, me));
+    }
+}
+
+impl Health {
+    /// Returns what a recovery on this node would do if the nodes that don't answer are lost.
+    pub fn recovery(&self, me: &PublicKey) -> Recovery {
+        let needs_new_ticket = !self.directory.has_majority();
+        let mut recovery = Recovery { needs_new_ticket, ..Recovery::default() };
+        for (number, (shard, group)) in self.table.shards.iter().zip(&self.shards).enumerate() {
+            let Some(group) = group.as_ref().filter(|group| !group.has_majority()) else {
+                continue;
+            };
+            let successor = group.successor.as_ref().map(peer_id);
+            if successor.is_some() && successor == shard.recovering {
+                continue;
+            }
+            match group.best_copy(me) {
+                Some(node) => recovery.recovered.push((number, peer_id(&node))),
+                None => recovery.emptied.push(number),
+            }
+            let running = group.members.iter().filter(|member| member.state.is_up());
+            recovery.survivors.extend(running.map(|member| peer_id(&member.id.node)));
+        }
+        recovery
+    }
+}
+
+impl ShardedMap {
+    /// Carries out a [`Recovery`], and returns the handle to use from then on. It returns once the
+    /// table says what is to happen; each shard works again when the node with its copy has joined.
+    /// If it is interrupted, find the recovery again and repeat it.
+    ///
+    /// **Acknowledged writes that had not reached the surviving copies are lost.** Revisions of the
+    /// recovered shards leap ahead and their history is compacted, so watches start over.
+    ///
+    /// # Errors
+    /// Storage fails, or the directory has lost its majority meanwhile.
+    pub async fn recover(self, recovery: &Recovery) -> Result<Self, RecoverError> {
+        let node = self.router().node.clone();
+        let options = self.router().options;
+        let map = if recovery.needs_new_ticket {
+            let name = self.router().directory.group.name().to_owned();
+            self.shutdown().await;
+            let group = RaftGroup::recover(&node, &name, Register, options.group).await?;
+            Self::start(&node, group, options).await?
+        } else {
+            self
+        };
+        let enter = |table: &mut Table| {
+            recovery.enter(table, node.id());
+            Ok(())
+        };
+        if let Err(error) = map.router().directory.update(enter).await {
+            map.shutdown().await;
+            return Err(error.into());
+        }
+        Ok(map)
+    }
+}

@@ -1,0 +1,197 @@
+//! Backups: all of a broker's rows at one moment, in one file.
+//!
+//! The file is an [envelope](aether_consensus::raft::backup) with the line `aether queue backup 1`
+//! and no header. Each part is a CBOR sequence of byte strings: the keys and values of
+//! [rows](crate::machine::rows), in turn.
+
+use std::io::{self, Read, Seek};
+
+use aether_consensus::{
+    View,
+    raft::{
+        OpenError, RaftGroup, Snapshot,
+        backup::{Decoder, Encoder, FULL_PART, ReadError},
+    },
+};
+use aether_mesh::{Clock, Node};
+use bytes::Bytes;
+use futures::{Stream, stream};
+use tokio::sync::mpsc;
+
+use super::{Broker, Options, group_name};
+use crate::{
+    error::Error,
+    machine::{
+        op::Op,
+        rows::{META, Meta, Rows, decode, encode},
+    },
+};
+
+const LINE: &str = "aether queue backup 1";
+/// More tasks and leases than a broker numbers in a millisecond for long, and few enough for 14
+/// digits after thirty years.
+const MAX_PER_MILLISECOND: u64 = 100;
+/// A time before any broker's first change, 2025-01-01, in milliseconds since 1970.
+const EARLIEST: u64 = 1_735_689_600_000;
+
+type Row = (Vec<u8>, Vec<u8>);
+
+/// An error checking or restoring a backup.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// The file is not a broker's backup, is damaged, or can't be read.
+    #[error(transparent)]
+    File(#[from] ReadError),
+    /// The broker can't be created.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The broker was created, but doesn't answer.
+    #[error(transparent)]
+    Broker(#[from] Error),
+}
+
+/// A broker's backup that has been checked.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Backup<R> {
+    /// The time of the broker's last change, in milliseconds since 1970.
+    pub time: u64,
+    /// The number of streams.
+    pub streams: u64,
+    /// The number of queues.
+    pub queues: u64,
+    /// The number of tasks, including finished ones that are still known.
+    pub tasks: u64,
+    parts: Decoder<R>,
+}
+
+/// Returns the rows of the next part, or `None` after the last.
+fn read_rows(parts: &mut Decoder<impl Read + Seek>) -> Result<Option<Vec<Row>>, ReadError> {
+    let Some(part) = parts.next_part()? else { return Ok(None) };
+    let mut decoder = minicbor::Decoder::new(&part);
+    let mut rows = Vec::new();
+    while decoder.position() < part.len() {
+        let mut bytes = || decoder.bytes().map(<[u8]>::to_vec).map_err(|_| ReadError::Damaged);
+        rows.push((bytes()?, bytes()?));
+    }
+    Ok(Some(rows))
+}
+
+impl<R: Read + Seek> Backup<R> {
+    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    ///
+    /// # Errors
+    /// The file is not a broker's backup, is damaged, or can't be read.
+    pub fn check(file: R) -> Result<Self, RestoreError> {
+        let (parts, []) = Decoder::open(file, LINE)?;
+        let mut backup = Self { time: 0, streams: 0, queues: 0, tasks: 0, parts };
+        while let Some(rows) = read_rows(&mut backup.parts)? {
+            for (key, value) in rows {
+                match &key[..] {
+                    META => {
+                        let meta: Meta =
+                            minicbor::decode(&value).map_err(|_| ReadError::Damaged)?;
+                        backup.time = meta.time;
+                    }
+                    [b's', ..] => backup.streams += 1,
+                    [b'q', ..] => backup.queues += 1,
+                    [b't', ..] => backup.tasks += 1,
+                    _ => {}
+                }
+            }
+        }
+        backup.parts.rewind()?;
+        Ok(backup)
+    }
+}
+
+/// Moves the counters on by more than the broker can have counted since the backup, if the row is
+/// the one that has them. Each restore of one backup thus starts beyond the earlier ones.
+fn advance((key, value): Row, now: u64) -> Row {
+    if key != META {
+        return (key, value);
+    }
+    let mut meta: Meta = decode(&value);
+    let elapsed = now.saturating_sub(meta.time.max(EARLIEST));
+    meta.serial += elapsed * MAX_PER_MILLISECOND;
+    meta.last_task += elapsed * MAX_PER_MILLISECOND;
+    (key, encode(&meta))
+}
+
+/// Sends the file in chunks, except for its end. Returns that, unless the reader has left.
+fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
+    let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
+    let (mut encoder, start) = Encoder::start(LINE, &[]);
+    send(start)?;
+    let mut rows = Rows::range(view, &[0], &[u8::MAX]).peekable();
+    while rows.peek().is_some() {
+        let mut part = minicbor::Encoder::new(Vec::new());
+        while let Some((key, value)) = rows.next_if(|_| part.writer().len() < FULL_PART) {
+            part.bytes(&key).and_then(|part| part.bytes(&value)).expect("memory can be written");
+        }
+        send(encoder.part(part.writer()))?;
+    }
+    Some(encoder.finish().into())
+}
+
+impl Broker {
+    /// Returns the chunks of a backup: all streams, consumers, queues, tasks and schedules at one
+    /// moment. Linearizable.
+    ///
+    /// # Errors
+    /// The broker doesn't answer. The stream ends with an error if a row can't be read.
+    pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+        Ok(self.save(self.0.group.snapshot().await?))
+    }
+
+    /// Like [`backup`](Self::backup), of this member's copy: it needs no majority, works after the
+    /// member has stopped, and may lack the latest writes.
+    ///
+    /// # Errors
+    /// The node has no copy. The stream ends with an error if a row can't be read.
+    pub fn backup_local(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+        Ok(self.save(self.0.group.last_snapshot()?))
+    }
+
+    fn save(&self, snapshot: Snapshot) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
+        let (sender, mut chunks) = mpsc::channel(2);
+        self.0.runtime.spawn_blocking(move || {
+            // The end is sent only if every row was read.
+            let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
+            end.map(|end| sender.blocking_send(end).is_ok())
+        });
+        stream::poll_fn(move |context| chunks.poll_recv(context))
+    }
+
+    /// Creates a broker from a backup, for other nodes to join. Numbers of tasks and fencing tokens
+    /// leap ahead of any that the old broker may have given out. What was done or acknowledged
+    /// after the backup is delivered again, and what was due since then is due at once.
+    ///
+    /// If the node is in a broker of that name, the new one takes its place once it is whole, and
+    /// **this node's copy of the old one is deleted**. Its other members stop when they learn of
+    /// the new broker, and keep their copies until they [join](Self::join) it.
+    ///
+    /// # Errors
+    /// The name or the number is out of bounds, or the file or storage fails.
+    pub async fn restore(
+        node: &Node,
+        (name, voters): (&str, u8),
+        backup: Backup<impl Read + Seek + Send + 'static>,
+        options: Options,
+    ) -> Result<Self, RestoreError> {
+        let name = group_name(name)?;
+        let mut parts = backup.parts;
+        let now = Clock::wall_millis();
+        let rows = std::iter::from_fn(move || read_rows(&mut parts).transpose());
+        let rows = rows.fuse().flat_map(move |part| match part {
+            Ok(rows) => rows.into_iter().map(|row| Ok(advance(row, now))).collect(),
+            Err(error) => vec![Err(io::Error::other(error))],
+        });
+        let restore =
+            |machine| RaftGroup::restore(node, (&name, voters), rows, machine, options.group);
+        let broker = Self::start(node, restore).await?;
+        broker.submit(&Op::Leap).await?;
+        Ok(broker)
+    }
+}
