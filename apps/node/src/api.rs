@@ -17,9 +17,9 @@
 //! | role | may |
 //! |---|---|
 //! | none needed | read health and the OpenAPI document |
-//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, metrics |
+//! | reader | read: status, peers, network diagnosis, lists, messages, blobs, maps, partitioned maps, documents, presence, archives of spaces, groups and ledgers with their proofs, stores and their backups, sharded maps, the broker with its queues, tasks and streams, the health of replicas, metrics |
 //! | writer, validator | publish, call services, add, fetch, pin and unpin blobs, create spaces and partitioned maps, write to maps, documents, groups, stores and sharded maps, push, lease and manage tasks, queues, schedules and streams, submit transactions to ledgers, configure, explain and purge the served sites, set the node's presence in spaces, read tickets except those of stores, sharded maps and the broker |
-//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain and split sharded maps; create, join and leave the broker, and set its members and quota; remove blobs; read and write files on the node's machine |
+//! | admin | dial, revoke, renew the node's membership; join, import, compact, close, open and delete spaces, and change their members' roles; join partitioned maps and set their members; found, join and leave groups and ledgers, and vote on their validators; create, join, restore and leave stores, and set their members and quotas; create, join, drain, split, back up, restore and recover sharded maps; create, join, back up, restore, recover and leave the broker, and set its members and quota; remove blobs; read and write files on the node's machine |
 //!
 //! A token is checked when a request starts. An event stream ends within five seconds if its token
 //! is revoked before it expires; expiry alone doesn't end it.
@@ -59,6 +59,7 @@ mod pmaps;
 mod presence;
 mod problem;
 mod queues;
+mod replication;
 mod routes;
 mod serve;
 mod services;
@@ -67,6 +68,7 @@ mod spaces;
 mod stores;
 mod topics;
 mod types;
+mod voters;
 
 use std::{sync::Arc, time::Duration};
 
@@ -97,6 +99,7 @@ use self::limiter::Limiter;
 pub(crate) use self::{
     auth::Auth,
     serve::{NO_CERTIFICATE, Server, listener},
+    types::BackupFile,
 };
 pub use self::{
     problem::Problem,
@@ -114,8 +117,9 @@ pub use self::{
         Mesh, MessageStream, NewBroker, NewGroup, NewKvStore, NewLedger, NewPmap, NewSchedule,
         NewShardmap, NewSpace, NewStaking, NewTask, NodeReply, Peer, PeerAccess, PeerPath,
         PeerState, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps, PresenceEvent,
-        Present, Published, Queue, QueuePause, QueueSettings, Revoked, Roll, RollMember, Schedule,
-        Services, Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps, Site, SiteEdge,
+        Present, Published, Queue, QueuePause, QueueSettings, Replica, ReplicaState, Replication,
+        ReplicationKind, ReplicationState, Revoked, Roll, RollMember, Schedule, Services, Shardmap,
+        ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard, Shardmaps, Site, SiteEdge,
         SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
         SiteUncached, SiteVariant, SiteWarmed, Space, SpaceAccess, SpaceCompacted, SpaceImported,
         SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status,

@@ -46,7 +46,7 @@ pub(crate) use self::{
         Columns, Decimal, Encoding, ExportArgs, Format, FormatArgs, ImportArgs, Map, MapArgs,
         MapWatchArgs, ScanArgs, Space,
     },
-    stores::{Kv, NewStoreArgs, StoreArgs},
+    stores::{Kv, NewStoreArgs},
     streams::{LimitArgs, StreamCommand},
 };
 use crate::{

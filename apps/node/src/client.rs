@@ -10,6 +10,7 @@ mod options;
 mod pmaps;
 mod presence;
 mod queues;
+mod replication;
 mod services;
 mod shardmaps;
 mod spaces;

@@ -1,6 +1,7 @@
 //! Implementations of the commands.
 
 pub(crate) mod api;
+mod backup;
 pub(crate) mod blob;
 pub(crate) mod cdn;
 pub(crate) mod config;

@@ -41,6 +41,7 @@ mod listeners;
 mod output;
 mod queue;
 mod registry;
+mod replication;
 mod site;
 mod sse;
 mod stores;

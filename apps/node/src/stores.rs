@@ -114,5 +114,8 @@ pub(crate) async fn open_doors(
 }
 
 pub(crate) fn missing(name: &str) -> String {
-    format!("this node is in no store named {name}: see `aether kv create` and `aether kv join`")
+    format!(
+        "this node is in no store named {name}, or was removed from it: see `aether kv create` and \
+         `aether kv join`"
+    )
 }

@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use aether_mesh::NetworkStatus;
 use aether_store::CommitError;
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use serde::Deserialize;
 
-use super::{Api, Health};
+use super::{Api, Health, replication};
 
 /// Time after which an unresponsive node counts as stuck.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,6 +20,14 @@ const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_FREE_SPACE: u64 = 1 << 20;
 
 type HealthResponse = (StatusCode, Json<Health>);
+
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Scope {
+    /// Leave out what depends on a majority, as for a load balancer in front of an edge.
+    #[serde(default)]
+    local: bool,
+}
 
 fn respond(reasons: Vec<String>) -> HealthResponse {
     let ok = reasons.is_empty();
@@ -52,12 +65,13 @@ pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
 }
 
 /// Readiness probe: succeeds if the node is live, isn't stopping, has free disk space, is listening
-/// (if configured to) and is connected to a peer (if it has seeds).
-#[utoipa::path(get, path = "/health/ready", responses(
+/// (if configured to) and is connected to a peer (if it has seeds), and if it has caught up with a
+/// majority in each of its stores, sharded maps, groups and ledgers, and in its broker.
+#[utoipa::path(get, path = "/health/ready", params(Scope), responses(
     (status = 200, body = Health),
     (status = 503, description = "The node isn't ready.", body = Health),
 ))]
-pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
+pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) -> HealthResponse {
     let (network, mut reasons) = check_liveness(&api).await;
     if api.0.shutdown.is_set() {
         reasons.push("the node is stopping".to_owned());
@@ -72,6 +86,9 @@ pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
     }
     if api.0.queue.has_stopped() {
         reasons.push("the broker has stopped on this node".to_owned());
+    }
+    if !scope.local {
+        reasons.extend(replication::unready(&api).await);
     }
     // This route is unauthenticated, so the remedy is left to `aether status` and the log.
     if api.node().access().is_some_and(|access| !access.is_in) {
@@ -90,12 +107,12 @@ pub(super) async fn ready(State(api): State<Api>) -> HealthResponse {
 }
 
 /// Alias of `/health/ready`.
-#[utoipa::path(get, path = "/health", responses(
+#[utoipa::path(get, path = "/health", params(Scope), responses(
     (status = 200, body = Health),
     (status = 503, description = "The node isn't ready.", body = Health),
 ))]
-pub(super) async fn health(state: State<Api>) -> HealthResponse {
-    ready(state).await
+pub(super) async fn health(state: State<Api>, scope: Query<Scope>) -> HealthResponse {
+    ready(state, scope).await
 }
 
 /// Returns the metrics of the node and of libp2p, in the OpenMetrics text format.

@@ -11,7 +11,10 @@ use axum::{
 };
 use futures::{Stream, stream};
 
-use super::{Api, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerPath, PeerState, Problem, Status};
+use super::{
+    Api, Diagnosis, Dial, MemberChange, Mesh, Peer, PeerPath, PeerState, Problem, Status,
+    replication::{self, Selection},
+};
 use crate::{
     config::parse_address,
     doctor::{self, Facts, RelayFacts},
@@ -43,15 +46,19 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Json<Status>, Probl
     }))
 }
 
-/// Diagnoses the node's connectivity, with advice for each finding. The diagnosis is based on past
-/// observations; no probes are sent.
+/// Diagnoses the node's connectivity, by past observations, and its stores, sharded maps, broker,
+/// groups and ledgers, as `/v1/replication` does. Each finding has advice.
 #[utoipa::path(get, path = "/v1/doctor", responses(
     (status = 200, body = Diagnosis),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn doctor(State(api): State<Api>) -> Result<Json<Diagnosis>, Problem> {
     let facts = Facts::collect(api.node(), Some(api.spaces())).await?;
-    Ok(Json(doctor::diagnose(&facts)))
+    let mut diagnosis = doctor::diagnose(&facts);
+    let replicated = replication::describe(&api, &Selection::default()).await?;
+    diagnosis.findings.extend(replicated.iter().map(crate::replication::finding));
+    diagnosis.ok = !diagnosis.findings.iter().any(|finding| finding.hinders);
+    Ok(Json(diagnosis))
 }
 
 /// Lists mesh members and connected peers together, ordered by peer id.

@@ -7,7 +7,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     Api, Auth, MAX_ARGUMENTS, MAX_PUBLISHING, access, auth::Routes, blobs, broker, cdn, documents,
     explorer, form, groups, health, ledgers, limiter, media, memory, node, openapi, pmaps,
-    presence, queues, services, shardmaps, spaces, stores, topics,
+    presence, queues, replication, services, shardmaps, spaces, stores, topics,
 };
 use crate::registry::MAX_ARCHIVE;
 
@@ -35,6 +35,7 @@ fn for_readers() -> OpenApiRouter<Api> {
         .routes(routes!(node::peers))
         .routes(routes!(node::doctor))
         .routes(routes!(node::member_events))
+        .routes(routes!(replication::list))
         .routes(routes!(access::roll))
         .routes(routes!(topics::list))
         .routes(routes!(topics::subscribe))
@@ -143,6 +144,7 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(stores::join))
         .routes(routes!(stores::ticket))
         .routes(routes!(stores::remove_member))
+        .routes(routes!(stores::lead))
         .routes(routes!(stores::leave))
         .routes(routes!(stores::recover))
         .routes(routes!(stores::set_quota))
@@ -152,6 +154,10 @@ fn for_admins() -> OpenApiRouter<Api> {
         .routes(routes!(shardmaps::drain))
         .routes(routes!(shardmaps::split))
         .routes(routes!(shardmaps::forget))
+        .routes(routes!(shardmaps::backup))
+        .routes(routes!(shardmaps::restore))
+        .routes(routes!(shardmaps::recover))
+        .routes(routes!(replication::namesakes))
         .merge(founding())
         .merge(imports())
         .routes(routes!(access::revoke))
@@ -204,6 +210,9 @@ fn broker_members() -> OpenApiRouter<Api> {
         .routes(routes!(broker::join))
         .routes(routes!(broker::ticket))
         .routes(routes!(broker::remove_member))
+        .routes(routes!(broker::lead))
+        .routes(routes!(broker::backup))
+        .routes(routes!(broker::restore))
         .routes(routes!(broker::recover))
         .routes(routes!(broker::set_quota))
 }

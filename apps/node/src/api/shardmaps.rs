@@ -1,9 +1,9 @@
 //! Routes for sharded maps: their lifecycle, nodes and shards.
 
 mod keys;
+mod recovery;
 
-use std::collections::BTreeSet;
-
+use aether_consensus::raft;
 use aether_kv::{
     Error, OpenError, Options, ShardedMap, Store, Ticket,
     sharded::{Layout, Shard},
@@ -13,13 +13,18 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
+use futures::future::try_join_all;
 
-pub(super) use self::keys::*;
+pub(super) use self::{keys::*, recovery::*};
 use super::{
-    Api, KvTicket, NewShardmap, Problem, Shardmap, ShardmapNode, ShardmapShard, Shardmaps,
-    spaces::parse_peer, stores::change,
+    Api, KvTicket, NewShardmap, Problem, ReplicationKind, Shardmap, ShardmapNode, ShardmapShard,
+    Shardmaps,
+    spaces::parse_peer,
+    voters::{self, change},
 };
 use crate::{output::error_chain, stores::Entry};
+
+const KIND: ReplicationKind = ReplicationKind::Shardmap;
 
 fn find(api: &Api, name: &str) -> Result<Entry<ShardedMap>, Problem> {
     let hint = "see `aether kv map create` and `aether kv map join`";
@@ -40,18 +45,22 @@ fn conflict(error: Error) -> Problem {
 }
 
 async fn describe(api: &Api, name: String, entry: Entry<ShardedMap>) -> Result<Shardmap, Problem> {
-    let table = match entry.and_then(|map| map.table().map_err(|it| error_chain(&it))) {
-        Ok(table) => table,
+    let asked = async {
+        let map = entry?;
+        map.table().map_err(|error| error_chain(&error))?;
+        map.health().await.map_err(|error| error_chain(&error))
+    };
+    let health = match asked.await {
+        Ok(health) => health,
         Err(error) => return Ok(Shardmap { name, error: Some(error), ..Shardmap::default() }),
     };
-    let alive = api.node().members().await?.into_iter().filter(|member| !member.suspect);
-    let alive: BTreeSet<_> = alive.map(|member| member.peer).chain([api.node().id()]).collect();
+    let table = &health.table;
     let nodes = table.nodes.iter().map(|peer| ShardmapNode {
         peer: *peer,
         shards: table.load(peer),
         is_draining: table.draining.contains(peer),
         is_self: *peer == api.node().id(),
-        is_up: alive.contains(peer),
+        is_up: health.state_of(peer).is_up(),
     });
     let shard = |shard: &Shard| ShardmapShard {
         start: shard.points.start,
@@ -66,7 +75,7 @@ async fn describe(api: &Api, name: String, entry: Entry<ShardedMap>) -> Result<S
         error: None,
         epoch: table.epoch,
         replicas: table.replicas,
-        is_settled: table.is_settled(),
+        is_settled: health.is_settled(),
         nodes: nodes.collect(),
         shards: table.shards.iter().map(shard).collect(),
     })
@@ -91,14 +100,12 @@ async fn release(api: &Api, name: &str) {
 /// Lists the node's sharded maps.
 #[utoipa::path(get, path = "/v1/shardmaps", responses((status = 200, body = Shardmaps)))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<Shardmaps>, Problem> {
-    let mut maps = Vec::new();
-    for (name, entry) in api.0.stores.maps.all() {
-        maps.push(describe(&api, name, entry).await?);
-    }
+    let maps = api.0.stores.maps.all().into_iter();
+    let maps = try_join_all(maps.map(|(name, entry)| describe(&api, name, entry))).await?;
     Ok(Json(Shardmaps { maps }))
 }
 
-/// Returns this node's view of a sharded map, without asking any other.
+/// Returns this node's view of a sharded map, and which nodes answer. Needs no majority.
 #[utoipa::path(get, path = "/v1/shardmaps/{map}", params(("map" = String, Path)),
     responses((status = 200, body = Shardmap)))]
 pub(super) async fn show(
@@ -151,10 +158,24 @@ pub(super) async fn join(
         }
         let name = ShardedMap::name_in(&ticket)?;
         release(&api, name).await;
+        raft::check_successor(api.node(), &ticket).await?;
+        let replaced = match open(&api, name) {
+            Ok(old) if old.is_replaceable() && old.ticket().await?.id() != ticket.id() => Some(old),
+            _ => None,
+        };
+        if let Some(old) = replaced.clone() {
+            old.shutdown().await;
+        }
         match ShardedMap::join(api.node(), &ticket, Options::default()).await {
             // It is open already, and has noted the ticket's members.
             Err(OpenError::Taken) => add(&api, open(&api, name)?).await,
-            joined => add(&api, joined?).await,
+            Ok(map) => add(&api, map).await,
+            Err(error) => {
+                if replaced.is_some() {
+                    reopen(&api, name).await;
+                }
+                Err(voters::join_problem(api.subject(KIND, name), error))
+            }
         }
     };
     change(api, join).await

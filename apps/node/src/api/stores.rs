@@ -2,30 +2,28 @@
 
 mod keys;
 
-use std::collections::BTreeSet;
-
-use aether_consensus::{SubmitError, raft};
-use aether_kv::{Error, OpenError, Options, RestoreError, ShardedMap, Store, Ticket};
-use aether_mesh::{
-    Closed,
-    identity::{peer_id, public_key},
-};
+use aether_consensus::SubmitError;
+use aether_kv::{Backup, Error, OpenError, Options, RestoreError, ShardedMap, Store, Ticket};
 use axum::{
     Json,
     extract::{Path, Query, State},
     http::StatusCode,
 };
+use futures::future::try_join_all;
 use serde::Deserialize;
 
 pub(super) use self::keys::*;
 use super::{
-    Api, KvMember, KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore, Problem,
-    spaces::parse_peer,
+    Api, KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore, Problem, ReplicationKind,
+    replication::wait_for_predecessor,
+    voters::{self, Forcing, Leave, Replacing, change, conflict},
 };
 use crate::{
     output::error_chain,
     stores::{Entry, missing},
 };
+
+const KIND: ReplicationKind = ReplicationKind::Store;
 
 fn find(api: &Api, name: &str) -> Result<Entry, Problem> {
     api.0.stores.stores.get(name).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing(name)))
@@ -44,7 +42,7 @@ impl From<Error> for Problem {
                 return Self::new(StatusCode::GATEWAY_TIMEOUT, why);
             }
             Error::Memory(refusal) => return (*refusal).into(),
-            Error::Group(SubmitError::Refused { .. }) => StatusCode::CONFLICT,
+            Error::Group(SubmitError::Refused { reason }) => return conflict(reason),
             Error::Group(SubmitError::Store(_)) | Error::NoSpace => {
                 StatusCode::INSUFFICIENT_STORAGE
             }
@@ -53,6 +51,30 @@ impl From<Error> for Problem {
             _ => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error_chain(&error))
+    }
+}
+
+/// Words the failure of a read, which changes nothing, so that its outcome is not in doubt.
+pub(super) fn read_problem(error: Error) -> Problem {
+    let why = match error {
+        Error::Group(SubmitError::Expired) => {
+            "no majority of the voters has answered in time: see `aether status`".to_owned()
+        }
+        Error::Unavailable { reason } => {
+            format!("a shard doesn't answer: {reason}; see `aether kv map status`")
+        }
+        error => return error.into(),
+    };
+    Problem::new(StatusCode::GATEWAY_TIMEOUT, why)
+}
+
+impl From<RestoreError> for Problem {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Open(error) => error.into(),
+            RestoreError::Store(error) => error.into(),
+            error => Self::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
+        }
     }
 }
 
@@ -73,23 +95,13 @@ impl From<OpenError> for Problem {
     }
 }
 
-/// Describes the members of a Raft group.
-pub(super) async fn members(api: &Api, group: &raft::Status) -> Result<Vec<KvMember>, Problem> {
-    let alive = api.node().members().await?.into_iter().filter(|member| !member.suspect);
-    let alive: BTreeSet<_> = alive.map(|member| member.peer).chain([api.node().id()]).collect();
-    let members = group.membership.members().map(|id| KvMember {
-        peer: peer_id(&id.node),
-        is_voter: group.membership.voters.contains(id),
-        is_leader: group.leader == Some(*id),
-        is_self: group.me == *id,
-        is_up: alive.contains(&peer_id(&id.node)) && (id.node != group.me.node || *id == group.me),
-    });
-    Ok(members.collect())
-}
-
 async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Problem> {
     let doors = api.0.doors.iter().filter(|(store, _)| *store == name);
     let doors = doors.map(|(_, url)| url.clone()).collect();
+    let health = match &entry {
+        Ok(store) => store.health().await.unwrap_or_default(),
+        Err(_) => Default::default(),
+    };
     let status = match entry.and_then(|store| store.status().map_err(|it| error_chain(&it))) {
         Ok(status) => status,
         Err(error) => return Ok(KvStore { name, doors, error: Some(error), ..KvStore::default() }),
@@ -100,7 +112,7 @@ async fn describe(api: &Api, name: String, entry: Entry) -> Result<KvStore, Prob
         error: None,
         doors,
         wanted_voters: membership.target,
-        members: members(api, group).await?,
+        members: voters::members(group, &health),
         term: group.term,
         revision: status.revision,
         compacted: status.compacted,
@@ -116,35 +128,15 @@ async fn add(api: &Api, store: Store) -> Result<Json<KvStore>, Problem> {
     describe(api, name, Ok(store)).await.map(Json)
 }
 
-/// Runs a change of the list to its end, even if the client disconnects.
-pub(super) async fn change<
-    T: Send + 'static,
-    F: Future<Output = Result<T, Problem>> + Send + 'static,
->(
-    api: Api,
-    work: impl FnOnce(Api) -> F,
-) -> Result<T, Problem> {
-    let (guard, work) = (api.0.stores.changing.clone().lock_owned().await, work(api.clone()));
-    let done = api.node().runtime().spawn(async move { (work.await, guard).0 });
-    done.await.map_err(|_| Closed)?
-}
-
-fn check_unused(api: &Api, name: &str) -> Result<(), Problem> {
-    let taken = format!("this node is in a store named {name} already");
-    api.0.stores.stores.get(name).map_or(Ok(()), |_| Err(Problem::new(StatusCode::CONFLICT, taken)))
-}
-
 /// Lists the node's stores.
 #[utoipa::path(get, path = "/v1/stores", responses((status = 200, body = KvStores)))]
 pub(super) async fn list(State(api): State<Api>) -> Result<Json<KvStores>, Problem> {
-    let mut stores = Vec::new();
-    for (name, entry) in api.0.stores.stores.all() {
-        stores.push(describe(&api, name, entry).await?);
-    }
+    let stores = api.0.stores.stores.all().into_iter();
+    let stores = try_join_all(stores.map(|(name, entry)| describe(&api, name, entry))).await?;
     Ok(Json(KvStores { stores }))
 }
 
-/// Returns this node's view of a store, without asking any other.
+/// Returns this node's view of a store, and which members answer. Needs no majority.
 #[utoipa::path(get, path = "/v1/stores/{store}", params(("store" = String, Path)),
     responses((status = 200, body = KvStore)))]
 pub(super) async fn show(
@@ -164,7 +156,11 @@ pub(super) async fn create(
     Json(NewKvStore { name, members }): Json<NewKvStore>,
 ) -> Result<Json<KvStore>, Problem> {
     let create = async move |api: Api| {
-        check_unused(&api, &name)?;
+        if find(&api, &name).is_ok() {
+            let ticket = api.subject(KIND, &name).command("ticket", "");
+            let taken = format!("this node is in a store named {name} already: see {ticket}");
+            return Err(conflict(taken));
+        }
         let store = Store::create(api.node(), &name, members, Options::default()).await?;
         let _ = store.wait_for(|status| status.applied > 0).await;
         add(&api, store).await
@@ -173,24 +169,27 @@ pub(super) async fn create(
 }
 
 /// Creates a store from a backup on the node's machine.
-#[utoipa::path(post, path = "/v1/stores/restore", request_body = KvRestore, responses(
+#[utoipa::path(post, path = "/v1/stores/restore", params(Replacing), request_body = KvRestore, responses(
     (status = 200, body = KvStore),
     (status = 409, description = "The name is taken.", body = Problem),
 ))]
 pub(super) async fn restore(
     State(api): State<Api>,
+    Query(Replacing { replace }): Query<Replacing>,
     Json(KvRestore { store: new, path }): Json<KvRestore>,
 ) -> Result<Json<KvStore>, Problem> {
     let restore = async move |api: Api| {
-        check_unused(&api, &new.name)?;
-        let wrong = |error: RestoreError| match error {
-            RestoreError::Open(error) => Problem::from(error),
-            error => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)),
-        };
-        let file = tokio::fs::File::open(path).await.map_err(|error| wrong(error.into()))?;
-        let (new, file) = ((&new.name[..], new.members), file.into_std().await);
-        let store = Store::restore(api.node(), new, file, Options::default()).await;
-        add(&api, store.map_err(wrong)?).await
+        let backup = voters::check_backup(path, Backup::check).await?;
+        if !replace && find(&api, &new.name).is_ok() {
+            return Err(voters::in_the_way(api.subject(KIND, &new.name)));
+        }
+        let new = (&new.name[..], new.members);
+        let restored = Store::restore_over(api.node(), new, backup, Options::default()).await?;
+        api.0.stores.stores.insert(new.0, Ok(restored.clone()));
+        if replace {
+            wait_for_predecessor(&api, KIND, new.0).await;
+        }
+        add(&api, restored).await
     };
     change(api, restore).await
 }
@@ -210,10 +209,12 @@ pub(super) async fn join(
             let why = "this is the ticket of a sharded map: use `aether kv map join`";
             return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
         }
+        let name = Store::name_in(&ticket)?;
         match Store::join(api.node(), &ticket, Options::default()).await {
             // It is open already, and has noted the ticket's members.
-            Err(OpenError::Taken) => add(&api, open(&api, Store::name_in(&ticket)?)?).await,
-            joined => add(&api, joined?).await,
+            Err(OpenError::Taken) => add(&api, open(&api, name)?).await,
+            Err(error) => Err(voters::join_problem(api.subject(KIND, name), error)),
+            Ok(store) => add(&api, store).await,
         }
     };
     change(api, join).await
@@ -241,11 +242,28 @@ pub(super) async fn remove_member(
     State(api): State<Api>,
     Path((name, peer)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    let (store, node) = (open(&api, &name)?, public_key(&parse_peer(&peer)?));
-    let membership = store.status()?.group.membership;
-    let node = node.filter(|node| membership.members().any(|id| id.node == *node));
-    let none = || Problem::new(StatusCode::NOT_FOUND, format!("{peer} is no member of {name}"));
-    store.remove_member(&node.ok_or_else(none)?).await?;
+    let store = open(&api, &name)?;
+    let node = voters::member(api.subject(KIND, &name), &store.status()?.group, &peer)?;
+    store.remove_member(&node).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Hands the leadership to a voter.
+#[utoipa::path(post, path = "/v1/stores/{store}/members/{peer}/lead",
+    params(("store" = String, Path), ("peer" = String, Path)),
+    responses(
+        (status = 204),
+        (status = 422, description = "That is no peer id.", body = Problem),
+        (status = 504, description = "It has not taken over.", body = Problem),
+    ))]
+pub(super) async fn lead(
+    State(api): State<Api>,
+    Path((name, peer)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let store = open(&api, &name)?;
+    let node = voters::member(api.subject(KIND, &name), &store.status()?.group, &peer)?;
+    voters::check_successor(&store.health().await?, &node)?;
+    store.transfer_leadership(&node).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -269,11 +287,17 @@ pub(super) async fn leave(
     Query(Leaving { force }): Query<Leaving>,
 ) -> Result<StatusCode, Problem> {
     let leave = async move |api: Api| {
-        match find(&api, &name)? {
-            _ if force => Store::forget(api.node(), &name).await?,
-            entry => {
-                let me = api.node().secret_key().public();
-                entry.map_err(Problem::busy)?.remove_member(&me).await?;
+        let subject = api.subject(KIND, &name);
+        let entry = find(&api, &name)?;
+        let store = entry.map_err(|why| voters::stopped_leaver(subject, &why));
+        match force {
+            true => Store::forget(api.node(), &name).await?,
+            false => {
+                let store = store?;
+                match voters::check_leave(subject, &store.health().await?)? {
+                    Leave::Ask => store.remove_member(&subject.me).await?,
+                    Leave::Forget => Store::forget(api.node(), &name).await?,
+                }
             }
         }
         api.0.stores.stores.remove(&name);
@@ -283,25 +307,22 @@ pub(super) async fn leave(
 }
 
 /// Makes a new store of this node's copy, after a majority of the voters was lost for good. Writes
-/// that had not reached this node are lost. Refused while other members work.
-#[utoipa::path(post, path = "/v1/stores/{store}/recover", params(("store" = String, Path)),
+/// that had not reached this node are lost. Refused while the store works and, without `force`, if
+/// another survivor has more. Members of the old store stop when they learn of the new one.
+#[utoipa::path(post, path = "/v1/stores/{store}/recover",
+    params(("store" = String, Path), Forcing),
     responses((status = 200, body = KvStore)))]
 pub(super) async fn recover(
     State(api): State<Api>,
     Path(name): Path<String>,
+    Query(Forcing { force }): Query<Forcing>,
 ) -> Result<Json<KvStore>, Problem> {
     let recover = async move |api: Api| {
         let store = open(&api, &name)?;
-        let status = store.status()?;
-        if status.group.membership.voters.is_empty() {
-            return Err(Problem::new(StatusCode::CONFLICT, "this node has no copy of it yet"));
+        if let Err(incomplete @ Error::Incomplete) = store.status() {
+            return Err(conflict(incomplete));
         }
-        // A recovery that crashed halfway has left this node alone, and must be repeatable.
-        let is_alone = status.group.membership.members().count() == 1;
-        if !is_alone && store.get([0]).await.is_ok() {
-            let why = "the store works: replace lost members by `aether kv join --replace`";
-            return Err(Problem::new(StatusCode::CONFLICT, why));
-        }
+        voters::check_recovery(api.subject(KIND, &name), &store.health().await?, force)?;
         add(&api, Store::recover(api.node(), &name, Options::default()).await?).await
     };
     change(api, recover).await

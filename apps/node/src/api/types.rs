@@ -10,6 +10,7 @@ mod ledgers;
 mod pmaps;
 mod presence;
 mod queues;
+mod replication;
 mod shardmaps;
 mod spaces;
 mod stores;
@@ -22,6 +23,7 @@ use utoipa::{
     openapi::schema::{Array, KnownFormat, ObjectBuilder, SchemaFormat, Type},
 };
 
+pub(crate) use self::replication::BackupFile;
 pub use self::{
     access::{Revoked, Roll, RollMember},
     cdn::{
@@ -49,6 +51,9 @@ pub use self::{
         Broker, MessageStream, NewBroker, NewSchedule, NewTask, Queue, QueuePause, QueueSettings,
         Schedule, StreamConsumer, Task, TaskContent, TaskCount, TaskDemand, TaskOutcome,
         TaskPushed, TaskReport, TaskState, Worker, WorkerBeat, WorkerOrder, WorkerSignal,
+    },
+    replication::{
+        Replica, ReplicaState, Replication, ReplicationKind, ReplicationState, ShardmapRecovery,
     },
     shardmaps::{NewShardmap, Shardmap, ShardmapKeys, ShardmapNode, ShardmapShard, Shardmaps},
     spaces::{

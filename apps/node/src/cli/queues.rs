@@ -1,6 +1,6 @@
 //! Arguments of `aether queue`.
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand, builder::Resettable, error::ErrorKind};
@@ -145,6 +145,9 @@ pub(crate) enum BrokerCommand {
         /// Number of voters: 3 survive the loss of one, and 5 that of two
         #[arg(long, default_value_t = 3)]
         members: u8,
+        /// Create it although the mesh has a broker; the two share nothing
+        #[arg(long)]
+        force: bool,
     },
     /// Join a broker, as a voter if it lacks one and else as a learner, and wait to catch up
     Join {
@@ -157,13 +160,18 @@ pub(crate) enum BrokerCommand {
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
         timeout: Duration,
     },
-    /// Show the broker's members, leader, size and doors
+    /// Show the broker's size and doors, how each member is doing, and which may be stopped
     Status,
     /// Print a ticket for joining the broker; its holder can read and change everything
     Ticket,
     /// Remove a member; a learner takes a voter's place
     Remove {
         /// The member's peer id
+        peer: PeerId,
+    },
+    /// Hand the leadership to a voter
+    MoveLeader {
+        /// The voter's peer id
         peer: PeerId,
     },
     /// Leave the broker, and delete this node's copy
@@ -178,11 +186,37 @@ pub(crate) enum BrokerCommand {
         #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
     },
+    /// Save all streams, queues and schedules to a file, which is replaced only by a complete backup
+    ///
+    /// Without a majority it saves this node's copy, and warns that the latest writes may be missing.
+    Backup {
+        /// The file; - is stdout
+        file: PathBuf,
+    },
+    /// Check a backup, and show what it holds; needs no node
+    Verify {
+        /// The backup
+        file: PathBuf,
+    },
+    /// Create the broker from a backup, and print its ticket
+    Restore {
+        /// The backup, on the node's machine
+        file: PathBuf,
+        /// Number of voters: 3 survive the loss of one, and 5 that of two
+        #[arg(long, default_value_t = 3)]
+        members: u8,
+        /// Take the place of the node's broker; its other members must join again
+        #[arg(long)]
+        replace: bool,
+    },
     /// Go on from this node's copy after most voters are lost for good, and print the new ticket
     ///
-    /// Writes that had not reached this node are lost. Other survivors must `leave --force` and
-    /// join again.
-    Recover,
+    /// Writes that had not reached this node are lost. The other members stop, and must join again.
+    Recover {
+        /// Go on although another survivor has more, or a majority is up without a leader
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 /// Arguments that describe a task.

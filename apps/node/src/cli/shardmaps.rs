@@ -1,9 +1,11 @@
 //! Arguments of `aether kv map`.
 
+use std::{path::PathBuf, time::Duration};
+
 use aether_mesh::PeerId;
 use clap::{Args, Subcommand};
 
-use super::{Remote, size};
+use super::{Remote, size, time};
 
 /// Arguments that select a sharded map.
 #[derive(Debug, Args)]
@@ -12,6 +14,14 @@ pub(crate) struct KvMapArgs {
     pub(crate) map: String,
     #[command(flatten)]
     pub(crate) remote: Remote,
+}
+
+/// The time limit of a command that waits for shards to move.
+#[derive(Debug, Args)]
+pub(crate) struct Patience {
+    /// How long to wait; exits with 4 on timeout, and the map goes on
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
+    pub(crate) timeout: Duration,
 }
 
 /// Commands of `aether kv map`.
@@ -36,11 +46,13 @@ pub(crate) enum KvMap {
         /// The ticket that `aether kv map create` or `aether kv map ticket` printed; - is stdin
         ticket: String,
         #[command(flatten)]
+        patience: Patience,
+        #[command(flatten)]
         remote: Remote,
     },
     /// List the node's maps
     List(Remote),
-    /// Show a map's nodes, and where its shards are
+    /// Show how a map's nodes are doing, which may be stopped, and where its shards are
     Status(KvMapArgs),
     /// Print a ticket for joining a map; its holder can read and change everything
     Ticket(KvMapArgs),
@@ -85,6 +97,8 @@ pub(crate) enum KvMap {
         place: KvMapArgs,
         /// The node's peer id
         peer: PeerId,
+        #[command(flatten)]
+        patience: Patience,
     },
     /// Split a shard in halves, and wait until that is done
     Split {
@@ -92,15 +106,57 @@ pub(crate) enum KvMap {
         place: KvMapArgs,
         /// The shard's number
         shard: usize,
+        #[command(flatten)]
+        patience: Patience,
+    },
+    /// Save all keys to a file, which is replaced only by a complete backup
+    ///
+    /// Without a majority it saves any copy of each shard, and warns that the latest writes may be
+    /// missing.
+    Backup {
+        #[command(flatten)]
+        place: KvMapArgs,
+        /// The file; - is stdout
+        file: PathBuf,
+    },
+    /// Check a backup, and show what it holds; needs no node
+    Verify {
+        /// The backup
+        file: PathBuf,
+    },
+    /// Create a map from a backup, and print its ticket
+    Restore {
+        #[command(flatten)]
+        place: KvMapArgs,
+        /// The backup, on the node's machine
+        file: PathBuf,
+        /// Take the place of the node's map of that name; its other nodes must join again
+        #[arg(long)]
+        replace: bool,
+    },
+    /// Go on from the surviving copies after a majority is lost for good, and print the ticket
+    ///
+    /// Start all nodes that still have data first. Writes that had not reached them are lost. If the
+    /// ticket is new, the other nodes must join again.
+    Recover {
+        #[command(flatten)]
+        place: KvMapArgs,
+        /// Let shards of which no copy is found start empty, and go on from an older table
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        patience: Patience,
     },
     /// Delete this node's part of a map without telling the others, even if they lack it
     Forget(KvMapArgs),
 }
 
 impl KvMap {
-    pub(crate) const fn remote(&self) -> &Remote {
+    /// Returns the node to ask, unless the command needs none.
+    pub(crate) const fn remote(&self) -> Option<&Remote> {
         match self {
-            Self::Join { remote, .. } | Self::List(remote) => remote,
+            Self::Verify { .. } => None,
+            Self::Join { remote, .. } | Self::List(remote) => Some(remote),
             Self::Status(place)
             | Self::Ticket(place)
             | Self::Forget(place)
@@ -110,7 +166,10 @@ impl KvMap {
             | Self::Delete { place, .. }
             | Self::Keys { place, .. }
             | Self::Drain { place, .. }
-            | Self::Split { place, .. } => &place.remote,
+            | Self::Split { place, .. }
+            | Self::Backup { place, .. }
+            | Self::Restore { place, .. }
+            | Self::Recover { place, .. } => Some(&place.remote),
         }
     }
 }

@@ -23,12 +23,21 @@ pub(crate) struct StoreArgs {
 pub(crate) struct NewStoreArgs {
     /// The store's name
     #[arg(default_value = DEFAULT_STORE)]
-    pub(crate) name: String,
+    name: String,
+    /// The store's name, as for other commands
+    #[arg(short, long, conflicts_with = "name")]
+    store: Option<String>,
     /// Number of voters: 3 survive the loss of one, and 5 that of two
     #[arg(long, default_value_t = 3)]
     pub(crate) members: u8,
     #[command(flatten)]
     pub(crate) remote: Remote,
+}
+
+impl NewStoreArgs {
+    pub(crate) fn name(&self) -> &str {
+        self.store.as_ref().unwrap_or(&self.name)
+    }
 }
 
 /// Commands of `aether kv`.
@@ -51,7 +60,7 @@ pub(crate) enum Kv {
     },
     /// List the node's stores
     List(Remote),
-    /// Show a store's members, leader, size and doors
+    /// Show a store's size and doors, how each member is doing, and which may be stopped
     Status(StoreArgs),
     /// Print a ticket for joining a store; its holder can read and change everything
     Ticket(StoreArgs),
@@ -89,6 +98,13 @@ pub(crate) enum Kv {
         #[command(flatten)]
         place: StoreArgs,
     },
+    /// Hand the leadership to a voter
+    MoveLeader {
+        /// The voter's peer id
+        peer: PeerId,
+        #[command(flatten)]
+        place: StoreArgs,
+    },
     /// Leave a store, and delete this node's copy
     Leave {
         /// Don't tell the others, and delete the copy even if it is the last
@@ -106,24 +122,39 @@ pub(crate) enum Kv {
         place: StoreArgs,
     },
     /// Save all keys and leases to a file, which is replaced only by a complete backup
+    ///
+    /// Without a majority it saves this node's copy, and warns that the latest writes may be missing.
     Backup {
-        /// The file
+        /// The file; - is stdout
         file: PathBuf,
         #[command(flatten)]
         place: StoreArgs,
+    },
+    /// Check a backup, and show what it holds; needs no node
+    Verify {
+        /// The backup
+        file: PathBuf,
     },
     /// Create a store from a backup, and print its ticket
     Restore {
         /// The backup, on the node's machine
         file: PathBuf,
+        /// Take the place of the node's store of that name; its other members must join again
+        #[arg(long)]
+        replace: bool,
         #[command(flatten)]
         new: NewStoreArgs,
     },
     /// Go on from this node's copy after most voters are lost for good, and print the new ticket
     ///
-    /// Writes that had not reached this node are lost, so choose the survivor with the highest
-    /// revision. Other survivors must `leave --force` and join again.
-    Recover(StoreArgs),
+    /// Writes that had not reached this node are lost. The other members stop, and must join again.
+    Recover {
+        /// Go on although another survivor has more, or a majority is up without a leader
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        place: StoreArgs,
+    },
     /// Create and use maps in shards, for more data than one store holds or writes
     #[command(subcommand)]
     Map(KvMap),

@@ -3,10 +3,10 @@
 use aether_mesh::PeerId;
 use bytes::Bytes;
 use reqwest::{Method, RequestBuilder};
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWrite;
 
 use super::{Client, ClientError, TIMEOUT};
-use crate::api::{KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore};
+use crate::api::{KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore, ReplicationKind};
 
 impl Client {
     fn to_stores(&self, method: Method, rest: &[&str]) -> Result<RequestBuilder, ClientError> {
@@ -34,7 +34,7 @@ impl Client {
 
     /// Creates a store from a backup. The request has no timeout.
     pub async fn restore_store(&self, restore: &KvRestore) -> Result<KvStore, ClientError> {
-        self.json(self.to_stores(Method::POST, &["restore"])?.json(restore)).await
+        self.restore_store_over(restore, false).await
     }
 
     /// Joins a store, without waiting until the node has caught up.
@@ -97,12 +97,6 @@ impl Client {
         store: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<std::io::Result<()>, ClientError> {
-        let mut response = self.send(self.to_stores(Method::GET, &[store, "backup"])?).await?;
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
-            if let Err(error) = to.write_all(&chunk).await {
-                return Ok(Err(error));
-            }
-        }
-        Ok(to.flush().await)
+        self.back_up((ReplicationKind::Store, store), false, to).await
     }
 }

@@ -2,49 +2,64 @@
 
 mod maps;
 
-use std::{
-    io::{self, IsTerminal as _, Read as _, Write as _},
-    path::Path,
-    time::Duration,
-};
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
 use aether_kv::MAX_REQUEST;
-use aether_mesh::PeerId;
-use aether_store::files;
 use anyhow::Context as _;
 use indicatif::HumanBytes;
 
 use super::{
-    Connected,
-    voters::{self, Voters},
+    Connected, backup,
+    voters::{self, WithHealth},
 };
 use crate::{
-    api::{KvRestore, KvStore, KvTicket, NewKvStore},
-    cli::{Common, Kv, NewStoreArgs, Output, Remote, StoreArgs},
+    api::{KvRestore, KvStore, KvTicket, NewKvStore, ReplicationKind},
+    cli::{Common, Kv, KvMap, NewStoreArgs, Output, Remote},
     output,
 };
 
+const KIND: ReplicationKind = ReplicationKind::Store;
+
 pub(crate) async fn kv(common: &Common, command: Kv) -> anyhow::Result<()> {
-    let node = Connected::new(common, command.remote())?;
+    match (command.remote(), &command) {
+        (Some(remote), _) => run(common, &Connected::new(common, remote)?, command).await,
+        (None, Kv::Verify { file }) => backup::verify(common, KIND, file),
+        (None, Kv::Map(KvMap::Verify { file })) => backup::verify(common, maps::KIND, file),
+        (None, _) => unreachable!("all other commands ask a node"),
+    }
+}
+
+async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<()> {
     let client = &node.client;
     match command {
-        Kv::Create(NewStoreArgs { name, members, .. }) => {
-            let store = node.explain(client.create_store(&NewKvStore { name, members }).await)?;
-            invite(common, &node, &store).await
+        Kv::Create(new) => {
+            let store = node.explain(client.create_store(&new.request()).await)?;
+            invite(common, node, &store).await?;
+            voters::warn_of_namesakes(node, (KIND, &store.name)).await;
+            Ok(())
         }
-        Kv::Restore { file, new: NewStoreArgs { name, members, .. } } => {
-            let restore =
-                KvRestore { store: NewKvStore { name, members }, path: std::path::absolute(file)? };
-            invite(common, &node, &node.explain(client.restore_store(&restore).await)?).await
+        Kv::Restore { file, replace, new } => {
+            let restore = KvRestore { store: new.request(), path: std::path::absolute(file)? };
+            let store = node.explain(client.restore_store_over(&restore, replace).await)?;
+            invite(common, node, &store).await?;
+            voters::warn_of_namesakes(node, (KIND, &store.name)).await;
+            Ok(())
         }
-        Kv::Recover(StoreArgs { store, .. }) => {
-            invite(common, &node, &node.explain(client.recover_store(&store).await)?).await
+        Kv::Recover { force, place } => {
+            node.explain(client.recover((KIND, &place.store), force).await)?;
+            invite(common, node, &node.explain(client.store(&place.store).await)?).await
         }
         Kv::Join { ticket, replace, timeout, .. } => {
-            show(common, &join(&node, ticket, replace, timeout).await?)
+            let name = node.explain(client.join_store(&read_ticket(ticket)?).await)?.name;
+            voters::wait_until_joined(node, (KIND, &name), timeout).await?;
+            if let Some(peer) = replace {
+                let remove = async || node.explain(client.remove_store_member(&name, peer).await);
+                voters::replace(node, (KIND, &name), (peer, timeout), remove).await?;
+            }
+            show(common, node, &name).await
         }
-        Kv::List(_) => list(common, &node).await,
-        Kv::Status(place) => show(common, &node.explain(client.store(&place.store).await)?),
+        Kv::List(_) => list(common, node).await,
+        Kv::Status(place) => show(common, node, &place.store).await,
         Kv::Ticket(place) => {
             print_ticket(common, &node.explain(client.store_ticket(&place.store).await)?)
         }
@@ -61,30 +76,43 @@ pub(crate) async fn kv(common: &Common, command: Kv) -> anyhow::Result<()> {
         Kv::Remove { peer, place } => {
             node.explain(client.remove_store_member(&place.store, peer).await)
         }
+        Kv::MoveLeader { peer, place } => {
+            node.explain(client.move_leader((KIND, &place.store), peer).await)
+        }
         Kv::Leave { force, place } => node.explain(client.leave_store(&place.store, force).await),
         Kv::Quota { bytes, place } => {
             node.explain(client.set_store_quota(&place.store, bytes).await)
         }
-        Kv::Backup { file, place } => back_up(&node, &place.store, &file).await,
-        Kv::Map(command) => maps::run(common, &node, command).await,
+        Kv::Backup { file, place } => backup::save(common, node, (KIND, &place.store), &file).await,
+        Kv::Verify { file } => backup::verify(common, KIND, &file),
+        Kv::Map(command) => Box::pin(maps::run(common, node, command)).await,
+    }
+}
+
+impl NewStoreArgs {
+    fn request(&self) -> NewKvStore {
+        NewKvStore { name: self.name().to_owned(), members: self.members }
     }
 }
 
 impl Kv {
-    const fn remote(&self) -> &Remote {
+    /// Returns the node to ask, unless the command needs none.
+    const fn remote(&self) -> Option<&Remote> {
         match self {
-            Self::Create(new) | Self::Restore { new, .. } => &new.remote,
-            Self::Join { remote, .. } | Self::List(remote) => remote,
+            Self::Verify { .. } => None,
+            Self::Create(new) | Self::Restore { new, .. } => Some(&new.remote),
+            Self::Join { remote, .. } | Self::List(remote) => Some(remote),
             Self::Status(place)
             | Self::Ticket(place)
-            | Self::Recover(place)
+            | Self::Recover { place, .. }
             | Self::Get { place, .. }
             | Self::Put { place, .. }
             | Self::Delete { place, .. }
             | Self::Remove { place, .. }
+            | Self::MoveLeader { place, .. }
             | Self::Leave { place, .. }
             | Self::Quota { place, .. }
-            | Self::Backup { place, .. } => &place.remote,
+            | Self::Backup { place, .. } => Some(&place.remote),
             Self::Map(command) => command.remote(),
         }
     }
@@ -138,57 +166,30 @@ async fn invite(common: &Common, node: &Connected, store: &KvStore) -> anyhow::R
     Ok(())
 }
 
-async fn join(
-    node: &Connected,
-    ticket: String,
-    replace: Option<PeerId>,
-    timeout: Duration,
-) -> anyhow::Result<KvStore> {
-    let name = node.explain(node.client.join_store(&read_ticket(ticket)?).await)?.name;
-    let status = async || node.explain(node.client.store(&name).await);
-    let remove = async |peer| node.explain(node.client.remove_store_member(&name, peer).await);
-    voters::settle((status, of), (replace, remove), timeout).await
-}
-
-async fn back_up(node: &Connected, store: &str, path: &Path) -> anyhow::Result<()> {
-    let failed = || format!("can't write {}", path.display());
-    let temporary = tempfile::NamedTempFile::new_in(files::parent(path)).with_context(failed)?;
-    let mut file = tokio::fs::File::from_std(temporary.reopen()?);
-    node.explain(node.client.back_up_store(store, &mut file).await)?.with_context(failed)?;
-    file.sync_all().await.with_context(failed)?;
-    temporary.persist(path).with_context(failed)?;
-    files::sync_dir(files::parent(path)).with_context(failed)
-}
-
-fn of(store: &KvStore) -> Voters<'_> {
-    Voters {
-        command: "kv",
-        members: &store.members,
-        wanted: store.wanted_voters,
-        error: store.error.as_deref(),
-        fill: (store.size, store.quota),
-    }
-}
-
 async fn list(common: &Common, node: &Connected) -> anyhow::Result<()> {
-    let stores = node.explain(node.client.stores().await)?;
     if common.output == Output::Json {
-        return Ok(output::json(&stores)?);
+        return Ok(output::json(&node.explain(node.client.stores().await)?)?);
     }
+    let (stores, health) =
+        node.explain(tokio::try_join!(node.client.stores(), node.client.replication()))?;
     let mut table = output::table(&["NAME", "REVISION", "SIZE", "STATE"]);
     for store in &stores.stores {
         let (name, size) = (output::sanitize(&store.name), HumanBytes(store.size).to_string());
-        table.add_row([name, store.revision.to_string(), size, of(store).condition()]);
+        let state = voters::summary(&health, (KIND, &store.name));
+        table.add_row([name, store.revision.to_string(), size, state]);
     }
     Ok(output::line(&table.to_string())?)
 }
 
-fn show(common: &Common, store: &KvStore) -> anyhow::Result<()> {
+async fn show(common: &Common, node: &Connected, name: &str) -> anyhow::Result<()> {
+    let (store, health) = tokio::join!(node.client.store(name), voters::health(node, (KIND, name)));
+    let store = node.explain(store)?;
+    let health = health?;
     if common.output == Output::Json {
-        return Ok(output::json(store)?);
+        return Ok(output::json(&WithHealth { status: &store, replication: &health })?);
     }
-    let mut lines =
-        vec![("store", output::sanitize(&store.name)), ("state", of(store).condition())];
+    let mut lines = vec![("store", output::sanitize(&store.name))];
+    lines.extend(voters::state_lines(&health));
     if store.error.is_none() {
         lines.push((
             "revision",
@@ -197,5 +198,5 @@ fn show(common: &Common, store: &KvStore) -> anyhow::Result<()> {
         lines.push(("size", format!("{} of {}", HumanBytes(store.size), HumanBytes(store.quota))));
     }
     lines.extend(store.doors.iter().map(|url| ("etcd", url.clone())));
-    Ok(output::fields(lines.into_iter().chain(of(store).lines()))?)
+    Ok(output::fields(lines.into_iter().chain(voters::member_lines(&health)))?)
 }

@@ -14,12 +14,12 @@ use anyhow::bail;
 
 use self::read::read;
 use super::{
-    Connected,
+    Connected, backup,
     kv::{print_value, read_stdin},
 };
 use crate::{
-    api::{NewTask, QueueSettings, TaskCount, TaskState},
-    cli::{Common, Output, Queue, QueueCommand, TaskArgs, TimedOut},
+    api::{NewTask, QueueSettings, ReplicationKind, TaskCount, TaskState},
+    cli::{BrokerCommand, Common, Output, Queue, QueueCommand, TaskArgs, TimedOut},
     client::{Client, ClientError},
     output,
 };
@@ -28,6 +28,9 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
     // A worker finds its node by itself, also one that has yet to start.
     if let QueueCommand::Work(args) = &command {
         return Box::pin(work::run(common, &remote, args)).await;
+    }
+    if let QueueCommand::Broker(BrokerCommand::Verify { file }) = &command {
+        return backup::verify(common, ReplicationKind::Broker, file);
     }
     let node = &Connected::new(common, &remote)?;
     let client = &node.client;

@@ -7,7 +7,7 @@ use super::Connected;
 use crate::{
     api::{Access, Peer, PeerPath, PeerState},
     cli::{Common, Output, Remote},
-    doctor, output,
+    doctor, output, replication,
 };
 
 pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<()> {
@@ -16,7 +16,14 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
     if common.output == Output::Json {
         return Ok(output::json(&status)?);
     }
-    let health = node.explain(node.client.health().await)?;
+    let (health, replicated) = tokio::join!(node.client.health(), node.client.replication());
+    let mut health = node.explain(health)?;
+    // A node of an earlier release has no such route.
+    let replicated = replicated.unwrap_or_default();
+    let impaired = replicated.iter().filter(|one| replication::finding(one).hinders);
+    health
+        .reasons
+        .extend(impaired.map(|one| format!("{} {} is {}", one.kind, one.name, one.state)));
     let lines = |texts: Vec<String>| match texts.is_empty() {
         true => "-".to_owned(),
         false => texts.iter().map(|text| output::sanitize(text)).collect::<Vec<_>>().join("\n"),
@@ -24,7 +31,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
     let mut table = output::table(&["NODE", &status.peer.to_string()]);
     let addresses = status.addresses.iter().map(ToString::to_string).collect();
     for (name, value) in [
-        ("health", if health.ok { "ok".to_owned() } else { lines(health.reasons) }),
+        ("health", if health.reasons.is_empty() { "ok".to_owned() } else { lines(health.reasons) }),
         ("mesh", format!("{} ({})", output::sanitize(&status.mesh.name), &status.mesh.id)),
         ("access", access(status.access.as_ref())),
         ("version", status.version),
@@ -37,6 +44,12 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         ("network", status.reachability.map_or("-", doctor::reachability_text).to_owned()),
     ] {
         table.add_row([name.to_owned(), value]);
+    }
+    for one in &replicated {
+        table.add_row([
+            one.kind.to_string(),
+            output::sanitize(&format!("{}: {}", one.name, one.summary)),
+        ]);
     }
     Ok(output::line(&table.trim_fmt())?)
 }

@@ -23,7 +23,7 @@ fn messages(node: &Node, topic: &str) -> String {
 }
 
 /// All paths in the OpenAPI document.
-const PATHS: [&str; 142] = [
+const PATHS: [&str; 151] = [
     "/health",
     "/health/live",
     "/health/ready",
@@ -38,10 +38,13 @@ const PATHS: [&str; 142] = [
     "/v1/blobs/{id}/get",
     "/v1/blobs/{id}/pins/{name}",
     "/v1/broker",
+    "/v1/broker/backup",
     "/v1/broker/join",
     "/v1/broker/members/{peer}",
+    "/v1/broker/members/{peer}/lead",
     "/v1/broker/quota",
     "/v1/broker/recover",
+    "/v1/broker/restore",
     "/v1/broker/ticket",
     "/v1/cdn",
     "/v1/cdn/explanation",
@@ -100,6 +103,8 @@ const PATHS: [&str; 142] = [
     "/v1/queues/{queue}/pause",
     "/v1/queues/{queue}/redrive",
     "/v1/queues/{queue}/tasks",
+    "/v1/replication",
+    "/v1/replication/namesakes",
     "/v1/schedules",
     "/v1/schedules/{schedule}",
     "/v1/services",
@@ -109,9 +114,12 @@ const PATHS: [&str; 142] = [
     "/v1/shardmaps",
     "/v1/shardmaps/join",
     "/v1/shardmaps/{map}",
+    "/v1/shardmaps/{map}/backup",
     "/v1/shardmaps/{map}/keys",
     "/v1/shardmaps/{map}/keys/{key}",
     "/v1/shardmaps/{map}/nodes/{peer}/drain",
+    "/v1/shardmaps/{map}/recover",
+    "/v1/shardmaps/{map}/restore",
     "/v1/shardmaps/{map}/shards/{shard}/split",
     "/v1/shardmaps/{map}/ticket",
     "/v1/shardmaps/{map}/txn",
@@ -147,6 +155,7 @@ const PATHS: [&str; 142] = [
     "/v1/stores/{store}/backup",
     "/v1/stores/{store}/keys/{key}",
     "/v1/stores/{store}/members/{peer}",
+    "/v1/stores/{store}/members/{peer}/lead",
     "/v1/stores/{store}/quota",
     "/v1/stores/{store}/recover",
     "/v1/stores/{store}/ticket",

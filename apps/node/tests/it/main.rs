@@ -13,6 +13,7 @@ mod ledgers;
 mod listeners;
 #[cfg(target_os = "linux")]
 mod memory;
+mod outages;
 mod pmaps;
 mod presence;
 mod queues;

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::open;
 use crate::api::{
     Api, Problem, ShardmapKeys,
-    stores::{Binary, binary},
+    stores::{Binary, binary, read_problem},
 };
 
 /// The number of keys in a page.
@@ -50,7 +50,7 @@ pub(in crate::api) async fn page(
     let mut page = ShardmapKeys { more: false, keys: Vec::new() };
     let mut memory = Reservation::default();
     while !page.more
-        && let Some(key) = texts.try_next().await?
+        && let Some(key) = texts.try_next().await.map_err(read_problem)?
     {
         memory.grow(key.len())?;
         page.keys.push(key);
@@ -71,7 +71,7 @@ pub(in crate::api) async fn value(
     Path((name, key)): Path<(String, String)>,
 ) -> Result<Binary<Bytes>, Problem> {
     let missing = || Problem::new(StatusCode::NOT_FOUND, "the map has no such key");
-    Ok(binary(open(&api, &name)?.get(key).await?.ok_or_else(missing)?.value))
+    Ok(binary(open(&api, &name)?.get(key).await.map_err(read_problem)?.ok_or_else(missing)?.value))
 }
 
 /// Sets a key. It is synced on a majority of its shard's replicas when this returns.

@@ -1,14 +1,16 @@
-//! Routes for the content of stores. All are linearizable.
+//! Routes for the content of stores. All are linearizable, but for a local backup.
 
 use axum::{
     body::{Body, Bytes},
-    extract::{Path, State},
+    extract::{Path, Query, State},
     http::StatusCode,
 };
-use futures::TryStreamExt as _;
 
-use super::open;
-use crate::api::{Api, Problem};
+use super::{open, read_problem};
+use crate::api::{
+    Api, Problem,
+    voters::{Saving, send_backup},
+};
 
 pub(in crate::api) type Binary<T> = ([(&'static str, &'static str); 1], T);
 
@@ -31,7 +33,7 @@ pub(in crate::api) async fn value(
     State(api): State<Api>,
     Path((name, key)): Path<(String, String)>,
 ) -> Result<Binary<Bytes>, Problem> {
-    Ok(binary(open(&api, &name)?.get(key).await?.ok_or_else(no_key)?.value))
+    Ok(binary(open(&api, &name)?.get(key).await.map_err(read_problem)?.ok_or_else(no_key)?.value))
 }
 
 /// Sets a key. It is synced on a majority of the voters when this returns.
@@ -68,7 +70,7 @@ pub(in crate::api) async fn remove(
 }
 
 /// Returns a backup: all keys and leases at one revision.
-#[utoipa::path(get, path = "/v1/stores/{store}/backup", params(("store" = String, Path)),
+#[utoipa::path(get, path = "/v1/stores/{store}/backup", params(("store" = String, Path), Saving),
     responses(
         (status = 200, content_type = "application/octet-stream", body = String),
         (status = 504, description = "Too few voters are up.", body = Problem),
@@ -76,9 +78,12 @@ pub(in crate::api) async fn remove(
 pub(in crate::api) async fn backup(
     State(api): State<Api>,
     Path(name): Path<String>,
+    Query(Saving { local }): Query<Saving>,
 ) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
-    let chunks = open(&api, &name)?.backup().await?;
-    // The stream holds the permit.
-    Ok(binary(Body::from_stream(chunks.inspect_ok(move |_| _ = &permit))))
+    let store = open(&api, &name)?;
+    Ok(match local {
+        true => send_backup(permit, store.backup_local()?),
+        false => send_backup(permit, store.backup().await.map_err(read_problem)?),
+    })
 }

@@ -27,8 +27,8 @@ pub struct Diagnosis {
 /// One finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
-    /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`
-    /// or `spaces`.
+    /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
+    /// `spaces`, `store`, `map`, `broker`, `group` or `ledger`.
     pub about: String,
     /// Whether the finding impairs the node.
     pub hinders: bool,

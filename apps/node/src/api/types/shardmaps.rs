@@ -22,7 +22,7 @@ pub struct Shardmap {
     pub epoch: u64,
     /// The number of nodes that are to hold each shard.
     pub replicas: u8,
-    /// Whether nothing is being moved or split, and every node has its share.
+    /// Whether nothing is being moved or split, and every node that answers has its share.
     pub is_settled: bool,
     /// The nodes.
     pub nodes: Vec<ShardmapNode>,
@@ -42,7 +42,7 @@ pub struct ShardmapNode {
     pub is_draining: bool,
     /// Whether it is this node.
     pub is_self: bool,
-    /// Whether the mesh counts the node as alive.
+    /// Whether it answers, and runs its copy of the table.
     pub is_up: bool,
 }
 

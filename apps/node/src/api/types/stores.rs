@@ -50,7 +50,7 @@ pub struct KvMember {
     pub is_leader: bool,
     /// Whether it is this node.
     pub is_self: bool,
-    /// Whether the mesh counts the node as alive.
+    /// Whether it answers, and runs its copy.
     pub is_up: bool,
 }
 

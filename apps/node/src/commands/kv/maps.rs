@@ -6,13 +6,16 @@ use aether_mesh::PeerId;
 
 use super::{Connected, print_ticket, print_value, read_stdin, read_ticket};
 use crate::{
-    api::{NewShardmap, Shardmap, ShardmapShard},
+    api::{NewShardmap, Replication, ReplicationKind, ReplicationState, Shardmap},
     cli::{Common, KvMap, KvMapArgs, Output},
+    commands::{
+        backup,
+        voters::{self, WithHealth},
+    },
     output,
 };
 
-/// The interval at which a command that waits looks again, and that at which it says what for.
-const WAITING: (Duration, u32) = (Duration::from_millis(100), 50);
+pub(super) const KIND: ReplicationKind = ReplicationKind::Shardmap;
 
 pub(super) async fn run(common: &Common, node: &Connected, command: KvMap) -> anyhow::Result<()> {
     let client = &node.client;
@@ -20,21 +23,32 @@ pub(super) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
         KvMap::Create { place: KvMapArgs { map, .. }, shards, replicas, split_size } => {
             let new = NewShardmap { name: map, shards, replicas, split_size };
             node.explain(client.create_shardmap(&new).await)?;
-            print_ticket(common, &node.explain(client.shardmap_ticket(&new.name).await)?)?;
-            output::note(
-                "the map works, with one copy: run `aether kv map join TICKET` on more nodes, and \
-                 keep the ticket secret",
-            );
+            invite(common, node, &new.name).await?;
+            voters::warn_of_namesakes(node, (KIND, &new.name)).await;
             Ok(())
         }
-        KvMap::Join { ticket, .. } => {
+        KvMap::Restore { place: KvMapArgs { map, .. }, file, replace } => {
+            node.explain(
+                client.restore_shardmap(&map, &std::path::absolute(file)?, replace).await,
+            )?;
+            invite(common, node, &map).await?;
+            voters::warn_of_namesakes(node, (KIND, &map)).await;
+            Ok(())
+        }
+        KvMap::Recover { place, force, patience } => {
+            recover(common, node, &place.map, (force, patience.timeout)).await
+        }
+        KvMap::Backup { place, file } => {
+            backup::save(common, node, (KIND, &place.map), &file).await
+        }
+        KvMap::Verify { file } => backup::verify(common, KIND, &file),
+        KvMap::Join { ticket, patience, .. } => {
             let name = node.explain(client.join_shardmap(&read_ticket(ticket)?).await)?.name;
-            let is_in = |map: &Shardmap| map.is_settled && map.nodes.iter().any(|it| it.is_self);
-            wait(node, &name, is_in).await?;
-            show(common, &node.explain(client.shardmap(&name).await)?)
+            voters::wait_until_joined(node, (KIND, &name), patience.timeout).await?;
+            show(common, node, &name).await
         }
         KvMap::List(_) => list(common, node).await,
-        KvMap::Status(place) => show(common, &node.explain(client.shardmap(&place.map).await)?),
+        KvMap::Status(place) => show(common, node, &place.map).await,
         KvMap::Ticket(place) => {
             print_ticket(common, &node.explain(client.shardmap_ticket(&place.map).await)?)
         }
@@ -49,41 +63,60 @@ pub(super) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
             node.explain(client.delete_from_shardmap(&place.map, &key).await)
         }
         KvMap::Keys { place, prefix } => keys(common, node, &place.map, &prefix).await,
-        KvMap::Drain { place, peer } => {
+        KvMap::Drain { place, peer, patience } => {
             node.explain(client.drain_shardmap(&place.map, peer).await)?;
-            wait(node, &place.map, |map| map.nodes.iter().all(|it| it.peer != peer)).await
+            let is_gone = async |health: Option<&Replication>| {
+                let is_running = |health: &Replication| health.state != ReplicationState::Stopped;
+                let lacks = |health: &Replication| health.members.iter().all(|m| m.peer != peer);
+                Ok(health.is_none_or(|health| is_running(health) && lacks(health)))
+            };
+            voters::wait(node, (KIND, &place.map), patience.timeout, is_gone).await
         }
-        KvMap::Split { place, shard } => {
+        KvMap::Split { place, shard, patience } => {
             node.explain(client.split_shard(&place.map, shard).await)?;
-            let is_done =
-                |it: &Shardmap| it.shards.iter().all(|it| it.splitting_from != Some(shard));
-            wait(node, &place.map, is_done).await
+            let is_done = async |_: Option<&Replication>| {
+                let Shardmap { shards, error, .. } =
+                    node.explain(client.shardmap(&place.map).await)?;
+                Ok(error.is_none() && shards.iter().all(|new| new.splitting_from != Some(shard)))
+            };
+            voters::wait(node, (KIND, &place.map), patience.timeout, is_done).await
         }
         KvMap::Forget(place) => node.explain(client.forget_shardmap(&place.map).await),
     }
 }
 
-/// Waits until a condition holds, or the node has left the map.
-async fn wait(
+/// Prints a new map's ticket, and what to do next.
+async fn invite(common: &Common, node: &Connected, name: &str) -> anyhow::Result<()> {
+    print_ticket(common, &node.explain(node.client.shardmap_ticket(name).await)?)?;
+    output::note(
+        "the map works, with one copy: run `aether kv map join TICKET` on more nodes, and keep the \
+         ticket secret",
+    );
+    Ok(())
+}
+
+async fn recover(
+    common: &Common,
     node: &Connected,
     name: &str,
-    holds: impl Fn(&Shardmap) -> bool,
+    (force, timeout): (bool, Duration),
 ) -> anyhow::Result<()> {
-    let mut said = String::new();
-    for round in 1_u32.. {
-        let maps = node.explain(node.client.shardmaps().await)?.maps;
-        let Some(map) = maps.iter().find(|map| map.name == name) else { break };
-        anyhow::ensure!(map.error.is_none(), "the map has {}", condition(map));
-        if holds(map) {
-            break;
-        }
-        if round % WAITING.1 == 0 && condition(map) != said {
-            said = condition(map);
-            output::note(&said);
-        }
-        tokio::time::sleep(WAITING.0).await;
+    let done = node.explain(node.client.recover_shardmap(name, force).await)?;
+    print_ticket(common, &node.explain(node.client.shardmap_ticket(name).await)?)?;
+    output::note(&format!("{} shards go on from a surviving copy", done.recovered.len()));
+    if !done.emptied.is_empty() {
+        output::note(&format!("the shards {:?} had no copy, and start empty", done.emptied));
     }
-    Ok(())
+    // Shards on other nodes work again only once those have joined with a new ticket.
+    if done.has_new_ticket {
+        output::note("the ticket is new: run `aether kv map join TICKET` on all other nodes");
+        return Ok(());
+    }
+    let works = async |health: Option<&Replication>| {
+        use ReplicationState::{Stopped, Unavailable};
+        Ok(health.is_some_and(|health| !matches!(health.state, Stopped | Unavailable)))
+    };
+    voters::wait(node, (KIND, name), timeout, works).await
 }
 
 async fn keys(common: &Common, node: &Connected, map: &str, prefix: &str) -> anyhow::Result<()> {
@@ -104,56 +137,44 @@ async fn keys(common: &Common, node: &Connected, map: &str, prefix: &str) -> any
     }
 }
 
-/// Returns a line on how a map is doing.
-fn condition(map: &Shardmap) -> String {
-    let count = |is: fn(&&ShardmapShard) -> bool| map.shards.iter().filter(is).count();
-    let moving = count(|it| !it.joining.is_empty() || !it.leaving.is_empty());
-    let splitting = count(|it| it.splitting_from.is_some());
-    let state = match &map.error {
-        Some(error) => return format!("stopped on this node: {}", output::sanitize(error)),
-        None if map.epoch == 0 => {
-            return "joining, which needs one of the nodes that the ticket names".to_owned();
-        }
-        None if !map.is_settled => format!("{moving} shards are moving, {splitting} splitting"),
-        None if map.nodes.len() < map.replicas.into() => {
-            format!(
-                "settled, with {} of {} copies: more should join",
-                map.nodes.len(),
-                map.replicas
-            )
-        }
-        None => "settled".to_owned(),
-    };
-    match map.nodes.iter().find(|node| !node.is_up && !node.is_draining) {
-        Some(node) => format!("{state}; {} is down: drain it if that is for good", node.peer),
-        None => state,
-    }
-}
-
 async fn list(common: &Common, node: &Connected) -> anyhow::Result<()> {
-    let maps = node.explain(node.client.shardmaps().await)?;
     if common.output == Output::Json {
-        return Ok(output::json(&maps)?);
+        return Ok(output::json(&node.explain(node.client.shardmaps().await)?)?);
     }
+    let (maps, health) =
+        node.explain(tokio::try_join!(node.client.shardmaps(), node.client.replication()))?;
     let mut table = output::table(&["NAME", "NODES", "SHARDS", "STATE"]);
     for map in &maps.maps {
         let [nodes, shards] = [map.nodes.len(), map.shards.len()].map(|it| it.to_string());
-        table.add_row([output::sanitize(&map.name), nodes, shards, condition(map)]);
+        let state = voters::summary(&health, (KIND, &map.name));
+        table.add_row([output::sanitize(&map.name), nodes, shards, state]);
     }
     Ok(output::line(&table.to_string())?)
 }
 
-fn show(common: &Common, map: &Shardmap) -> anyhow::Result<()> {
+async fn show(common: &Common, node: &Connected, name: &str) -> anyhow::Result<()> {
+    let (map, health) =
+        tokio::join!(node.client.shardmap(name), voters::health(node, (KIND, name)));
+    let map = node.explain(map)?;
+    let health = health?;
     if common.output == Output::Json {
-        return Ok(output::json(map)?);
+        return Ok(output::json(&WithHealth { status: &map, replication: &health })?);
     }
-    let mut nodes = output::table(&["NODE", "PEER", "SHARDS", ""]);
+    output::line(&output::sanitize(&format!("{}: {}", map.name, health.summary)))?;
+    if let Some(advice) = &health.advice {
+        output::line(&output::sanitize(&format!("advice: {advice}")))?;
+    }
+    if map.epoch == 0 {
+        return Ok(());
+    }
+    let mut nodes = output::table(&["NODE", "PEER", "HOST", "SHARDS", ""]);
     for (number, node) in map.nodes.iter().enumerate() {
-        let notes =
-            [(node.is_self, "this node"), (node.is_draining, "draining"), (!node.is_up, "down")];
-        let notes: Vec<&str> = notes.iter().filter(|(holds, _)| *holds).map(|it| it.1).collect();
+        let member = health.members.iter().find(|member| member.peer == node.peer);
+        let host = member.and_then(|member| member.host.as_deref()).unwrap_or("-");
+        let mut notes = member.map(|m| voters::member_notes(m, "shards")).unwrap_or_default();
+        notes.extend(node.is_draining.then(|| "draining".to_owned()));
         let (peer, shards) = (node.peer.to_string(), node.shards.to_string());
-        nodes.add_row([number.to_string(), peer, shards, notes.join(", ")]);
+        nodes.add_row([number.to_string(), peer, output::sanitize(host), shards, notes.join(", ")]);
     }
     let numbers = |peers: &[PeerId]| {
         let found = map.nodes.iter().enumerate().filter(|(_, node)| peers.contains(&node.peer));
@@ -168,6 +189,5 @@ fn show(common: &Common, map: &Shardmap) -> anyhow::Result<()> {
             shard.splitting_from.map(|it| format!("splitting from {it}")).unwrap_or_default();
         shards.add_row([number.to_string(), share, on, joining, leaving, note]);
     }
-    let name = output::sanitize(&map.name);
-    Ok(output::line(&format!("{name}: {}\n\n{nodes}\n\n{shards}", condition(map)))?)
+    Ok(output::line(&format!("\n{nodes}\n\n{shards}"))?)
 }

@@ -1,0 +1,169 @@
+//! Client methods that stores, sharded maps and the broker share: health, backups and recovery.
+
+use std::{io, path::Path};
+
+use aether_mesh::PeerId;
+use reqwest::{Method, RequestBuilder};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+use super::{Client, ClientError, TIMEOUT};
+use crate::api::{
+    BackupFile, Broker, KvRestore, KvStore, NewBroker, Replication, ReplicationKind, Shardmap,
+    ShardmapRecovery,
+};
+
+/// The value of a query parameter.
+type Value<'a> = &'a (dyn ToString + Sync);
+
+impl Client {
+    /// Begins a request under `/v1`.
+    fn to(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &[(&str, Value<'_>)],
+    ) -> Result<RequestBuilder, ClientError> {
+        let mut url = self.path(["v1"].iter().chain(path).copied())?;
+        for (name, value) in query {
+            url.query_pairs_mut().append_pair(name, &value.to_string());
+        }
+        Ok(self.http.request(method, url))
+    }
+
+    /// Returns the health of the node's stores, sharded maps, broker, groups and ledgers.
+    pub async fn replication(&self) -> Result<Vec<Replication>, ClientError> {
+        self.json(self.to(Method::GET, &["replication"], &[])?.timeout(TIMEOUT)).await
+    }
+
+    /// Returns the health of one of them, unless the node isn't in it. Here and below, the name of
+    /// the broker plays no part: a node has one at most.
+    pub async fn replication_of(
+        &self,
+        kind: ReplicationKind,
+        name: &str,
+    ) -> Result<Option<Replication>, ClientError> {
+        let query: [(_, Value<'_>); 2] = [("kind", &kind.as_str()), ("name", &name)];
+        let query = if kind == ReplicationKind::Broker { &query[..1] } else { &query[..] };
+        let request = self.to(Method::GET, &["replication"], query)?;
+        Ok(self.json::<Vec<Replication>>(request.timeout(TIMEOUT)).await?.pop())
+    }
+
+    /// Returns the other nodes that are in a store, sharded map or broker of a name.
+    pub async fn namesakes(
+        &self,
+        kind: ReplicationKind,
+        name: &str,
+    ) -> Result<Vec<PeerId>, ClientError> {
+        let path = ["replication", "namesakes"];
+        let request = self.to(Method::GET, &path, &[("kind", &kind.as_str()), ("name", &name)])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+
+    /// Writes the backup of a store, a sharded map or the broker. With `is_local` it needs no
+    /// majority, and may lack the latest writes. The outer error is the node's, and the inner one
+    /// the writer's.
+    pub async fn back_up(
+        &self,
+        (kind, name): (ReplicationKind, &str),
+        is_local: bool,
+        to: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<io::Result<()>, ClientError> {
+        let path = [&place(kind, name)[..], &["backup"]].concat();
+        let mut response = self.send(self.to(Method::GET, &path, &[("local", &is_local)])?).await?;
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
+            if let Err(error) = to.write_all(&chunk).await {
+                return Ok(Err(error));
+            }
+        }
+        Ok(to.flush().await)
+    }
+
+    /// Hands the leadership of a store or the broker to a voter.
+    pub async fn move_leader(
+        &self,
+        (kind, name): (ReplicationKind, &str),
+        peer: PeerId,
+    ) -> Result<(), ClientError> {
+        let peer = peer.to_string();
+        let path = [&place(kind, name)[..], &["members", &peer, "lead"]].concat();
+        self.done(self.to(Method::POST, &path, &[])?).await
+    }
+
+    /// Like [`restore_store`](Self::restore_store); with `replace`, in place of the node's store.
+    pub async fn restore_store_over(
+        &self,
+        restore: &KvRestore,
+        replace: bool,
+    ) -> Result<KvStore, ClientError> {
+        let request = self.to(Method::POST, &["stores", "restore"], &[("replace", &replace)])?;
+        self.json(request.json(restore)).await
+    }
+
+    /// Creates a sharded map from a backup on the node's machine; with `replace`, in place of the
+    /// node's map. The request has no timeout.
+    pub async fn restore_shardmap(
+        &self,
+        map: &str,
+        path: &Path,
+        replace: bool,
+    ) -> Result<Shardmap, ClientError> {
+        let request =
+            self.to(Method::POST, &["shardmaps", map, "restore"], &[("replace", &replace)])?;
+        self.json(request.json(&BackupFile { path: path.to_owned() })).await
+    }
+
+    /// Creates the broker from a backup on the node's machine; with `replace`, in place of the
+    /// node's broker or beside another in the mesh. The request has no timeout.
+    pub async fn restore_broker(
+        &self,
+        path: &Path,
+        members: u8,
+        replace: bool,
+    ) -> Result<Broker, ClientError> {
+        let query: [(_, Value<'_>); 2] = [("members", &members), ("replace", &replace)];
+        let request = self.to(Method::POST, &["broker", "restore"], &query)?;
+        self.json(request.json(&BackupFile { path: path.to_owned() })).await
+    }
+
+    /// Like [`create_broker`](Self::create_broker); with `force`, although the mesh has one.
+    pub async fn create_another_broker(
+        &self,
+        members: u8,
+        force: bool,
+    ) -> Result<Broker, ClientError> {
+        let request = self.to(Method::POST, &["broker"], &[("force", &force)])?;
+        self.json(request.json(&NewBroker { members }).timeout(TIMEOUT)).await
+    }
+
+    /// Recovers a store or the broker; with `force`, although another survivor has more of it.
+    pub async fn recover(
+        &self,
+        (kind, name): (ReplicationKind, &str),
+        force: bool,
+    ) -> Result<(), ClientError> {
+        let path = [&place(kind, name)[..], &["recover"]].concat();
+        self.done(self.to(Method::POST, &path, &[("force", &force)])?).await
+    }
+
+    /// Recovers a sharded map; with `force`, although shards of which no copy is found start empty.
+    pub async fn recover_shardmap(
+        &self,
+        map: &str,
+        force: bool,
+    ) -> Result<ShardmapRecovery, ClientError> {
+        let request =
+            self.to(Method::POST, &["shardmaps", map, "recover"], &[("force", &force)])?;
+        self.json(request.timeout(TIMEOUT)).await
+    }
+}
+
+/// Returns the path of a store, a sharded map or the broker, under `/v1`.
+fn place(kind: ReplicationKind, name: &str) -> Vec<&str> {
+    match kind {
+        ReplicationKind::Store => vec!["stores", name],
+        ReplicationKind::Shardmap => vec!["shardmaps", name],
+        ReplicationKind::Broker => vec!["broker"],
+        ReplicationKind::Group => vec!["groups", name],
+        ReplicationKind::Ledger => vec!["ledgers", name],
+    }
+}

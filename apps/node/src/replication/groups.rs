@@ -1,0 +1,70 @@
+//! The health of a group or a ledger, by the validators that this node's member is linked to.
+
+use aether_consensus::Status;
+use aether_mesh::identity::peer_id;
+
+use super::{Subject, Verdict, spare_text};
+use crate::api::{Replication, ReplicationState};
+
+/// Describes a group that has not started, given what it waits for.
+pub(crate) fn founding(subject: Subject<'_>, next_step: String) -> Replication {
+    subject.report(Verdict::new(ReplicationState::Joining, "not started yet").advise(next_step))
+}
+
+/// Describes a group that runs.
+pub(crate) fn describe(subject: Subject<'_>, status: &Status) -> Replication {
+    let validators = &status.validators;
+    let is_linked = |index: u16| status.place == Some(index) || status.linked.contains(&index);
+    let (linked, absent): (Vec<_>, Vec<_>) =
+        (0..).zip(validators.iter()).partition(|(index, _)| is_linked(*index));
+    let stakes: Vec<u64> = linked.iter().map(|(_, validator)| validator.stake).collect();
+    let links = format!("linked to {} of {} validators", linked.len(), validators.len());
+    let absent: Vec<_> = absent.iter().map(|(_, it)| peer_id(&it.key).to_string()).collect();
+    let start = format!("start, or check the link to, {}", absent.join(" and "));
+    let spare = spare(stakes, validators.quorum());
+    let verdict = match spare {
+        // A follower needs only one validator, and can't tell how the others are doing.
+        _ if status.place.is_none() && !linked.is_empty() => {
+            Verdict::new(ReplicationState::Healthy, format!("follows, {links}"))
+        }
+        None => {
+            Verdict::new(ReplicationState::Unavailable, format!("no quorum: {links}")).advise(start)
+        }
+        Some(_) if !status.is_voting => {
+            Verdict::new(ReplicationState::Degraded, format!("{links}, but not voting yet"))
+        }
+        Some(spare) => {
+            let summary = format!("works, {links}; {}", spare_text(spare));
+            match absent.is_empty() {
+                true => Verdict::new(ReplicationState::Healthy, summary),
+                false => Verdict::new(ReplicationState::Degraded, summary).advise(start),
+            }
+        }
+    };
+    let has_joined = status.place.is_none() || status.is_voting;
+    Replication { spare: spare.unwrap_or(0), has_joined, ..subject.report(verdict) }
+}
+
+/// Returns how many validators may fail, whichever they are, or `None` if there is no quorum.
+fn spare(mut stakes: Vec<u64>, quorum: u64) -> Option<usize> {
+    stakes.sort_unstable();
+    let mut sum = 0;
+    let needed = stakes.iter().position(|stake| {
+        sum += stake;
+        sum >= quorum
+    });
+    needed.map(|last| stakes.len() - 1 - last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_stakes_are_taken_to_fail_first() {
+        assert_eq!(spare(vec![1; 4], 3), Some(1));
+        assert_eq!(spare(vec![1; 3], 3), Some(0));
+        assert_eq!(spare(vec![1; 2], 3), None);
+        assert_eq!(spare(vec![7, 1, 1, 1], 7), Some(0));
+    }
+}

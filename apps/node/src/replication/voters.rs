@@ -1,0 +1,89 @@
+//! The health of a store or a broker: one Raft group.
+
+use aether_consensus::raft::{Health, MemberState};
+use aether_mesh::identity::peer_id;
+
+use super::{Stopped, Subject, Verdict, replica_state, spare_text};
+use crate::api::{Replica, Replication, ReplicationState};
+
+/// The size of a store or broker on this node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fill {
+    pub(crate) size: u64,
+    pub(crate) quota: u64,
+}
+
+/// Describes a store or a broker, given its own state on this node and its members' reports.
+pub(crate) fn describe(
+    subject: Subject<'_>,
+    own: Result<Fill, Stopped>,
+    health: &Health,
+) -> Replication {
+    let has_joined = own.is_ok() && health.has_joined(&subject.me);
+    let verdict = match own {
+        Ok(fill) => with_fill(subject, judge(subject, health), fill),
+        Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
+    };
+    let members = health.members.iter().map(|member| Replica {
+        may_stop: health.is_available() && health.may_stop(&member.id.node),
+        ..subject.replica(member)
+    });
+    let members = members.collect();
+    Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
+}
+
+fn judge(subject: Subject<'_>, health: &Health) -> Verdict {
+    let all = health.voters().count();
+    let up = health.voters().filter(|voter| voter.state.is_up()).count();
+    if all == 0 {
+        return subject.unanswered();
+    }
+    if !health.has_majority() {
+        let summary =
+            format!("no leader: {up} of {all} voters are up, and it takes {}", health.majority());
+        return Verdict::new(ReplicationState::Unavailable, summary)
+            .advise(subject.lost_majority());
+    }
+    if !health.is_available() {
+        let summary = "no leader that a majority follows, though a majority of the voters is up";
+        return Verdict::new(ReplicationState::Unavailable, summary)
+            .advise("an election takes seconds; if this lasts, check the voters' links and disks");
+    }
+    let spare = spare_text(health.spare());
+    let summary = match usize::from(health.target) {
+        target if all < target && up == all => {
+            format!("works, with {all} of {target} voters: more nodes should join")
+        }
+        _ => format!("works, {up} of {all} voters up; {spare}"),
+    };
+    let ailing = health.voters().find(|voter| voter.state != MemberState::Current);
+    if !health.has_joined(&subject.me) {
+        Verdict::new(ReplicationState::Joining, format!("this node is catching up; {summary}"))
+    } else if let Some(voter) = ailing {
+        let remedy = subject.remedy(peer_id(&voter.id.node), replica_state(voter.state));
+        Verdict::new(ReplicationState::Degraded, summary).advise(remedy)
+    } else if all < health.target.into() {
+        let advice = format!("run {} on more nodes", subject.command("join", "TICKET"));
+        Verdict::new(ReplicationState::Degraded, summary).advise(advice)
+    } else {
+        Verdict::new(ReplicationState::Healthy, summary)
+    }
+}
+
+/// Adds a warning of the quota, which hides nothing about the members.
+fn with_fill(subject: Subject<'_>, verdict: Verdict, Fill { size, quota }: Fill) -> Verdict {
+    let warning = match size {
+        _ if size >= quota => "full",
+        _ if size > quota / 16 * 15 => "nearly full",
+        _ => return verdict,
+    };
+    let remedy = format!("delete some data, or run {}", subject.command("quota", "SIZE"));
+    Verdict {
+        state: match verdict.state {
+            ReplicationState::Healthy => ReplicationState::Degraded,
+            state => state,
+        },
+        summary: format!("{}; {warning}", verdict.summary),
+        advice: Some(verdict.advice.map_or(remedy.clone(), |first| format!("{first}; {remedy}"))),
+    }
+}

@@ -1,0 +1,291 @@
+//! Stores, sharded maps and the broker on the day that something breaks.
+
+use std::{fs, process::Output};
+
+use aether_node::api::{ReplicaState, Replication, ReplicationKind, ReplicationState};
+use tempfile::TempDir;
+
+use crate::support::{Node, data, failure, http, output, stderr, stdout, until};
+
+fn run(node: &Node, line: &str) -> Output {
+    output(&mut node.aether(&line.split_whitespace().collect::<Vec<_>>()))
+}
+
+fn ok(node: &Node, line: &str) -> String {
+    let done = run(node, line);
+    assert!(done.status.success(), "{line}: {}", stderr(&done));
+    stdout(&done)
+}
+
+async fn peer(node: &Node) -> String {
+    node.client.status().await.expect("it runs").peer.to_string()
+}
+
+/// Starts a node in a folder, with another as its seed.
+async fn start(home: TempDir, beside: &Node) -> Node {
+    let status = beside.client.status().await.expect("it runs");
+    let seed = status.addresses[0].to_string();
+    Node::start_in(home, &status.mesh.name, &["--seed", &seed]).await
+}
+
+async fn new_node(beside: &Node) -> Node {
+    start(tempfile::tempdir().expect("there is room"), beside).await
+}
+
+/// Kills a node, and returns its folder.
+fn kill(Node { program, home, .. }: Node) -> TempDir {
+    drop(program);
+    fs::remove_file(data(home.path()).join("api.json")).expect("it has run");
+    home
+}
+
+/// Kills a node, and returns its folder with nothing but its key.
+fn wipe(node: Node) -> TempDir {
+    let home = kill(node);
+    fs::remove_dir_all(data(home.path()).join("store")).expect("it has run");
+    home
+}
+
+/// Starts three nodes, runs `create` on the first and `join` on the others. Returns the ticket too.
+async fn three(mesh: &str, create: &str, join: &str) -> ([Node; 3], String) {
+    let first = Node::start(mesh, &[]).await;
+    let ticket = ok(&first, create);
+    let (second, third) = tokio::join!(new_node(&first), new_node(&first));
+    for node in [&second, &third] {
+        ok(node, &format!("{join} {ticket}"));
+    }
+    ([first, second, third], ticket)
+}
+
+/// Returns the health of the one thing that a node replicates.
+async fn health(node: &Node) -> Replication {
+    node.client.replication().await.expect("it runs").remove(0)
+}
+
+async fn until_state(node: &Node, state: ReplicationState) {
+    until(&format!("the state {state}"), || async { health(node).await.state == state }).await;
+}
+
+async fn probe(node: &Node, path: &str) -> u16 {
+    let response = http().get(format!("{}{path}", node.client.url())).send().await;
+    response.expect("it runs").status().as_u16()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_follows_the_copies_and_the_founders_ticket_outlives_the_founder() {
+    let ([a, b, c], ticket) = three("outages-status", "kv create", "kv join").await;
+    until_state(&b, ReplicationState::Healthy).await;
+    ok(&a, "kv put tea 1");
+
+    // The founder, whom alone the ticket names, runs again without its data.
+    let (founder, other) = (peer(&a).await, peer(&c).await);
+    let a = start(wipe(a), &b).await;
+    until("the lost copy to show", || async {
+        let health = health(&b).await;
+        let is_lost = health.members.iter().any(|member| member.state == ReplicaState::NoCopy);
+        is_lost && health.state == ReplicationState::Degraded
+    })
+    .await;
+    let members = health(&b).await.members;
+    assert!(members.iter().all(|member| !member.may_stop || member.peer.to_string() == founder));
+    let store = b.client.store("default").await.unwrap();
+    assert!(store.members.iter().all(|member| !member.is_up || member.peer.to_string() != founder));
+    assert!(ok(&b, "status").contains("store default is degraded"));
+    assert_eq!(run(&b, "doctor").status.code(), Some(5));
+    let refusal = failure(&run(&b, &format!("kv remove {other}")), 1);
+    assert!(refusal.contains(&founder) && !refusal.contains("unknown"), "{refusal}");
+
+    ok(&a, &format!("kv join {ticket}"));
+    let store = a.client.store("default").await.unwrap();
+    assert_eq!(store.members.iter().filter(|member| member.is_self && member.is_voter).count(), 1);
+    ok(&a, &format!("kv move-leader {founder}"));
+    assert_eq!(ok(&a, "kv get tea"), "1");
+    until("readiness", || async { probe(&a, "/health/ready").await == 200 }).await;
+
+    drop((b, c));
+    until("unreadiness", || async { probe(&a, "/health/ready").await == 503 }).await;
+    assert_eq!(probe(&a, "/health/live").await, 200);
+    assert!(ok(&a, "kv status").contains("no leader: 1 of 3 voters are up"));
+    assert!(!failure(&run(&a, "kv get tea"), 4).contains("unknown"));
+    assert!(failure(&run(&a, "kv leave"), 4).contains("leave --force"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_member_saves_and_recovers_and_the_others_stop_when_they_return() {
+    let ([a, b, c], old_ticket) = three("outages-recover", "kv create", "kv join").await;
+    ok(&a, "kv put tea 1");
+    assert_eq!(ok(&b, "kv get tea"), "1");
+    let lost = [kill(b), kill(c)];
+    let saved = run(&a, "kv backup last");
+    assert!(stdout(&saved).contains("1 keys") && stderr(&saved).contains("may lack"), "{saved:?}");
+    let ticket = ok(&a, "kv recover");
+    ok(&a, "kv put tea 2");
+
+    let [b, c] = lost;
+    let (b, c) = tokio::join!(start(b, &a), start(c, &a));
+    for node in [&b, &c] {
+        until_state(node, ReplicationState::Stopped).await;
+        assert!(failure(&run(node, "kv put tea 3"), 1).contains("superseded"));
+    }
+    assert!(failure(&run(&b, "kv recover"), 1).contains("recovered or restored already"));
+    ok(&c, &format!("kv join {ticket}"));
+    assert_eq!(ok(&c, "kv get tea"), "2");
+    let late = new_node(&a).await;
+    assert!(failure(&run(&late, &format!("kv join {old_ticket}")), 1).contains("superseded"));
+
+    // Alone, and with nobody to tell it again, it stays stopped and its copy can be saved.
+    let home = kill(b);
+    drop((a, c, late));
+    let b = Node::start_in(home, "outages-recover", &[]).await;
+    assert!(health(&b).await.summary.contains("superseded"));
+    assert!(ok(&b, "kv backup old").contains("1 keys"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_replaces_a_store_only_when_asked_and_only_with_a_good_backup() {
+    let (a, b) = Node::pair("outages-restore").await;
+    let ticket = ok(&a, "kv create --store shop --members 2");
+    ok(&b, &format!("kv join {ticket} --replace {}", peer(&new_node(&a).await).await));
+    ok(&a, "kv put -s shop tea 1");
+    let backup = run(&a, "kv backup -s shop -").stdout;
+    fs::write(a.home.path().join("good"), &backup).unwrap();
+    fs::write(a.home.path().join("cut"), &backup[..backup.len() - 1]).unwrap();
+    ok(&a, "kv put -s shop tea 2");
+
+    assert!(ok(&a, "kv verify good").contains("1 keys"));
+    assert!(failure(&run(&a, "queue verify good"), 1).contains("aether kv backup 1"));
+    assert!(failure(&run(&a, "kv restore good --store shop"), 1).contains("--replace"));
+    assert!(failure(&run(&a, "kv restore cut shop --replace"), 1).contains("damaged"));
+    assert_eq!(ok(&b, "kv get -s shop tea"), "2");
+
+    let ticket = ok(&a, "kv restore good shop --replace --members 2");
+    until_state(&b, ReplicationState::Stopped).await;
+    ok(&b, &format!("kv join {ticket}"));
+    assert_eq!(ok(&b, "kv get -s shop tea"), "1");
+
+    let other = ok(&a, "kv create twice");
+    assert!(stderr(&run(&b, "kv create twice")).contains("another store named twice"));
+    assert!(failure(&run(&b, &format!("kv join {other}")), 1).contains("--store twice --force"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mesh_gets_one_broker_which_is_restored_with_its_tasks() {
+    let (a, b) = Node::pair("outages-broker").await;
+    let ticket = ok(&a, "queue create --members 2");
+    assert!(failure(&run(&b, "queue create"), 1).contains(&peer(&a).await));
+    ok(&b, &format!("queue join {ticket}"));
+    ok(&a, "queue push jobs kept");
+    assert!(ok(&b, "queue backup saved").contains("1 queues and 1 tasks"));
+    let dropped: u64 = ok(&a, "queue push jobs dropped").trim().parse().unwrap();
+
+    let mut numbers = vec![dropped];
+    for _ in 0..2 {
+        let ticket = ok(&b, "queue restore saved --replace --members 2");
+        until_state(&a, ReplicationState::Stopped).await;
+        ok(&a, &format!("queue join {ticket}"));
+        let tasks = ok(&a, "queue tasks jobs -o json");
+        assert!(tasks.contains("kept") && !tasks.contains("dropped"), "{tasks}");
+        numbers.push(ok(&a, "queue push jobs dropped").trim().parse().unwrap());
+    }
+    assert!(numbers.is_sorted_by(|earlier, later| earlier < later), "{numbers:?}");
+
+    // A full broker hides no member that is down.
+    ok(&b, "queue quota 1");
+    drop(a);
+    let status = ok(&b, "queue status");
+    assert!(status.contains("1 of 2 voters are up") && status.contains("; full"), "{status}");
+}
+
+const KEYS: usize = 8;
+
+fn fill_map(node: &Node) {
+    (0..KEYS).for_each(|key| _ = ok(node, &format!("kv map put carts key{key} value")));
+}
+
+fn count_keys(node: &Node) -> usize {
+    ok(node, "kv map keys carts").lines().count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_keeps_its_keys_when_nodes_get_new_disks_in_turn() {
+    let ([a, b, c], ticket) =
+        three("outages-disks", "kv map create carts --shards 4", "kv map join").await;
+    fill_map(&a);
+    let c = start(wipe(c), &a).await;
+    until("the lost copies to show", || async {
+        !a.client.shardmap("carts").await.unwrap().is_settled
+    })
+    .await;
+    ok(&c, &format!("kv map join {ticket}"));
+    // The next disk goes at once.
+    let a = start(wipe(a), &b).await;
+    ok(&a, &format!("kv map join {ticket}"));
+    drop(b);
+    until("the map to work", || async { run(&c, "kv map keys carts").status.success() }).await;
+    assert_eq!(count_keys(&c), KEYS);
+    drop(a);
+    let late = new_node(&c).await;
+    failure(&run(&late, &format!("kv map join {ticket} --timeout 1s")), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_is_saved_and_recovered_by_its_last_node_and_restored() {
+    let ([a, b, c], _) =
+        three("outages-map", "kv map create carts --shards 2", "kv map join").await;
+    fill_map(&a);
+    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("works"));
+    let b = kill(b);
+    drop(c);
+    assert!(ok(&a, "kv map status carts").contains("no majority for the table, nor for 2 of 2"));
+    assert!(ok(&a, "kv map backup carts last").contains(&format!("{KEYS} keys")));
+    let ticket = ok(&a, "kv map recover carts");
+    until_state(&a, ReplicationState::Degraded).await;
+    ok(&a, "kv map put carts later value");
+
+    let b = start(b, &a).await;
+    until_state(&b, ReplicationState::Stopped).await;
+    ok(&b, &format!("kv map join {ticket}"));
+    assert_eq!(count_keys(&b), KEYS + 1);
+
+    let ticket = ok(&a, "kv map restore carts last --replace");
+    until_state(&b, ReplicationState::Stopped).await;
+    ok(&b, &format!("kv map join {ticket}"));
+    assert_eq!(count_keys(&b), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_without_any_copy_start_empty_only_by_force() {
+    let (a, b) = Node::pair("outages-empty").await;
+    let ticket = ok(&a, "kv map create carts --shards 2 --replicas 1");
+    ok(&b, &format!("kv map join {ticket}"));
+    drop(b);
+    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("--force"));
+    assert!(stderr(&run(&a, "kv map recover carts --force")).contains("start empty"));
+    fill_map(&a);
+    assert_eq!(count_keys(&a), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_without_a_quorum_makes_its_node_unready() {
+    let (a, b) = Node::pair("outages-group").await;
+    let ticket = ok(&a, "group create sales --validators 2");
+    ok(&b, &format!("group join {ticket}"));
+    until_state(&a, ReplicationState::Healthy).await;
+    assert_eq!(health(&a).await.kind, ReplicationKind::Group);
+    b.program.signal("TERM");
+    until_state(&a, ReplicationState::Unavailable).await;
+    assert_eq!(probe(&a, "/health/ready").await, 503);
+    assert_eq!(probe(&a, "/health/ready?local=true").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_tells_of_leaders_and_members() {
+    let a = Node::start("outages-log", &[]).await;
+    let ticket = ok(&a, "kv create --members 2");
+    let b = new_node(&a).await;
+    ok(&b, &format!("kv join {ticket}"));
+    drop(b);
+    for line in ["leader elected", "voter added", "leader lost", "no leader for"] {
+        a.until_logged(line).await;
+    }
+}
