@@ -13,6 +13,7 @@
 #             a group at full load
 #   store     300 histories of a key-value store        AETHER_HISTORIES
 #             under faults, with clock jumps if there is faketime; 200 kills of all its members;
+#             100 drills of an operator               AETHER_DRILLS
 #             slow, full and damaged disks;
 #             the test suites of etcd's clients; and the same histories on openraft
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
@@ -69,6 +70,7 @@ store() {
     AETHER_HISTORIES=${AETHER_HISTORIES:-300} AETHER_CLOCK_JUMPS=$jumps \
         ./testnet/run.sh --stages store,shards || status=1
     AETHER_KILLS=${AETHER_KILLS:-200} ./testnet/run.sh --stages outage || status=1
+    AETHER_DRILLS=${AETHER_DRILLS:-100} ./testnet/run.sh --nodes 2 --stages drill || status=1
     ./apps/kv/tests/disks.sh || [[ $? == 77 ]] || status=1
     ./apps/kv/tests/judges/run.sh all || status=1
     cargo run --release --locked -p aether-bench -- shards || status=1

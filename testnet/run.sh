@@ -3,7 +3,7 @@
 #
 #   testnet/run.sh [--nodes 5] [--seed N] [--input FILE] [--json FILE] [--keep] [--data FOLDER]
 #                  [--stages form,publish,restart,serve,spread,maps,type,kills,agree,pay,store,
-#                            edge,flood,churn,outage,shards]
+#                            edge,flood,churn,outage,shards,queue,drill]
 #
 # The stage `maps` writes 20,000 keys to one map through all nodes, one of which is killed in the
 # middle, and shows that all end with the same and with all that was acknowledged; AETHER_MAPS_KEYS
@@ -37,6 +37,11 @@
 #
 # The stage `shards`, which runs only when named, checks such histories of a sharded map while its
 # shards move and split and its nodes fail. It takes the variables of `store`.
+#
+# The stage `drill`, which runs only when named, has an operator give new disks to the nodes of a
+# store, a sharded map or a broker, replace and remove them, restore and recover, by the guide's
+# commands and under writes. AETHER_DRILLS says how many seeds, and AETHER_DRILLS_AT_ONCE how many
+# at a time.
 #
 # The stage `flood` attacks one node as strangers may, and shows that its memory stays under
 # network.max_memory and that the others are served; AETHER_FLOOD_SECONDS makes its turns longer.

@@ -31,7 +31,8 @@ struct Args {
     /// Leave the nodes running after the tour, until Ctrl-C
     #[arg(long)]
     keep: bool,
-    /// Stages to run [default: all but outage and shards; churn from 25 nodes, flood on Linux]
+    /// Stages to run [default: all but outage, shards, queue and drill; churn from 25
+    /// nodes, flood on Linux]
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     stages: Vec<Stage>,
     /// Keep data folders and logs in this folder, which should be empty

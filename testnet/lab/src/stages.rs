@@ -3,6 +3,7 @@
 mod agree;
 mod churn;
 mod crash;
+mod drill;
 mod edge;
 mod flood;
 mod form;
@@ -80,6 +81,9 @@ pub enum Stage {
     /// A broker loses no task or message, and takes no second result, while its members are killed,
     /// suspended, replaced and partitioned. Runs only when named.
     Queue,
+    /// An operator follows the guide for a store, a sharded map or a broker, in seeded orders and
+    /// under writes, and loses nothing. Runs only when named.
+    Drill,
 }
 
 impl Stage {
@@ -113,6 +117,7 @@ impl Stage {
             Self::Outage => "outage",
             Self::Shards => "shards",
             Self::Queue => "queue",
+            Self::Drill => "drill",
         }
     }
 
@@ -137,6 +142,7 @@ impl Stage {
             Self::Outage => outage::run(lab).await,
             Self::Shards => shards::run(lab).await,
             Self::Queue => store::run(lab, self.name(), Subject::Broker).await,
+            Self::Drill => drill::run(lab).await,
         }
     }
 }
