@@ -35,7 +35,7 @@ use serde::de::DeserializeOwned;
 use self::options::TlsFailure;
 pub use self::{
     file::ApiFile, groups::GroupCall, options::ClientOptions, pmaps::PmapCall,
-    services::ServiceCall,
+    replication::BackupSource, services::ServiceCall,
 };
 use crate::{
     api::{

@@ -53,7 +53,8 @@ mod wallet;
 
 pub use self::{
     client::{
-        ApiFile, Client, ClientError, ClientOptions, Events, GroupCall, PmapCall, ServiceCall,
+        ApiFile, BackupSource, Client, ClientError, ClientOptions, Events, GroupCall, PmapCall,
+        ServiceCall,
     },
     tls::TlsFileError,
 };

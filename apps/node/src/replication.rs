@@ -89,11 +89,11 @@ impl Subject<'_> {
             Verdict::new(ReplicationState::Stopped, format!("stopped on this node: {why}"));
         let Some(successor) = successor else { return verdict };
         verdict.advise(format!(
-            "{} saves this node's old copy, and {} deletes it and joins again, with the ticket \
-             that {} prints at {successor}",
-            self.command("backup", "FILE"),
-            self.command("join", "TICKET"),
+            "get the new ticket with {} at {successor}, and run {} here; that deletes this node's \
+             old copy, which {} saves",
             self.command("ticket", ""),
+            self.command("join", "TICKET"),
+            self.command("backup", "FILE"),
         ))
     }
 

@@ -164,7 +164,9 @@ mod tests {
         [start, encoder.part(b"one"), encoder.part(&[7; 600]), encoder.finish()].concat()
     }
 
-    fn open(file: &[u8]) -> Result<(Decoder<io::Cursor<&[u8]>>, [u8; 2]), ReadError> {
+    type InMemory<'a> = Decoder<io::Cursor<&'a [u8]>>;
+
+    fn open(file: &[u8]) -> Result<(InMemory<'_>, [u8; 2]), ReadError> {
         Decoder::open(io::Cursor::new(file), LINE)
     }
 

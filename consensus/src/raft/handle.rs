@@ -5,7 +5,7 @@ mod members;
 use std::{io, sync::Arc, time::Duration};
 
 use aether_light::GroupId;
-use aether_mesh::{Closed, Node, Running, memory};
+use aether_mesh::{Closed, Node, memory};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -68,8 +68,7 @@ impl Default for Options {
 /// that takes a second for a command causes elections in all of them.
 #[derive(Debug)]
 pub struct RaftGroup<S> {
-    node: Running,
-    beside: Node,
+    node: Node,
     machine: Arc<S>,
     requests: mpsc::Sender<Request>,
     pub(super) opened: Opened,
@@ -80,7 +79,6 @@ impl<S> Clone for RaftGroup<S> {
     fn clone(&self) -> Self {
         Self {
             node: self.node.clone(),
-            beside: self.beside.clone(),
             machine: Arc::clone(&self.machine),
             requests: self.requests.clone(),
             opened: self.opened.clone(),
@@ -265,7 +263,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         let erased = Arc::clone(&machine);
         let opened = admin(node, |reply| Admin::Open(target, (erased, options, reply))).await??;
         let (requests, timeout) = (host::of(node).await?, options.timeout);
-        Ok(Self { node: node.running(), beside: node.beside(), machine, requests, opened, timeout })
+        Ok(Self { node: node.clone(), machine, requests, opened, timeout })
     }
 
     /// Submits a command, and waits until it is committed and applied on this member.

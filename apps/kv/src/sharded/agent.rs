@@ -67,7 +67,7 @@ pub(super) async fn forget_shards(node: &Node, directory: &str) -> Result<(), Op
     Ok(())
 }
 
-/// Deletes the shards that are left of a map whose directory is gone, lest a new one take them over.
+/// Deletes the shards of a map whose directory is gone, so that a new map doesn't take them over.
 pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), OpenError> {
     if raft::list(node).await?.iter().any(|name| name == directory) {
         return Ok(());

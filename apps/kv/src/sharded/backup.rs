@@ -4,7 +4,10 @@
 //! Its header is the number of shards (4), of replicas (1) and the split size (8), and each part is
 //! an [`Import`] of keys.
 
-use std::io::{Read, Seek};
+use std::{
+    io::{Read, Seek},
+    ops::Range,
+};
 
 use aether_consensus::raft::{
     RaftGroup,
@@ -25,7 +28,7 @@ use super::{
 use crate::{
     backup::{Parts, RestoreError},
     error::Error,
-    machine::{Import, Op},
+    machine::{Import, Op, shard::POINTS},
     maintenance::submit,
     store::{Options, group_name},
 };
@@ -54,6 +57,21 @@ fn read_layout(reader: &mut Reader<'_>) -> Result<Layout, WireError> {
     Ok(Layout { shards: reader.u32()?, replicas: reader.u8()?, split_size: reader.u64()? })
 }
 
+/// Returns the ranges of points that none of the shards `skipped` has.
+fn points_without(table: &Table, skipped: &[usize]) -> Vec<Range<u64>> {
+    let shards = skipped.iter().filter_map(|number| table.shards.get(*number));
+    let mut gaps: Vec<_> = shards.map(|shard| shard.points.clone()).collect();
+    gaps.sort_by_key(|gap| gap.start);
+    let (mut ranges, mut start) = (Vec::new(), 0);
+    for gap in gaps {
+        ranges.push(start..gap.start);
+        start = start.max(gap.end);
+    }
+    ranges.push(start..POINTS);
+    ranges.retain(|range| !range.is_empty());
+    ranges
+}
+
 impl<R: Read + Seek> Backup<R> {
     /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
     ///
@@ -76,28 +94,35 @@ impl ShardedMap {
     /// # Errors
     /// The table's group doesn't answer. The stream ends with an error if a shard doesn't.
     pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
-        Ok(self.save(&*self.router().directory.current().await?, false))
+        Ok(self.save(&*self.router().directory.current().await?, &[], false))
     }
 
     /// Like [`backup`](Self::backup), of any copy of each shard: it needs no majority, works after
-    /// the map was superseded, and may lack the latest writes.
+    /// the map was superseded, and may lack the latest writes. The shards `skipped` are left out:
+    /// see [`Health::without_copy`](super::Health::without_copy).
     ///
     /// # Errors
     /// The node has no table. The stream ends with an error if no copy of a shard is reached.
-    pub fn backup_local(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+    pub fn backup_local(
+        &self,
+        skipped: &[usize],
+    ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         match self.router().directory.last_table()? {
             table if table.epoch == 0 => Err(Error::Invalid("this node has no copy yet")),
-            table => Ok(self.save(&table, true)),
+            table => Ok(self.save(&table, skipped, true)),
         }
     }
 
     fn save(
         &self,
         table: &Table,
+        skipped: &[usize],
         is_local: bool,
     ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
         let (encoder, start) = Encoder::start(LINE, &header(table));
-        let kvs = self.scan_copies(b"", None, is_local).boxed().fuse();
+        let map = self.clone();
+        let scan = move |points| map.scan_points(points, is_local);
+        let kvs = stream::iter(points_without(table, skipped)).flat_map(scan).boxed().fuse();
         let rest = stream::try_unfold((kvs, Some(encoder)), |(mut kvs, encoder)| async move {
             let Some(mut encoder) = encoder else { return Ok(None) };
             let (mut part, mut size) = (Import::default(), 0);

@@ -63,6 +63,13 @@ impl Health {
             .count()
     }
 
+    /// Returns the shards of which no node that answers has a copy.
+    pub fn without_copy(&self) -> Vec<usize> {
+        let is_lost = |group: &raft::Health| group.copies.is_empty() && group.successor.is_none();
+        let shards = self.shards.iter().enumerate();
+        shards.filter(|(_, group)| group.as_ref().is_some_and(is_lost)).map(|(n, _)| n).collect()
+    }
+
     /// Whether the table has seen every node that has joined or left.
     fn is_table_current(&self) -> bool {
         let members = self.directory.members.iter().map(|member| peer_id(&member.id.node));
@@ -94,8 +101,8 @@ impl Health {
         self.is_table_current() && self.table.is_settled() && self.table.nodes.iter().all(is_done)
     }
 
-    /// Whether the map goes on, and loses nothing, if a node is stopped or loses its disk now. While
-    /// shards move or split, that is said of no node.
+    /// Whether the map goes on, and loses nothing, if a node is stopped or loses its disk now.
+    /// While shards move or split, that is said of no node.
     pub fn may_stop(&self, node: &PeerId) -> bool {
         let Some(key) = public_key(node) else { return true };
         self.is_table_current()

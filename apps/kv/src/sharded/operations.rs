@@ -1,6 +1,6 @@
 //! Reading and writing the keys of a sharded map.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     machine::{
         Command, Import, MAX_REQUEST, Op, check_id, check_key,
-        shard::{POINT_LEN, first_key, point_in},
+        shard::{POINT_LEN, POINTS, first_key, point_in},
         validate,
     },
     rpc::{KeyValue, PutRequest, RequestOp, TxnRequest, TxnResponse},
@@ -154,33 +154,46 @@ impl ShardedMap {
         prefix: &[u8],
         after: Option<&[u8]>,
     ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
-        self.scan_copies(prefix, after, false)
-    }
-
-    /// Scans linearizably or, if `is_local`, any copy of each shard.
-    pub(super) fn scan_copies(
-        &self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        is_local: bool,
-    ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
         let is_tagged = keys::tag(prefix).is_some();
         let start = if is_tagged { stored(prefix) } else { first_key(0).into() };
         let from =
             after.map_or_else(|| start.clone(), |key| [&stored(key)[..], &[0]].concat().into());
         let is_past = is_tagged && from[..POINT_LEN] > start[..POINT_LEN];
+        self.pages(prefix, (!is_past).then(|| from.max(start)), POINTS, false)
+    }
+
+    /// Scans a range of points linearizably or, if `is_local`, at any copy of each shard.
+    pub(super) fn scan_points(
+        &self,
+        points: Range<u64>,
+        is_local: bool,
+    ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
+        self.pages(b"", Some(first_key(points.start).into()), points.end, is_local)
+    }
+
+    /// Reads page after page from a stored key, and stops before the point `end`.
+    fn pages(
+        &self,
+        prefix: &[u8],
+        from: Option<Bytes>,
+        end: u64,
+        is_local: bool,
+    ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
+        let is_tagged = keys::tag(prefix).is_some();
+        let is_within = move |key: &Bytes| u64::from(point_in(key)) < end;
         let (map, prefix) = (self.clone(), Bytes::copy_from_slice(prefix));
         let page = move |from: Option<Bytes>| {
             let (map, prefix) = (map.clone(), prefix.clone());
             async move {
-                let Some(from) = from else { return Ok(None) };
+                let Some(from) = from.filter(is_within) else { return Ok(None) };
                 let owner = Target::Owner(point_in(&from));
                 let scan = Request::Scan(Scan { prefix, from, is_tagged, is_local });
                 let mut page = map.router().call(owner, scan).await?;
+                page.kvs.retain(|kv| is_within(&kv.key));
                 page.kvs.iter_mut().for_each(keys::strip);
                 Ok::<_, Error>(Some((stream::iter(page.kvs).map(Ok), page.next)))
             }
         };
-        stream::try_unfold((!is_past).then(|| from.max(start)), page).try_flatten()
+        stream::try_unfold(from, page).try_flatten()
     }
 }

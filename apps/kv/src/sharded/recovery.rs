@@ -3,7 +3,7 @@
 //! The directory is recovered on the node that is asked. For each lost shard, the table then names
 //! the node with the best copy, whose agent founds the shard's group anew.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use aether_consensus::raft::{OpenError, RaftGroup};
 use aether_core::PublicKey;
@@ -25,6 +25,8 @@ pub struct Recovery {
     pub emptied: Vec<usize>,
     /// The nodes that have a running copy of any recovered shard.
     survivors: BTreeSet<PeerId>,
+    /// The table that it was found for.
+    table: Arc<Table>,
 }
 
 /// An error recovering a map.
@@ -45,11 +47,20 @@ impl Recovery {
         !self.needs_new_ticket && self.recovered.is_empty() && self.emptied.is_empty()
     }
 
+    /// Enters the recovery in the table, but for shards that have got a new group meanwhile.
     fn enter(&self, table: &mut Table, me: PeerId) {
+        let is_unchanged =
+            |table: &Table, n: usize| table.shards[n].ticket == self.table.shards[n].ticket;
         for (number, from) in &self.recovered {
-            table.recover(*number, *from, &self.survivors);
+            if is_unchanged(table, *number) {
+                table.recover(*number, *from, &self.survivors);
+            }
         }
-        self.emptied.iter().for_each(|number| table.start_empty(*number, me));
+        for number in &self.emptied {
+            if is_unchanged(table, *number) {
+                table.start_empty(*number, me);
+            }
+        }
     }
 }
 
@@ -57,13 +68,15 @@ impl Health {
     /// Returns what a recovery on this node would do if the nodes that don't answer are lost.
     pub fn recovery(&self, me: &PublicKey) -> Recovery {
         let needs_new_ticket = !self.directory.has_majority();
-        let mut recovery = Recovery { needs_new_ticket, ..Recovery::default() };
+        let table = Arc::clone(&self.table);
+        let mut recovery = Recovery { needs_new_ticket, table, ..Recovery::default() };
         for (number, (shard, group)) in self.table.shards.iter().zip(&self.shards).enumerate() {
             let Some(group) = group.as_ref().filter(|group| !group.has_majority()) else {
                 continue;
             };
-            let successor = group.successor.as_ref().map(peer_id);
-            if successor.is_some() && successor == shard.recovering {
+            let mut holders = group.copies.keys().chain(&group.successor).map(peer_id);
+            let is_under_way = holders.any(|node| Some(node) == shard.recovering);
+            if is_under_way {
                 continue;
             }
             match group.best_copy(me) {

@@ -1,6 +1,6 @@
 //! Routes for the broker's lifecycle and members.
 
-use aether_queue::{Backup, Error, Kind, OpenError, Options, RestoreError, Ticket};
+use aether_queue::{Backup, Error, Kind, OpenError, Options, RestoreError};
 use axum::{
     Json,
     body::Body,
@@ -58,8 +58,8 @@ async fn check_first(api: &Api, flag: &str) -> Result<(), Problem> {
     let others = find_namesakes(api, KIND, DEFAULT_BROKER).await?;
     others.first().map_or(Ok(()), |other| {
         Err(conflict(format!(
-            "the mesh has a broker already, at {other}: join that with the ticket that `aether queue \
-             ticket` prints there; {flag} makes a second one that shares nothing with it"
+            "the mesh has a broker already, at {other}: join that with the ticket that `aether \
+             queue ticket` prints there; {flag} makes a second one that shares nothing with it"
         )))
     })
 }
@@ -121,10 +121,8 @@ pub(super) async fn join(
     Json(KvTicket { ticket }): Json<KvTicket>,
 ) -> Result<Json<Broker>, Problem> {
     let join = async move |api: Api| {
-        let ticket: Ticket = ticket.parse()?;
-        let wrong = "this is no ticket of a broker: see `aether queue ticket`";
-        let name = aether_queue::Broker::name_in(&ticket);
-        let name = name.map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong))?;
+        let ticket = voters::parse_ticket(KIND, &ticket)?;
+        let name = aether_queue::Broker::name_in(&ticket)?;
         if let Some((own, _)) = find(&api).ok().filter(|(own, _)| own != name) {
             let exists = OpenError::Exists { name: own.clone() };
             return Err(voters::join_problem(api.subject(KIND, &own), exists));

@@ -5,7 +5,7 @@ mod recovery;
 
 use aether_consensus::raft;
 use aether_kv::{
-    Error, OpenError, Options, ShardedMap, Store, Ticket,
+    Error, OpenError, Options, ShardedMap,
     sharded::{Layout, Shard},
 };
 use axum::{
@@ -151,11 +151,7 @@ pub(super) async fn join(
     Json(KvTicket { ticket }): Json<KvTicket>,
 ) -> Result<Json<Shardmap>, Problem> {
     let join = async move |api: Api| {
-        let ticket: Ticket = ticket.parse()?;
-        if Store::name_in(&ticket).is_ok() {
-            let why = "this is the ticket of a store: use `aether kv join`";
-            return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
-        }
+        let ticket = voters::parse_ticket(KIND, &ticket)?;
         let name = ShardedMap::name_in(&ticket)?;
         release(&api, name).await;
         raft::check_successor(api.node(), &ticket).await?;

@@ -3,7 +3,7 @@
 mod keys;
 
 use aether_consensus::SubmitError;
-use aether_kv::{Backup, Error, OpenError, Options, RestoreError, ShardedMap, Store, Ticket};
+use aether_kv::{Backup, Error, OpenError, Options, RestoreError, Store};
 use axum::{
     Json,
     extract::{Path, Query, State},
@@ -169,10 +169,11 @@ pub(super) async fn create(
 }
 
 /// Creates a store from a backup on the node's machine.
-#[utoipa::path(post, path = "/v1/stores/restore", params(Replacing), request_body = KvRestore, responses(
-    (status = 200, body = KvStore),
-    (status = 409, description = "The name is taken.", body = Problem),
-))]
+#[utoipa::path(post, path = "/v1/stores/restore", params(Replacing), request_body = KvRestore,
+    responses(
+        (status = 200, body = KvStore),
+        (status = 409, description = "The name is taken.", body = Problem),
+    ))]
 pub(super) async fn restore(
     State(api): State<Api>,
     Query(Replacing { replace }): Query<Replacing>,
@@ -204,11 +205,7 @@ pub(super) async fn join(
     Json(KvTicket { ticket }): Json<KvTicket>,
 ) -> Result<Json<KvStore>, Problem> {
     let join = async move |api: Api| {
-        let ticket: Ticket = ticket.parse()?;
-        if ShardedMap::name_in(&ticket).is_ok() {
-            let why = "this is the ticket of a sharded map: use `aether kv map join`";
-            return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
-        }
+        let ticket = voters::parse_ticket(KIND, &ticket)?;
         let name = Store::name_in(&ticket)?;
         match Store::join(api.node(), &ticket, Options::default()).await {
             // It is open already, and has noted the ticket's members.

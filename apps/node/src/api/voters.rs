@@ -5,11 +5,12 @@ use std::{fs::File, path::PathBuf};
 
 use aether_consensus::raft::{self, Health, MemberState};
 use aether_core::PublicKey;
-use aether_kv::OpenError;
+use aether_kv::{OpenError, ShardedMap, Store, Ticket};
 use aether_mesh::{
     Closed,
     identity::{peer_id, public_key},
 };
+use aether_queue::Broker;
 use axum::{
     body::{Body, Bytes},
     http::StatusCode,
@@ -19,7 +20,7 @@ use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Api, KvMember, Problem,
+    Api, KvMember, Problem, ReplicationKind,
     spaces::parse_peer,
     stores::{Binary, binary},
 };
@@ -65,6 +66,22 @@ pub(super) async fn change<
     let (guard, work) = (api.0.stores.changing.clone().lock_owned().await, work(api.clone()));
     let done = api.node().runtime().spawn(async move { (work.await, guard).0 });
     done.await.map_err(|_| Closed)?
+}
+
+/// Parses a ticket. One of another kind is refused with the command that takes it.
+pub(super) fn parse_ticket(kind: ReplicationKind, text: &str) -> Result<Ticket, Problem> {
+    let ticket: Ticket = text.parse()?;
+    let kinds = [
+        (ReplicationKind::Store, Store::name_in(&ticket).is_ok()),
+        (ReplicationKind::Shardmap, ShardedMap::name_in(&ticket).is_ok()),
+        (ReplicationKind::Broker, Broker::name_in(&ticket).is_ok()),
+    ];
+    let why = match kinds.into_iter().find_map(|(kind, fits)| fits.then_some(kind)) {
+        Some(found) if found == kind => return Ok(ticket),
+        Some(found) => format!("this is the ticket of a {found}: use `{} join`", found.command()),
+        None => format!("this is no ticket of a {kind}: see `{} ticket`", kind.command()),
+    };
+    Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why))
 }
 
 /// Describes the members that this node knows, with what they report.

@@ -186,9 +186,9 @@ pub(crate) enum BrokerCommand {
         #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
     },
-    /// Save all streams, queues and schedules to a file, which is replaced only by a complete backup
+    /// Save all streams, queues and schedules to a file, which only a complete backup replaces
     ///
-    /// Without a majority it saves this node's copy, and warns that the latest writes may be missing.
+    /// Without a majority it saves this node's copy, and warns that it may lack the latest writes.
     Backup {
         /// The file; - is stdout
         file: PathBuf,

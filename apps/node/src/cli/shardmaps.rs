@@ -118,6 +118,9 @@ pub(crate) enum KvMap {
         place: KvMapArgs,
         /// The file; - is stdout
         file: PathBuf,
+        /// Leave out the shards of which no copy is found
+        #[arg(long)]
+        partial: bool,
     },
     /// Check a backup, and show what it holds; needs no node
     Verify {
@@ -136,8 +139,8 @@ pub(crate) enum KvMap {
     },
     /// Go on from the surviving copies after a majority is lost for good, and print the ticket
     ///
-    /// Start all nodes that still have data first. Writes that had not reached them are lost. If the
-    /// ticket is new, the other nodes must join again.
+    /// Start all nodes that still have data first. Writes that had not reached them are lost. If
+    /// the ticket is new, the other nodes must join again.
     Recover {
         #[command(flatten)]
         place: KvMapArgs,

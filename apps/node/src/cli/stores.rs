@@ -123,7 +123,7 @@ pub(crate) enum Kv {
     },
     /// Save all keys and leases to a file, which is replaced only by a complete backup
     ///
-    /// Without a majority it saves this node's copy, and warns that the latest writes may be missing.
+    /// Without a majority it saves this node's copy, and warns that it may lack the latest writes.
     Backup {
         /// The file; - is stdout
         file: PathBuf,

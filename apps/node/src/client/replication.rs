@@ -15,6 +15,18 @@ use crate::api::{
 /// The value of a query parameter.
 type Value<'a> = &'a (dyn ToString + Sync);
 
+/// The copies that a backup is read from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BackupSource {
+    /// Those that have every acknowledged write. It takes a majority.
+    Current,
+    /// Any that are there. They may lack the latest writes.
+    Local,
+    /// Likewise, and a map's shards of which no copy is found are left out.
+    Partial,
+}
+
 impl Client {
     /// Begins a request under `/v1`.
     fn to(
@@ -59,17 +71,21 @@ impl Client {
         self.json(request.timeout(TIMEOUT)).await
     }
 
-    /// Writes the backup of a store, a sharded map or the broker. With `is_local` it needs no
-    /// majority, and may lack the latest writes. The outer error is the node's, and the inner one
-    /// the writer's.
+    /// Writes the backup of a store, a sharded map or the broker. The outer error is the node's,
+    /// and the inner one the writer's.
     pub async fn back_up(
         &self,
         (kind, name): (ReplicationKind, &str),
-        is_local: bool,
+        source: BackupSource,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<io::Result<()>, ClientError> {
         let path = [&place(kind, name)[..], &["backup"]].concat();
-        let mut response = self.send(self.to(Method::GET, &path, &[("local", &is_local)])?).await?;
+        let query: &[(_, Value<'_>)] = match source {
+            BackupSource::Current => &[],
+            BackupSource::Local => &[("local", &true)],
+            BackupSource::Partial => &[("local", &true), ("partial", &true)],
+        };
+        let mut response = self.send(self.to(Method::GET, &path, query)?).await?;
         while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
             if let Err(error) = to.write_all(&chunk).await {
                 return Ok(Err(error));

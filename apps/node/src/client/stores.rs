@@ -5,7 +5,7 @@ use bytes::Bytes;
 use reqwest::{Method, RequestBuilder};
 use tokio::io::AsyncWrite;
 
-use super::{Client, ClientError, TIMEOUT};
+use super::{BackupSource, Client, ClientError, TIMEOUT};
 use crate::api::{KvQuota, KvRestore, KvStore, KvStores, KvTicket, NewKvStore, ReplicationKind};
 
 impl Client {
@@ -97,6 +97,6 @@ impl Client {
         store: &str,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<std::io::Result<()>, ClientError> {
-        self.back_up((ReplicationKind::Store, store), false, to).await
+        self.back_up((ReplicationKind::Store, store), BackupSource::Current, to).await
     }
 }

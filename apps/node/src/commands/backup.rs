@@ -17,6 +17,7 @@ use super::Connected;
 use crate::{
     api::{ReplicationKind, ReplicationState},
     cli::{Common, Output},
+    client::BackupSource,
     output,
 };
 
@@ -91,11 +92,13 @@ pub(super) fn verify(common: &Common, kind: ReplicationKind, path: &Path) -> any
 }
 
 /// Saves a backup to a file, or to stdout for `-`. Only a whole, checked backup gets there.
+/// Without a majority it is read from `fallback`.
 pub(super) async fn save(
     common: &Common,
     node: &Connected,
     subject: (ReplicationKind, &str),
     path: &Path,
+    fallback: BackupSource,
 ) -> anyhow::Result<()> {
     let is_stdout = path == Path::new("-");
     anyhow::ensure!(
@@ -105,7 +108,7 @@ pub(super) async fn save(
     let folder = if is_stdout { std::env::temp_dir() } else { files::parent(path).to_owned() };
     let failed = || format!("can't write {}", if is_stdout { &folder } else { path }.display());
     let temporary = NamedTempFile::new_in(&folder).with_context(failed)?;
-    download(node, subject, &temporary).await?.with_context(failed)?;
+    download(node, subject, fallback, &temporary).await?.with_context(failed)?;
     let summary = Summary::of(subject.0, temporary.reopen()?).context("the backup isn't whole")?;
     if is_stdout {
         io::copy(&mut temporary.reopen()?, &mut io::stdout())?;
@@ -122,14 +125,15 @@ pub(super) async fn save(
 async fn download(
     node: &Connected,
     subject: (ReplicationKind, &str),
+    fallback: BackupSource,
     to: &NamedTempFile,
 ) -> anyhow::Result<io::Result<()>> {
-    let attempt = async |is_local| {
+    let attempt = async |source| {
         to.as_file().set_len(0)?;
         let mut file = tokio::fs::File::from_std(to.reopen()?);
-        node.explain(node.client.back_up(subject, is_local, &mut file).await)
+        node.explain(node.client.back_up(subject, source, &mut file).await)
     };
-    let error = match attempt(false).await {
+    let error = match attempt(BackupSource::Current).await {
         Err(error) => error,
         written => return written,
     };
@@ -139,9 +143,10 @@ async fn download(
     if !matches!(health.state, ReplicationState::Unavailable | ReplicationState::Stopped) {
         return Err(error);
     }
+    let shards = if fallback == BackupSource::Partial { ", and whole shards" } else { "" };
     output::note(&format!(
-        "warning: saving a copy that may lack the latest writes ({})",
+        "warning: saving a copy that may lack the latest writes{shards} ({})",
         output::sanitize(&health.summary)
     ));
-    attempt(true).await
+    attempt(fallback).await
 }

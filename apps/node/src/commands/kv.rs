@@ -15,6 +15,7 @@ use super::{
 use crate::{
     api::{KvRestore, KvStore, KvTicket, NewKvStore, ReplicationKind},
     cli::{Common, Kv, KvMap, NewStoreArgs, Output, Remote},
+    client::BackupSource,
     output,
 };
 
@@ -47,7 +48,9 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         }
         Kv::Recover { force, place } => {
             node.explain(client.recover((KIND, &place.store), force).await)?;
-            invite(common, node, &node.explain(client.store(&place.store).await)?).await
+            invite(common, node, &node.explain(client.store(&place.store).await)?).await?;
+            voters::warn_of_namesakes(node, (KIND, &place.store)).await;
+            Ok(())
         }
         Kv::Join { ticket, replace, timeout, .. } => {
             let name = node.explain(client.join_store(&read_ticket(ticket)?).await)?.name;
@@ -83,7 +86,9 @@ async fn run(common: &Common, node: &Connected, command: Kv) -> anyhow::Result<(
         Kv::Quota { bytes, place } => {
             node.explain(client.set_store_quota(&place.store, bytes).await)
         }
-        Kv::Backup { file, place } => backup::save(common, node, (KIND, &place.store), &file).await,
+        Kv::Backup { file, place } => {
+            backup::save(common, node, (KIND, &place.store), &file, BackupSource::Local).await
+        }
         Kv::Verify { file } => backup::verify(common, KIND, &file),
         Kv::Map(command) => Box::pin(maps::run(common, node, command)).await,
     }

@@ -14,7 +14,9 @@ pub(crate) fn describe(
     health: &Health,
 ) -> Replication {
     let has_joined = stopped.is_none() && health.has_joined(&peer_id(&subject.me));
-    let members: Vec<_> = health.table.nodes.iter().map(|n| node(subject, health, n)).collect();
+    let is_superseded = stopped.as_ref().is_some_and(|stopped| stopped.successor.is_some());
+    let nodes = health.table.nodes.iter().filter(|_| !is_superseded);
+    let members: Vec<_> = nodes.map(|n| node(subject, health, n)).collect();
     let verdict = match stopped {
         Some(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
         None if health.table.epoch == 0 && health.directory.members.is_empty() => {

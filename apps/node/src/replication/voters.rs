@@ -20,6 +20,8 @@ pub(crate) fn describe(
     health: &Health,
 ) -> Replication {
     let has_joined = own.is_ok() && health.has_joined(&subject.me);
+    // The members of a superseded group have gone on to its successor.
+    let is_superseded = own.as_ref().is_err_and(|stopped| stopped.successor.is_some());
     let verdict = match own {
         Ok(fill) => with_fill(subject, judge(subject, health), fill),
         Err(Stopped { why, successor }) => subject.stopped_verdict(&why, successor),
@@ -28,7 +30,7 @@ pub(crate) fn describe(
         may_stop: health.is_available() && health.may_stop(&member.id.node),
         ..subject.replica(member)
     });
-    let members = members.collect();
+    let members = members.filter(|_| !is_superseded).collect();
     Replication { spare: health.spare(), has_joined, members, ..subject.report(verdict) }
 }
 

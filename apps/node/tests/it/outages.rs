@@ -137,7 +137,8 @@ async fn the_last_member_saves_and_recovers_and_the_others_stop_when_they_return
     let home = kill(b);
     drop((a, c, late));
     let b = Node::start_in(home, "outages-recover", &[]).await;
-    assert!(health(&b).await.summary.contains("superseded"));
+    let health = health(&b).await;
+    assert!(health.summary.contains("superseded") && health.members.is_empty());
     assert!(ok(&b, "kv backup old").contains("1 keys"));
 }
 
@@ -173,6 +174,7 @@ async fn a_mesh_gets_one_broker_which_is_restored_with_its_tasks() {
     let (a, b) = Node::pair("outages-broker").await;
     let ticket = ok(&a, "queue create --members 2");
     assert!(failure(&run(&b, "queue create"), 1).contains(&peer(&a).await));
+    assert!(failure(&run(&b, &format!("kv join {ticket}")), 1).contains("aether queue join"));
     ok(&b, &format!("queue join {ticket}"));
     ok(&a, "queue push jobs kept");
     assert!(ok(&b, "queue backup saved").contains("1 queues and 1 tasks"));
@@ -239,6 +241,7 @@ async fn a_map_is_saved_and_recovered_by_its_last_node_and_restored() {
     assert!(ok(&a, "kv map status carts").contains("no majority for the table, nor for 2 of 2"));
     assert!(ok(&a, "kv map backup carts last").contains(&format!("{KEYS} keys")));
     let ticket = ok(&a, "kv map recover carts");
+    assert!(failure(&run(&a, "kv map recover carts"), 1).contains("is being recovered"));
     until_state(&a, ReplicationState::Degraded).await;
     ok(&a, "kv map put carts later value");
 
@@ -258,9 +261,15 @@ async fn shards_without_any_copy_start_empty_only_by_force() {
     let (a, b) = Node::pair("outages-empty").await;
     let ticket = ok(&a, "kv map create carts --shards 2 --replicas 1");
     ok(&b, &format!("kv map join {ticket}"));
+    fill_map(&a);
     drop(b);
+    assert!(failure(&run(&a, "kv map backup carts rest"), 1).contains("--partial"));
+    let saved = ok(&a, "kv map backup carts rest --partial");
     assert!(failure(&run(&a, "kv map recover carts"), 1).contains("--force"));
     assert!(stderr(&run(&a, "kv map recover carts --force")).contains("start empty"));
+    until("the map to work", || async { run(&a, "kv map keys carts").status.success() }).await;
+    let kept = count_keys(&a);
+    assert!(0 < kept && kept < KEYS && saved.contains(&format!(" {kept} keys")), "{saved}");
     fill_map(&a);
     assert_eq!(count_keys(&a), KEYS);
 }
@@ -288,4 +297,25 @@ async fn the_log_tells_of_leaders_and_members() {
     for line in ["leader elected", "voter added", "leader lost", "no leader for"] {
         a.until_logged(line).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_store_and_a_broker_closes_its_files_when_it_stops() {
+    let mut node = Node::start("outages-stop", &[]).await;
+    ok(&node, "kv create");
+    ok(&node, "queue create");
+    node.program.signal("TERM");
+    assert!(node.program.ended().await.success());
+    assert_eq!(node.logged("still uses the node"), Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_stopped_hands_over_first() {
+    let ([mut a, b, _c], _) = three("outages-handover", "kv create", "kv join").await;
+    until_state(&b, ReplicationState::Healthy).await;
+    ok(&a, &format!("kv move-leader {}", peer(&a).await));
+    a.program.signal("TERM");
+    assert!(a.program.ended().await.success());
+    let last = a.logged("leader elected").pop().unwrap();
+    assert!(last.contains("is_self=false"), "{last}");
 }

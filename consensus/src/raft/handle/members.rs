@@ -34,7 +34,7 @@ impl<S> RaftGroup<S> {
         let membership = self.opened.published.borrow().status.membership.clone();
         let peers = membership.members().map(|id| id.node).collect();
         let group = std::slice::from_ref(&*self.opened.group);
-        let health = survey::health_of(&self.beside, group, peers, skipped).await;
+        let health = survey::health_of(&self.node, group, peers, skipped).await;
         health.ok().and_then(|mut health| health.pop()).ok_or(SubmitError::Closed)
     }
 

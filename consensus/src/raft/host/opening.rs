@@ -131,6 +131,7 @@ impl Host {
             Admin::Open(target, opener) => match (self.prepare(&target), target) {
                 (Err(error), _) => drop(opener.2.send(Err(error))),
                 (Ok(slot), Target::Recover(_)) => {
+                    self.keep_report(slot);
                     self.close(slot, SubmitError::Closed);
                     self.deferred.push(Deferred::Recover(slot, opener));
                 }
@@ -311,11 +312,15 @@ impl Host {
             self.delete(slot, oneshot::channel().0);
         } else {
             tracing::error!(group, error = %reason, "a group has stopped on this node");
-            if let Some(replica) = self.replicas.get(&slot) {
-                self.last_reports
-                    .insert(slot, Report { is_running: false, ..replica.report(false) });
-            }
+            self.keep_report(slot);
             self.close(slot, reason);
+        }
+    }
+
+    /// Keeps what a replica has, so that inquiries still find its copy after it is closed.
+    fn keep_report(&mut self, slot: Slot) {
+        if let Some(replica) = self.replicas.get(&slot) {
+            self.last_reports.insert(slot, Report { is_running: false, ..replica.report(false) });
         }
     }
 

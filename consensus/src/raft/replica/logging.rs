@@ -34,8 +34,8 @@ impl Logged {
         match (std::mem::replace(&mut self.leader, status.leader), status.leader) {
             (old, Some(new)) if old != Some(new) => {
                 self.warn_at = None;
-                let is_self = status.is_leader();
-                tracing::info!(group, term, leader = %peer_id(&new.node), is_self, "leader elected");
+                let (leader, is_self) = (peer_id(&new.node), status.is_leader());
+                tracing::info!(group, term, %leader, is_self, "leader elected");
             }
             (Some(old), None) => {
                 self.warn_at = Some(now + PATIENCE);

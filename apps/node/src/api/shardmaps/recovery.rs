@@ -6,6 +6,7 @@ use axum::{
     body::Body,
     extract::{Path, Query, State},
 };
+use serde::Deserialize;
 
 use super::{KIND, add, find, open, release};
 use crate::{
@@ -18,23 +19,41 @@ use crate::{
     output::error_chain,
 };
 
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct Skipping {
+    /// With `local`: leave out the shards of which no node that answers has a copy.
+    #[serde(default)]
+    partial: bool,
+}
+
 /// Returns a backup: every key, as a scan reads it.
-#[utoipa::path(get, path = "/v1/shardmaps/{map}/backup", params(("map" = String, Path), Saving),
+#[utoipa::path(get, path = "/v1/shardmaps/{map}/backup",
+    params(("map" = String, Path), Saving, Skipping),
     responses(
         (status = 200, content_type = "application/octet-stream", body = String),
+        (status = 409, description = "A shard has no copy.", body = Problem),
         (status = 504, description = "Too few nodes are up.", body = Problem),
     ))]
 pub(in crate::api) async fn backup(
     State(api): State<Api>,
     Path(name): Path<String>,
     Query(Saving { local }): Query<Saving>,
+    Query(Skipping { partial }): Query<Skipping>,
 ) -> Result<Binary<Body>, Problem> {
     let permit = api.transfer_permit().await?;
     let map = open(&api, &name)?;
-    Ok(match local {
-        true => send_backup(permit, map.backup_local()?),
-        false => send_backup(permit, map.backup().await.map_err(read_problem)?),
-    })
+    if !local {
+        return Ok(send_backup(permit, map.backup().await.map_err(read_problem)?));
+    }
+    let lost = map.health().await?.without_copy();
+    if !lost.is_empty() && !partial {
+        return Err(conflict(format!(
+            "no node that answers has a copy of the shards {lost:?}: start one that has, or save \
+             the other shards with --partial"
+        )));
+    }
+    Ok(send_backup(permit, map.backup_local(&lost)?))
 }
 
 /// Opens a map again that was closed for a change which has failed, if anything is left of it.

@@ -8,6 +8,7 @@ use super::{Connected, print_ticket, print_value, read_stdin, read_ticket};
 use crate::{
     api::{NewShardmap, Replication, ReplicationKind, ReplicationState, Shardmap},
     cli::{Common, KvMap, KvMapArgs, Output},
+    client::BackupSource,
     commands::{
         backup,
         voters::{self, WithHealth},
@@ -38,8 +39,9 @@ pub(super) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
         KvMap::Recover { place, force, patience } => {
             recover(common, node, &place.map, (force, patience.timeout)).await
         }
-        KvMap::Backup { place, file } => {
-            backup::save(common, node, (KIND, &place.map), &file).await
+        KvMap::Backup { place, file, partial } => {
+            let fallback = if partial { BackupSource::Partial } else { BackupSource::Local };
+            backup::save(common, node, (KIND, &place.map), &file, fallback).await
         }
         KvMap::Verify { file } => backup::verify(common, KIND, &file),
         KvMap::Join { ticket, patience, .. } => {
@@ -110,6 +112,7 @@ async fn recover(
     // Shards on other nodes work again only once those have joined with a new ticket.
     if done.has_new_ticket {
         output::note("the ticket is new: run `aether kv map join TICKET` on all other nodes");
+        voters::warn_of_namesakes(node, (KIND, name)).await;
         return Ok(());
     }
     let works = async |health: Option<&Replication>| {

@@ -5,6 +5,7 @@ use indicatif::HumanBytes;
 use crate::{
     api::{Broker, ReplicationKind},
     cli::{BrokerCommand, Common, Output},
+    client::BackupSource,
     commands::{
         Connected, backup,
         kv::{print_ticket, read_ticket},
@@ -38,7 +39,10 @@ pub(super) async fn run(
         }
         BrokerCommand::Recover { force } => {
             node.explain(client.recover(BROKER, force).await)?;
-            invite(common, node, &node.explain(client.broker().await)?).await
+            let broker = node.explain(client.broker().await)?;
+            invite(common, node, &broker).await?;
+            voters::warn_of_namesakes(node, (KIND, &broker.name)).await;
+            Ok(())
         }
         BrokerCommand::Join { ticket, replace, timeout } => {
             let name = node.explain(client.join_broker(&read_ticket(ticket)?).await)?.name;
@@ -55,7 +59,9 @@ pub(super) async fn run(
         BrokerCommand::MoveLeader { peer } => node.explain(client.move_leader(BROKER, peer).await),
         BrokerCommand::Leave { force } => node.explain(client.leave_broker(force).await),
         BrokerCommand::Quota { bytes } => node.explain(client.set_broker_quota(bytes).await),
-        BrokerCommand::Backup { file } => backup::save(common, node, BROKER, &file).await,
+        BrokerCommand::Backup { file } => {
+            backup::save(common, node, BROKER, &file, BackupSource::Local).await
+        }
         BrokerCommand::Verify { file } => backup::verify(common, KIND, &file),
     }
 }
