@@ -191,10 +191,11 @@ async fn every_route_is_described_and_answers() {
     assert_eq!(paths, PATHS);
     // Skip routes that this generic check doesn't fit. Blob routes reject a bad id first, and an
     // empty body is a valid blob but not a valid archive. No space, map, group, ledger, site or
-    // broker exists yet.
+    // broker exists yet, and a search for namesakes needs a name.
     let named = |path: &str| {
         let is_archive = matches!(path, "/v1/spaces/import" | "/v1/groups/restore");
         is_archive
+            || path.ends_with("/namesakes")
             || path.starts_with("/v1/blobs")
             || path.starts_with("/v1/cdn")
             || path.contains("{space}")

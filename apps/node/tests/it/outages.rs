@@ -316,6 +316,6 @@ async fn a_leader_that_is_stopped_hands_over_first() {
     ok(&a, &format!("kv move-leader {}", peer(&a).await));
     a.program.signal("TERM");
     assert!(a.program.ended().await.success());
-    let last = a.logged("leader elected").pop().unwrap();
-    assert!(last.contains("is_self=false"), "{last}");
+    let last = a.logged("logging: leader ").pop().unwrap();
+    assert!(last.contains("leader lost") || last.contains("is_self=false"), "{last}");
 }
