@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, stream};
 use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt as _, StreamBody, combinators::UnsyncBoxBody};
 
@@ -60,6 +60,24 @@ impl Body {
     /// Shows each frame to `see` as it is read.
     pub(crate) fn inspect(self, see: impl FnMut(&Frame<Bytes>) + Send + Unpin + 'static) -> Self {
         Self::new(Inspected { body: self, left: None, see })
+    }
+
+    /// Returns a part of this body, which must be at least that long.
+    pub(crate) fn part(self, part: Range<u64>) -> Self {
+        let (start, end) = (part.start, part.end);
+        let frames = stream::try_unfold((self, 0), move |(mut body, mut at)| async move {
+            while at < end {
+                let frame = body.frame().await.ok_or("the body is shorter than its length")??;
+                let Ok(chunk) = frame.into_data() else { continue };
+                let wanted = slice_chunk(&chunk, at, start.max(at)..end);
+                at += len(&chunk);
+                if let Some(wanted) = wanted {
+                    return Ok(Some((Frame::data(wanted), (body, at))));
+                }
+            }
+            Ok(None)
+        });
+        Self::sized(frames, end - start)
     }
 
     /// Keeps `guard` for as long as the body lives.
@@ -321,6 +339,10 @@ impl SharedBody {
         if state.readers.is_empty() && self.whole.get().is_some() {
             state.chunks.clear();
         }
+    }
+
+    pub(crate) fn has_readers(&self) -> bool {
+        !self.state().readers.is_empty()
     }
 
     /// Stops retaining the body: bytes are now held only for the current readers.

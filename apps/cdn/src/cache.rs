@@ -5,9 +5,12 @@ mod admission;
 mod compression;
 mod derived;
 mod explain;
+mod handover;
 mod lookup;
 mod request;
 mod response;
+#[cfg(feature = "mesh")]
+mod sharing;
 mod slices;
 
 use std::{
@@ -17,7 +20,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use aether_mesh::proto::blob::Eviction;
@@ -25,9 +28,9 @@ use http::{HeaderMap, Request, Response, StatusCode};
 
 pub use self::explain::{Explanation, Uncached, Variant};
 pub(crate) use self::response::{CACHE_STATUS, text_response};
-#[cfg(feature = "mesh")]
-pub(crate) use self::slices::SLICE_SIZE;
 use self::{explain::Reasons, request::KeyedRequest, response::with_cache_status};
+#[cfg(feature = "mesh")]
+pub(crate) use self::{request::Lookup, response::failure_of_another, sharing::Offer};
 use crate::{
     body::Body,
     eviction::rows,
@@ -47,7 +50,7 @@ pub struct Options {
     pub largest: u64,
     /// Maximum responses per URL, for requests that differ in the headers named by `Vary`.
     pub variants: usize,
-    /// Disk budget in bytes, if the cache has a disk. Excludes blobs, which have their own quota.
+    /// Disk budget in bytes, if the cache has a disk.
     pub disk: u64,
     /// The eviction policy for the memory.
     pub eviction: Eviction,
@@ -118,6 +121,8 @@ pub struct EdgeCache {
     options: Options,
     counts: Arc<Counts>,
     reasons: Arc<Reasons>,
+    #[cfg(feature = "mesh")]
+    pub(crate) sites: Arc<crate::figures::Sites>,
     #[cfg(feature = "compression")]
     compression: Option<compression::Compression>,
 }
@@ -142,6 +147,11 @@ pub(crate) fn clock() -> SystemTime {
     SystemTime::now()
 }
 
+#[expect(clippy::disallowed_methods, reason = "the clock for ages that no other machine sees")]
+pub(crate) fn instant() -> Instant {
+    Instant::now()
+}
+
 /// Returns a number for a new body, which no earlier body at its URL had, even before a restart.
 pub(crate) fn generation() -> u64 {
     RandomState::new().hash_one(())
@@ -149,29 +159,43 @@ pub(crate) fn generation() -> u64 {
 
 impl EdgeCache {
     /// Creates an empty cache.
-    pub fn new(mut options: Options) -> Self {
-        options.largest = options.largest.min(options.memory / 8);
+    pub fn new(options: Options) -> Self {
         Self::with_disk(options, None)
     }
 
-    /// Opens a cache that survives restarts and crashes. Responses are persisted in the node's
-    /// store, and larger bodies as its blobs. Unreadable responses are fetched again. The cache's
-    /// metrics are registered with the node's.
+    /// Opens a cache that survives restarts and crashes, in a node's data folder. Unreadable
+    /// responses are fetched again. The cache's metrics are registered with the node's.
     ///
     /// # Errors
     /// Fails if the store can't be read.
     #[cfg(feature = "mesh")]
     pub fn on(node: &aether_mesh::Node, options: Options) -> Result<Self, crate::DiskError> {
-        let options = Options { largest: options.largest.min(options.memory / 8), ..options };
-        let disk = crate::disk::Disk::open(node, options.disk)?;
+        let disk = crate::disk::Disk::on(node, options.disk)?;
         let cache = Self::with_disk(options, Some(Box::new(disk)));
-        let collector = Arc::downgrade(&cache.store);
-        let collector = Box::new(crate::metrics::CacheCollector(collector, cache.counts.clone()));
-        node.metrics().lock().register_collector(collector);
+        node.metrics().lock().register_collector(Box::new(crate::metrics::CacheCollector {
+            store: Arc::downgrade(&cache.store),
+            counts: cache.counts.clone(),
+            sites: cache.sites.clone(),
+        }));
         Ok(cache)
     }
 
-    fn with_disk(options: Options, disk: Option<Box<dyn DiskTier>>) -> Self {
+    /// Like [`on`](Self::on), without a node: in a folder of its own, which is created if it is
+    /// missing. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the folder can't be used, or is in use.
+    #[cfg(feature = "mesh")]
+    pub fn in_folder(
+        folder: impl AsRef<std::path::Path>,
+        options: Options,
+    ) -> Result<Self, crate::DiskError> {
+        let disk = crate::disk::Disk::in_folder(folder.as_ref(), options.disk)?;
+        Ok(Self::with_disk(options, Some(Box::new(disk))))
+    }
+
+    fn with_disk(mut options: Options, disk: Option<Box<dyn DiskTier>>) -> Self {
+        options.largest = options.largest.min(options.memory / 8);
         let store = Arc::new(ResponseStore::new(
             rows(options.eviction, options.memory),
             options.variants.max(1),
@@ -182,6 +206,8 @@ impl EdgeCache {
             options,
             counts: Arc::default(),
             reasons: Arc::new(Reasons::new()),
+            #[cfg(feature = "mesh")]
+            sites: Arc::default(),
             #[cfg(feature = "compression")]
             compression: None,
         }
@@ -193,7 +219,10 @@ impl EdgeCache {
         self.options.largest
     }
 
-    /// Returns a layer that puts this cache in front of a service, such as an `axum` route.
+    /// Returns a layer that puts this cache in front of a service, such as an `axum` router. The
+    /// service gets each request with its extensions, and upgrades such as WebSockets pass.
+    ///
+    /// A nested router sees paths without its prefix, so put the layer on the outermost one.
     pub fn layer(&self) -> CacheLayer {
         CacheLayer(self.clone())
     }
@@ -206,19 +235,44 @@ impl EdgeCache {
     /// Invalidates matching responses, stored or in flight, and returns how many were stored. Scans
     /// the whole cache unless the purge is for a single URL.
     pub fn purge(&self, purge: &Purge) -> usize {
-        self.store.purge(&purge.clone().normalized(), clock())
+        self.purge_within("", purge)
+    }
+
+    /// Like [`purge`](Self::purge), among the addresses with a prefix.
+    pub(crate) fn purge_within(&self, prefix: &str, purge: &Purge) -> usize {
+        self.store.purge(&purge.clone().within(prefix), clock())
     }
 
     /// Serves a request, forwarding it to the origin if necessary.
     pub async fn answer<O: Origin>(&self, request: Request<Body>, origin: &O) -> Response<Body> {
-        let (parts, body) = request.into_parts();
-        #[cfg_attr(not(feature = "compression"), expect(unused_mut))]
-        let Some(mut req) = KeyedRequest::new(parts) else {
-            return text_response(StatusCode::BAD_REQUEST, "the request names no host");
+        let (mut parts, body) = request.into_parts();
+        let mut response = match origin.before_cache(&mut parts).await {
+            Some(response) => response,
+            None => match KeyedRequest::new(parts) {
+                Ok(mut req) => {
+                    let response = self.answer_keyed(&mut req, body, origin).await;
+                    parts = req.parts;
+                    response
+                }
+                Err(unkeyed) => {
+                    parts = *unkeyed;
+                    text_response(StatusCode::BAD_REQUEST, "the request names no host")
+                }
+            },
         };
+        origin.after_cache(&parts, &mut response);
+        response
+    }
+
+    async fn answer_keyed<O: Origin>(
+        &self,
+        req: &mut KeyedRequest,
+        body: Body,
+        origin: &O,
+    ) -> Response<Body> {
         #[cfg(feature = "compression")]
         let copy = compression::unmark_tags(&mut req.parts.headers);
-        let (mut response, outcome) = self.serve(&req, body, origin).await;
+        let (mut response, outcome) = self.serve(req, body, origin).await;
         self.counts[usize::from(!outcome.is_hit())].fetch_add(1, Ordering::Relaxed);
         let reason = response.extensions_mut().remove::<Option<Uncached>>();
         if reason.is_some() || matches!(outcome, CacheStatus::Forwarded { is_stored: true, .. }) {
@@ -226,7 +280,7 @@ impl EdgeCache {
         }
         #[cfg(feature = "compression")]
         if let Some(compression) = &self.compression {
-            self.compress(compression, (&req, copy), &mut response).await;
+            self.compress(compression, (req, copy), &mut response).await;
         }
         with_cache_status(response, outcome, reason.flatten())
     }

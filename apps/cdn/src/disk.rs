@@ -1,39 +1,28 @@
 //! The disk tier, which preserves responses across restarts.
 //!
 //! A row holds the responses for one URL, with bodies of up to 64 KiB inline. Larger bodies are
-//! blobs, which other nodes can also fetch. Rows aren't synced: a crash may lose the last few, but
-//! never tears one. Blobs are synced, and verified on read.
+//! blobs in a store of the cache's own. One limit counts both. Rows aren't synced: a crash may lose
+//! the last few, but never tears one. Blobs are synced, and verified on read.
 
-use std::{
-    hash::RandomState,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+mod bodies;
+mod record;
+
+use std::{hash::RandomState, path::Path, sync::Arc};
 
 use aether_core::BlobId;
-use aether_mesh::{
-    Node,
-    blobs::{BlobStatus, Blobs},
-};
+use aether_mesh::{BlobStore, Node};
 use aether_store::{Batch, Durability, Keyspace, KeyspaceError, ReadError, Store};
-use bytes::Bytes;
-use ciborium::Value;
 use futures::future::BoxFuture;
-use http::{HeaderMap, HeaderName, StatusCode, header};
 use http_body_util::BodyExt as _;
-use quick_cache::{Lifecycle, Weighter, sync::Cache};
-use serde::{Deserialize, Serialize};
+use quick_cache::{Lifecycle, OptionsBuilder, Weighter, sync::Cache};
 use tokio::sync::Semaphore;
 
+use self::{bodies::Bodies, record::Record};
 use crate::{
-    body::{Failure, SharedBody},
-    cache::{control, generation},
-    purge::Purge,
-    rules::{addresses::normal, freshness::Policy, storing::Audience},
-    store::{DiskTier, Slices, Stored},
-    wire::{decode_fields, encode_fields},
+    body::SharedBody,
+    purge::KeyPurge,
+    rules::addresses::normal,
+    store::{DiskTier, Stored},
 };
 
 /// Maximum size of a body stored inline in its row, in bytes.
@@ -42,6 +31,9 @@ const MAX_INLINE: u64 = 64 << 10;
 /// Maximum bodies on their way to the disk. Further ones stay in memory only, so that an origin
 /// that is faster than the disk can't fill the memory.
 const MAX_WRITES: usize = 16;
+
+/// The folder of the large bodies, in a node's data folder or the cache's own.
+const BODIES: &str = "cdn-bodies";
 
 /// An error opening a cache's disk tier.
 #[derive(Debug, thiserror::Error)]
@@ -53,204 +45,151 @@ pub enum DiskError {
     /// The node's store can't be read.
     #[error("what the cache had stored can't be read")]
     Read(#[from] ReadError),
-}
-
-/// The on-disk form of a response.
-#[derive(Serialize, Deserialize)]
-struct Record {
-    status: u16,
-    fields: Vec<(String, Value)>,
-    selection: Vec<(String, Value)>,
-    /// Absent in rows written by earlier releases.
-    #[serde(default)]
-    spelling: Option<String>,
-    #[serde(default)]
-    base: Option<String>,
-    #[serde(default)]
-    generation: Option<u64>,
-    #[serde(default)]
-    slices: Option<Slices>,
-    #[serde(default)]
-    audience: Option<Audience>,
-    policy: Policy,
-    tags: Vec<String>,
-    len: u64,
-    body: RecordBody,
-}
-
-#[derive(Serialize, Deserialize)]
-enum RecordBody {
-    Here(Value),
-    Blob(String),
-}
-
-impl Record {
-    /// Returns `None` if the body can't be persisted.
-    fn from_stored(stored: &Stored) -> Option<Self> {
-        let (len, name) = (stored.content.len()?, stored.name.as_deref());
-        let body = match name {
-            Some(name) => RecordBody::Blob(name.to_owned()),
-            None if len <= MAX_INLINE => RecordBody::Here(Value::Bytes(stored.content.whole()?)),
-            None => return None,
-        };
-        let selection = stored.selection.iter();
-        let selection =
-            selection.map(|(name, value)| (name.to_string(), Value::Bytes(value.to_vec())));
-        Some(Self {
-            status: stored.status.as_u16(),
-            fields: encode_fields(&stored.fields),
-            selection: selection.collect(),
-            spelling: stored.spelling.as_deref().map(str::to_owned),
-            base: stored.base.as_deref().map(str::to_owned),
-            generation: Some(stored.generation),
-            slices: stored.slices,
-            audience: Some(stored.audience),
-            policy: stored.policy,
-            tags: stored.tags.to_vec(),
-            len,
-            body,
-        })
-    }
-
-    async fn read(self, blobs: &Blobs) -> Result<Stored, Failure> {
-        let fields = decode_fields(self.fields)?;
-        let audience = match self.audience {
-            Some(audience) => audience,
-            None => legacy_audience(&fields, &self.policy).ok_or("it may be one user's")?,
-        };
-        let (bytes, name) = match self.body {
-            RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
-            RecordBody::Here(_) => return Err("a body isn't bytes".into()),
-            RecordBody::Blob(name) => {
-                let id: BlobId = name.parse()?;
-                if !matches!(blobs.status(&id), BlobStatus::Complete { size } if size == self.len) {
-                    return Err("its body was evicted".into());
-                }
-                (blobs.read(id, 0..self.len).await?, Some(name.into()))
-            }
-        };
-        let mut selection = Vec::new();
-        for (name, value) in self.selection {
-            let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };
-            selection.push((HeaderName::try_from(name)?, value));
-        }
-        Ok(Stored {
-            status: StatusCode::from_u16(self.status)?,
-            fields,
-            selection: selection.into_iter().collect(),
-            spelling: self.spelling.map(Into::into),
-            base: self.base.map(Into::into),
-            generation: self.generation.unwrap_or_else(generation),
-            slices: self.slices,
-            audience,
-            policy: self.policy,
-            content: SharedBody::from_bytes(bytes),
-            len: Some(self.len),
-            tags: self.tags.into(),
-            name,
-        })
-    }
-}
-
-/// Returns the audience of a response stored by an earlier release, if its headers state one. Those
-/// releases served one user's responses to everyone.
-fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
-    let audience = Audience::of(fields, &control(fields), policy);
-    let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
-    is_explicit.then_some(audience)
+    /// The cache's own folder can't be used.
+    #[error("can't open the cache's folder")]
+    Open(#[from] aether_store::OpenError),
 }
 
 /// In-memory metadata of a row.
 #[derive(Clone)]
 struct RowMeta {
-    len: usize,
+    /// The bytes of the row and of its large bodies.
+    size: u64,
     /// The tags of all responses in the row.
     tags: Arc<[String]>,
+    bodies: Box<[BlobId]>,
 }
 
 impl RowMeta {
-    fn new(len: usize, records: &[Record]) -> Self {
-        Self { len, tags: records.iter().flat_map(|record| record.tags.clone()).collect() }
+    fn new(row: &[u8], records: &[Record]) -> Self {
+        let blobs = records.iter().filter_map(Record::blob);
+        Self {
+            size: row.len() as u64 + blobs.clone().map(|(_, len)| len).sum::<u64>(),
+            tags: records.iter().flat_map(|record| record.tags.clone()).collect(),
+            bodies: blobs.map(|(id, _)| id).collect(),
+        }
     }
 }
 
-/// Weighs rows by their length.
+type Entry = (Arc<str>, RowMeta);
+
+/// Weighs rows by their size on disk.
 #[derive(Clone)]
-struct LengthWeighter;
+struct SizeWeighter;
 
-impl Weighter<Arc<str>, RowMeta> for LengthWeighter {
+impl Weighter<Arc<str>, RowMeta> for SizeWeighter {
     fn weight(&self, key: &Arc<str>, known: &RowMeta) -> u64 {
-        u64::try_from(key.len() + known.len).unwrap_or(u64::MAX)
+        key.len() as u64 + known.size
     }
 }
 
-/// Collects the keys of evicted rows.
+/// Collects the entries that are evicted or replaced.
 #[derive(Clone, Debug, Default)]
 struct EvictionListener;
 
 impl Lifecycle<Arc<str>, RowMeta> for EvictionListener {
-    type RequestState = Vec<Arc<str>>;
+    type RequestState = Vec<Entry>;
 
-    fn on_evict(&self, evicted: &mut Vec<Arc<str>>, key: Arc<str>, _: RowMeta) {
-        evicted.push(key);
+    fn on_evict(&self, evicted: &mut Vec<Entry>, key: Arc<str>, known: RowMeta) {
+        evicted.push((key, known));
     }
 }
 
-/// A disk tier backed by the node's store and blobs.
+/// A disk tier of rows in a store, and large bodies beside it.
 pub(crate) struct Disk {
+    bodies: Bodies,
     store: Store,
     rows: Keyspace,
-    blobs: Blobs,
     /// An index of all rows, which picks the rows to evict in the same way as the memory tier.
-    index: Cache<Arc<str>, RowMeta, LengthWeighter, RandomState, EvictionListener>,
-    /// Whether the last attempt to store a body as a blob failed.
-    has_failed: AtomicBool,
+    index: Cache<Arc<str>, RowMeta, SizeWeighter, RandomState, EvictionListener>,
     writes: Semaphore,
 }
 
+/// Opens the store of large bodies, in a temporary folder if there is no other.
+fn open_bodies(folder: Option<&Path>) -> Option<BlobStore> {
+    let opened = match folder {
+        Some(folder) => BlobStore::open(&folder.join(BODIES), Default::default()),
+        None => BlobStore::temporary(Default::default()),
+    };
+    opened
+        .inspect_err(|error| tracing::warn!(%error, "large responses are only kept in memory"))
+        .ok()
+}
+
 impl Disk {
-    pub(crate) fn open(node: &Node, quota: u64) -> Result<Self, DiskError> {
-        let store = node.store().clone();
+    pub(crate) fn on(node: &Node, limit: u64) -> Result<Self, DiskError> {
+        let own = open_bodies(node.config().data.as_deref());
+        Self::open(
+            node.store().clone(),
+            Bodies::new(own, Some(node.blobs().store().clone())),
+            limit,
+        )
+    }
+
+    pub(crate) fn in_folder(folder: &Path, limit: u64) -> Result<Self, DiskError> {
+        let store = Store::open(folder.join("store"), Default::default())?;
+        Self::open(store, Bodies::new(open_bodies(Some(folder)), None), limit)
+    }
+
+    fn open(store: Store, bodies: Bodies, limit: u64) -> Result<Self, DiskError> {
         let rows = store.keyspace("cdn")?;
-        let items = usize::try_from(quota / (16 << 10)).unwrap_or(usize::MAX).max(64);
-        let index = Cache::with(items, quota, LengthWeighter, RandomState::new(), EvictionListener);
-        let (has_failed, writes) = (AtomicBool::default(), Semaphore::new(MAX_WRITES));
-        let disk = Self { rows, blobs: node.blobs(), index, store, has_failed, writes };
-        let mut lost = Vec::new();
+        // With one shard, a body may be as large as the limit.
+        let options = OptionsBuilder::new()
+            .estimated_items_capacity(usize::try_from(limit >> 14).unwrap_or(usize::MAX).max(64))
+            .weight_capacity(limit)
+            .shards(1)
+            .build()
+            .expect("all required options are set");
+        let index =
+            Cache::with_options(options, SizeWeighter, RandomState::new(), EvictionListener);
+        let disk = Self { bodies, store, rows, index, writes: Semaphore::new(MAX_WRITES) };
+        // Nothing is deleted before all rows are counted: a later one may name the same body.
+        let mut evicted = Vec::new();
         for item in disk.rows.prefix(&[]) {
             let (key, value) = item?;
             // Undecodable rows come from an older build, and are eventually overwritten.
             if let (Ok(key), Ok(records)) =
                 (std::str::from_utf8(&key), ciborium::from_reader::<Vec<Record>, _>(&value[..]))
             {
+                let known = RowMeta::new(&value, &records);
+                disk.bodies.acquire(&known.bodies);
                 // Earlier releases didn't normalize keys, so such rows are now unreachable.
                 match normal(key) == key {
-                    true => disk.index_row(&key.into(), RowMeta::new(value.len(), &records)),
-                    false => lost.push(key.into()),
+                    true => disk.index.insert_with_lifecycle(key.into(), known, &mut evicted),
+                    false => evicted.push((key.into(), known)),
                 }
             }
         }
-        disk.remove(&lost);
+        disk.remove(evicted);
+        disk.bodies.sweep();
         Ok(disk)
     }
 
-    /// Adds a row to the index, and removes the rows that this evicts.
-    fn index_row(&self, key: &Arc<str>, known: RowMeta) {
-        let mut evicted = Vec::new();
-        self.index.insert_with_lifecycle(key.clone(), known, &mut evicted);
-        self.remove(&evicted);
+    /// Deletes what entries that have left the index stood for, but for rows that were replaced.
+    fn remove(&self, entries: Vec<Entry>) {
+        let mut batch = Batch::new();
+        let mut gone = entries.iter().filter(|(key, _)| !self.index.contains_key(key)).peekable();
+        if gone.peek().is_some() {
+            gone.for_each(|(key, _)| _ = batch.remove(&self.rows, key.as_bytes()));
+            // The store reports disk failures itself, and the memory tier keeps serving.
+            drop(self.store.commit(batch, Durability::Buffered));
+        }
+        self.bodies.release(entries.into_iter().flat_map(|(_, known)| known.bodies).collect());
     }
 
-    fn remove(&self, keys: &[Arc<str>]) {
-        if keys.is_empty() {
-            return;
+    fn remove_keys(&self, keys: &[Arc<str>]) {
+        self.remove(keys.iter().filter_map(|key| self.index.remove(key)).collect());
+    }
+
+    /// Returns the keys of an address and of the rows derived from it, if it has a row.
+    fn keys_of(&self, address: &str) -> Vec<Arc<str>> {
+        if !self.index.contains_key(address) {
+            return Vec::new();
         }
-        let mut batch = Batch::new();
-        for key in keys {
-            batch.remove(&self.rows, key.as_bytes());
-        }
-        // The store reports disk failures itself, and the memory tier keeps serving.
-        drop(self.store.commit(batch, Durability::Buffered));
+        let derived = self.rows.prefix(format!("{address}#").as_bytes());
+        let derived =
+            derived.filter_map(|row| Some(std::str::from_utf8(&row.ok()?.0).ok()?.into()));
+        derived.chain([address.into()]).collect()
     }
 
     fn decode(&self, key: &[u8]) -> Option<Vec<Record>> {
@@ -262,28 +201,22 @@ impl Disk {
 impl DiskTier for Disk {
     fn hold(&self, body: Arc<SharedBody>) -> BoxFuture<'_, Option<Arc<str>>> {
         Box::pin(async move {
-            body.len().filter(|len| *len > MAX_INLINE)?;
+            body.len().filter(|len| *len > MAX_INLINE && *len < self.index.capacity())?;
             let _permit = self.writes.try_acquire().ok()?;
             let bytes = body.read(0, None)?.collect().await.ok()?.to_bytes();
-            let added = self.blobs.add_bytes(bytes).await;
-            match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {
-                (Err(error), false) => {
-                    tracing::warn!(%error, "large responses are only kept in memory");
-                }
-                (Ok(_), true) => tracing::info!("large responses are kept on disk again"),
-                _ => {}
-            }
-            added.ok().map(|added| added.id().to_string().into())
+            Some(self.bodies.add(bytes).await?.to_string().into())
         })
     }
 
+    fn settle(&self, name: &str) {
+        self.bodies.delete_unused(name.parse().into_iter().collect());
+    }
+
     fn write(&self, key: &Arc<str>, stored: &[Arc<Stored>]) {
-        let records: Vec<Record> = stored.iter().filter_map(|it| Record::from_stored(it)).collect();
+        let mut records: Vec<_> = stored.iter().filter_map(|it| Record::from_stored(it)).collect();
+        records.retain(|record| record.blob().is_none_or(|(id, _)| self.bodies.has(&id)));
         if records.is_empty() {
-            if self.index.remove(key).is_some() {
-                self.remove(std::slice::from_ref(key));
-            }
-            return;
+            return self.remove_keys(std::slice::from_ref(key));
         }
         let mut row = Vec::new();
         if let Err(error) = ciborium::into_writer(&records, &mut row) {
@@ -292,9 +225,13 @@ impl DiskTier for Disk {
         let mut batch = Batch::new();
         batch.put(&self.rows, key.as_bytes(), &row);
         // If the disk is backlogged, skip the write: the response is refetched after a restart.
-        if self.store.try_commit(batch, Durability::Buffered).is_ok() {
-            self.index_row(key, RowMeta::new(row.len(), &records));
+        if self.store.try_commit(batch, Durability::Buffered).is_err() {
+            return self.remove_keys(std::slice::from_ref(key));
         }
+        let (known, mut evicted) = (RowMeta::new(&row, &records), Vec::new());
+        self.bodies.acquire(&known.bodies);
+        self.index.insert_with_lifecycle(key.clone(), known, &mut evicted);
+        self.remove(evicted);
     }
 
     fn find(&self, key: &Arc<str>) -> BoxFuture<'_, Vec<Arc<Stored>>> {
@@ -306,7 +243,7 @@ impl DiskTier for Disk {
             }
             let mut found = Vec::new();
             for record in self.decode(key.as_bytes()).into_iter().flatten() {
-                match record.read(&self.blobs).await {
+                match record.read(&self.bodies).await {
                     Ok(stored) => found.push(Arc::new(stored)),
                     Err(error) => tracing::debug!(%key, %error, "a response is kept no longer"),
                 }
@@ -315,19 +252,16 @@ impl DiskTier for Disk {
         })
     }
 
-    fn purge(&self, purge: &Purge) {
+    fn purge(&self, purge: &KeyPurge) {
         // Soft purges delete too: a response that needs revalidation may as well be refetched.
         let matching: Vec<Arc<str>> = match purge.address() {
-            Some(key) => vec![key.into()],
+            Some(address) => self.keys_of(address),
             None => {
                 let matching =
                     self.index.iter().filter(|(key, known)| purge.matches(key, &known.tags));
                 matching.map(|(key, _)| key).collect()
             }
         };
-        for key in &matching {
-            self.index.remove(key);
-        }
-        self.remove(&matching);
+        self.remove_keys(&matching);
     }
 }

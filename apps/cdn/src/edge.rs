@@ -1,186 +1,104 @@
 //! A site served jointly by several edges.
 //!
-//! - `state.rs`: the replicated state, including the site's source and its purges.
-//! - `peers.rs`: requests between edges, and to the origin.
+//! - `state.rs`, `settings.rs`, `path_rules.rs`: what the edges replicate, and changes to it.
+//! - `origin.rs`: the way of a request past the cache.
+//! - `claims.rs`, `sharing.rs`: how an edge gets what another has fetched.
+//! - `peers.rs`, `roster.rs`, `writes.rs`: what edges tell each other each second.
+//! - `partners.rs`: edges that only serve.
+//! - `warming.rs`: fetching pages before clients ask.
 
+mod claims;
+mod error;
+mod origin;
+mod partners;
+mod path_rules;
 mod peers;
+mod roster;
+mod settings;
+mod sharing;
 mod state;
+mod warming;
+mod writes;
 
 use std::{
-    collections::BTreeSet,
     fmt,
-    future::IntoFuture as _,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    time::Duration,
 };
 
-use aether_core::BlobId;
-use aether_crdt::{Changed, LookupError, Map, Space, WriteError};
-use aether_mesh::{Node, PeerId, ServeError, ServiceHandle};
-use aether_store::{Keyspace, KeyspaceError, ReadError};
-use futures::future::{BoxFuture, join_all};
-use http::{HeaderValue, Request, Response};
-use serde::{Deserialize, Serialize};
-use tokio::{sync::watch, task::JoinSet};
-use tower_layer::Layer;
+use aether_crdt::{Map, Space};
+use aether_mesh::{Client, Node, PeerId, ServiceHandle};
+use aether_store::Keyspace;
+use futures::future::join_all;
+use http::HeaderValue;
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinSet,
+};
 
+pub use self::{
+    error::EdgeError,
+    origin::EdgeLayer,
+    partners::PartnerTicket,
+    path_rules::PathRule,
+    roster::{EdgeState, EdgeStatus, Location, Place},
+    settings::{Receipt, Rule, Source},
+    warming::WarmReport,
+};
 use self::{
-    peers::CONTROL,
-    state::{MAINTENANCE, RULE, Record, SOURCE, State},
+    origin::{OwnOrigin, SiteOrigin},
+    path_rules::RuleSet,
+    sharing::Links,
+    state::{Record, State},
 };
 use crate::{
-    body::{Body, Failure},
-    cache::{EdgeCache, Explanation},
-    files::Files,
-    origin::{Cached, Local, Origin, UpstreamError},
-    purge::{Purge, Scope},
-    rules::{addresses::normal, control::Control},
-    upstreams::{UpstreamStatus, Upstreams},
+    cache::{EdgeCache, Explanation, generation},
+    figures::{Counters, Figures},
+    upstreams::UpstreamStatus,
 };
 
-/// Timeout for a request to another edge, after which the origin is contacted directly.
+/// The time after which another edge that doesn't answer counts as silent.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the origin to begin its response: reports and exports take minutes.
-const ORIGIN_TIMEOUT: Duration = Duration::from_secs(300);
-/// Timeout for another edge to warm its cache.
-const WARM_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum size of a maintenance page, in bytes.
-const MAX_PAGE: usize = 48 << 10;
-/// How long the record of a purge is retained.
-const PURGE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The source of a site's content.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Source {
-    /// Interchangeable origin servers: see [`Upstreams::new`].
-    Servers {
-        /// The servers' URLs, such as `https://example.org`.
-        urls: Vec<String>,
-        /// The path to request for health checks.
-        health: Option<String>,
-    },
-    /// The collection id of a folder that was added to a node's blobs. No server is needed.
-    Files(String),
-}
-
-impl Source {
-    /// Returns a source with a single server, at a URL such as `https://example.org`.
-    pub fn server(url: &str) -> Self {
-        Self::Servers { urls: vec![url.to_owned()], health: None }
-    }
-}
-
-/// A caching rule for part of a site, which overrides the origin's directives. The longest matching
-/// prefix wins.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rule {
-    /// The path prefix, such as `/static/`.
-    pub prefix: String,
-    /// Directives in `Cache-Control` syntax, such as `max-age=86400` or `no-store`. They replace
-    /// `CDN-Cache-Control` (RFC 9213).
-    pub control: String,
-}
-
-/// The result of prefetching pages on all edges.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WarmReport {
-    /// Number of live edges.
-    pub edges: usize,
-    /// Number of edges that attempted every page.
-    pub done: usize,
-    /// Paths that at least one edge failed to store.
-    pub missing: BTreeSet<String>,
-}
-
-/// The result of a purge: how many edges acknowledged it, and how quickly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Receipt {
-    /// Number of live edges.
-    pub edges: usize,
-    /// Number of edges that have applied the purge. The others apply it once they receive it.
-    pub done: usize,
-    /// Number of stored responses that those edges purged.
-    pub responses: usize,
-    /// Time until the last edge replied, in milliseconds.
-    pub took: u64,
-}
-
-/// An error serving or configuring a site.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum EdgeError {
-    /// The site's shared state can't be read.
-    #[error("what the edges of the site share can't be read")]
-    Read(#[from] LookupError),
-    /// The site's shared state can't be written.
-    #[error("what the edges of the site share can't be written")]
-    Write(#[from] WriteError),
-    /// The node's store can't be read.
-    #[error("what was purged before can't be read")]
-    Done(#[from] ReadError),
-    /// The node's store can't be used.
-    #[error(transparent)]
-    Keyspace(#[from] KeyspaceError),
-    /// The node already serves this site, or has stopped.
-    #[error(transparent)]
-    Serve(#[from] ServeError),
-    /// The site's origin servers can't be set up.
-    #[error(transparent)]
-    Upstream(#[from] UpstreamError),
-    /// The rule has an invalid prefix or no recognized directive.
-    #[error(
-        "{prefix} {control} is no rule: say a path such as /static/, and what Cache-Control may \
-         say, such as max-age=3600 or no-store"
-    )]
-    Rule {
-        /// The rule's path prefix.
-        prefix: String,
-        /// The rule's directives.
-        control: String,
-    },
-    /// The path isn't a valid path on the site.
-    #[error(
-        "{path} is no path of the site: say what follows the host, from its / on, such as \
-         /news?page=2; a # in a name is %23"
-    )]
-    Path {
-        /// The rejected path.
-        path: String,
-    },
-    /// The maintenance page is too large.
-    #[error("a maintenance page has at most {} KiB: link to its pictures", MAX_PAGE >> 10)]
-    Page,
-    /// The id of the site's folder is malformed.
-    #[error("{id} isn't the id of a folder")]
-    Files {
-        /// The rejected id.
-        id: String,
-    },
-}
-
-/// An edge of a site: a cache that sends its misses to the edge that owns the URL first, so that
-/// the origin sees one request for all edges.
+/// An edge of a site: a cache that takes what another edge has or is fetching, so that the origin
+/// sees one request for all edges.
 ///
-/// **Promise.** The site's source and purges are replicated in a [`Space`], so every edge receives
-/// them, even after a partition. An edge that has acknowledged a purge serves no matching response
-/// stored before it. Bodies above 256 KiB travel between edges as blobs, verified by hash.
+/// **Promise.** Only the edge that a request came to ever sends it to the origin, so several edges
+/// send nothing twice that one wouldn't. A write makes all edges that answer forget its address
+/// before it is answered. The site's settings and purges are replicated in a [`Space`], so every
+/// edge receives them, even after a partition. An edge that has acknowledged a purge serves no
+/// matching response stored before it.
 ///
 /// **Trust.** Edges trust each other to relay the origin's responses, and trust no node without
-/// write access to their space: share its ticket accordingly. The files of a
-/// [published](Source::Files) folder are verified by hash, whichever peer sends them.
+/// write access to their space: share its ticket accordingly. A [partner](Self::invite) is trusted
+/// with nothing. The files of a [published](Source::Files) folder are verified by hash, whichever
+/// peer sends them.
 ///
 /// Cloning is cheap.
 #[derive(Clone)]
 pub struct Edge {
     inner: Arc<Inner>,
+    /// The origin that this handle has in place of the site's source.
+    own: Option<OwnOrigin>,
 }
 
 /// A guard that keeps an edge serving its peers and applying their updates until dropped.
 #[derive(Debug)]
 pub struct EdgeGuard {
     _service: ServiceHandle,
-    _watcher: JoinSet<()>,
+    _tasks: JoinSet<()>,
+    /// The task that sends responses to other edges, and its signal to stop.
+    sharing: (JoinSet<()>, watch::Sender<bool>),
+}
+
+impl EdgeGuard {
+    /// Stops the edge once the bodies that other edges are reading from it have been sent. That
+    /// takes as long as the origin does, so give it a timeout.
+    pub async fn stop(self) {
+        let (task, is_stopping) = self.sharing;
+        is_stopping.send_replace(true);
+        task.join_all().await;
+    }
 }
 
 struct Inner {
@@ -189,51 +107,25 @@ struct Inner {
     /// The service name under which edges call each other. Also the prefix of all the site's cache
     /// keys, whichever host clients name.
     service: String,
+    client: Client,
+    /// A number that tells this run of the edge from its others.
+    incarnation: u64,
+    /// The ticket by which the edge serves, if it is a partner's.
+    partner: Option<PartnerTicket>,
     cache: EdgeCache,
+    counters: Arc<Counters>,
     state: Mutex<State>,
-    /// Incremented whenever a record is applied.
-    updates: watch::Sender<u64>,
+    /// Apart from the state, since each hit reads them.
+    rules: RwLock<Arc<RuleSet>>,
+    /// Signals each change of the state that somebody may wait for.
+    updates: watch::Sender<()>,
+    /// Has the other edges polled at once.
+    poll_now: Notify,
+    /// Held while this edge changes the site.
+    publishing: tokio::sync::Mutex<()>,
+    links: Links,
     /// Purges already applied here, by row, so that responses stored since aren't purged again.
     applied_purges: Keyspace,
-}
-
-/// An in-process service that acts as the origin.
-type LocalService = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, FetchResult> + Send + Sync>;
-type FetchResult = Result<Response<Body>, Failure>;
-
-/// The site's origin, reached without going through another edge.
-#[derive(Clone)]
-enum SiteOrigin {
-    Local(LocalService),
-    Servers(Upstreams),
-    Files(Files),
-}
-
-impl Origin for SiteOrigin {
-    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        match self {
-            Self::Servers(servers) => servers.fetch(request).await,
-            Self::Files(files) => files.fetch(request).await,
-            Self::Local(service) => service(request).await,
-        }
-    }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the purges' times are compared with the clock's")]
-fn now() -> SystemTime {
-    SystemTime::now()
-}
-
-fn millis(time: SystemTime) -> u64 {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Whether `control` parses and contains at least one known directive.
-fn has_directive(control: &str) -> bool {
-    let Ok(control) = control.parse::<HeaderValue>() else { return false };
-    let parsed = Control::targeted(&std::iter::once((CONTROL, control)).collect());
-    parsed.is_some_and(|parsed| parsed != Control::default())
 }
 
 /// Whether `text` is a path that a client could request.
@@ -256,44 +148,56 @@ impl Edge {
         space: &Space,
         cache: EdgeCache,
     ) -> Result<(Self, EdgeGuard), EdgeError> {
-        let service = format!("cdn.{}", &space.id().to_string()[..32]);
-        let (records, state) = (space.map("site"), Mutex::default());
-        let updates = watch::Sender::new(0);
-        let applied_purges = node.store().keyspace("cdn-purges")?;
-        let inner =
-            Inner { node: node.clone(), records, service, cache, state, updates, applied_purges };
-        let edge = Self { inner: Arc::new(inner) };
-        let mut changes = edge.inner.records.watch(None);
+        Self::start(node, space, cache, None).await
+    }
+
+    async fn start(
+        node: &Node,
+        space: &Space,
+        cache: EdgeCache,
+        partner: Option<PartnerTicket>,
+    ) -> Result<(Self, EdgeGuard), EdgeError> {
+        let id = match &partner {
+            Some(ticket) => ticket.site().to_owned(),
+            None => space.id().to_string()[..32].to_owned(),
+        };
+        let service = format!("cdn.{id}");
+        let inner = Inner {
+            node: node.clone(),
+            records: space.map("site"),
+            client: node.client(&service),
+            service,
+            incarnation: generation(),
+            partner,
+            counters: cache.sites.add((space.name().to_owned(), id[..8].to_owned())),
+            cache,
+            state: Mutex::default(),
+            rules: RwLock::default(),
+            updates: watch::Sender::new(()),
+            poll_now: Notify::new(),
+            publishing: tokio::sync::Mutex::default(),
+            links: Links::default(),
+            applied_purges: node.store().keyspace("cdn-purges")?,
+        };
+        let edge = Self { inner: Arc::new(inner), own: None };
+        let changes = edge.inner.records.watch(None);
         edge.load_purges()?;
         edge.apply_all()?;
         let own = edge_row(&node.id());
-        if !edge.state().edges.contains(&own) {
+        if !edge.is_partner() && !edge.state().edges.contains(&own) {
             edge.inner.records.put(&own, &Record::Edge).await?;
             edge.apply(own, Record::Edge);
         }
         let service = node.serve(&edge.inner.service, edge.service()).await?;
-        let (watcher, mut tasks) = (edge.clone(), JoinSet::new());
-        tasks.spawn(async move {
-            while let Some(change) = changes.next().await {
-                let applied = match change {
-                    Ok(Changed::Key { key, .. }) => watcher.apply_row(key),
-                    Ok(Changed::Rebuilt) => watcher.apply_all(),
-                    Err(error) => Err(error),
-                };
-                if let Err(error) = applied {
-                    tracing::error!(%error, "an edge doesn't know what changed of its site");
-                    return;
-                }
-            }
-        });
-        Ok((edge, EdgeGuard { _service: service, _watcher: tasks }))
-    }
-
-    /// Returns a layer that puts this edge in front of a service that every edge runs, such as an
-    /// `axum` route. Only one instance is called for each URL. The service replaces the site's
-    /// source, so use the layer for one service only.
-    pub fn layer(&self) -> EdgeLayer {
-        EdgeLayer(self.clone())
+        let (mut sharing, (is_stopping, stopping)) = (JoinSet::new(), watch::channel(false));
+        match node.accept_streams_when_free(&edge.inner.service).await {
+            Ok(streams) => drop(sharing.spawn(edge.clone().share(streams, stopping))),
+            Err(error) => tracing::warn!(%error, "other edges get no responses from this one"),
+        }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(edge.clone().apply_changes(changes));
+        tasks.spawn(edge.clone().poll_peers());
+        Ok((edge, EdgeGuard { _service: service, _tasks: tasks, sharing: (sharing, is_stopping) }))
     }
 
     /// Returns this edge's cache.
@@ -307,17 +211,30 @@ impl Edge {
         self.inner.service.parse().expect("it is a plain name")
     }
 
-    /// Returns the number of edges currently serving the site, including this one.
-    pub async fn edges(&self) -> usize {
-        1 + self.peers().await.len()
+    /// Returns what this edge has done for the site.
+    pub fn figures(&self) -> Figures {
+        self.inner.counters.read()
     }
 
-    /// Returns the other edges that are live, trusted, and haven't failed recently.
+    /// Returns the number of edges currently serving the site, including this one.
+    pub async fn edges(&self) -> usize {
+        let listed = self.peers().await;
+        let state = self.state();
+        1 + listed.iter().filter(|peer| state.roster.answers(peer)).count()
+    }
+
+    /// Returns the other edges that the mesh lists as live, and that belong to the site.
     async fn peers(&self) -> Vec<PeerId> {
-        let all = self.inner.node.client(&self.inner.service).instances().await.unwrap_or_default();
-        let (me, state) = (self.inner.node.id(), self.state());
-        let all = all.into_iter().filter(|one| one.peer != me && !one.is_broken);
-        all.map(|one| one.peer).filter(|peer| state.edges.contains(&edge_row(peer))).collect()
+        let mut all = self.instances().await;
+        let state = self.state();
+        all.retain(|peer| state.is_member(peer));
+        all
+    }
+
+    /// Returns the other nodes that offer the site's service. Any node can.
+    async fn instances(&self) -> Vec<PeerId> {
+        let all = self.inner.client.instances().await.unwrap_or_default();
+        all.into_iter().map(|one| one.peer).filter(|peer| *peer != self.inner.node.id()).collect()
     }
 
     /// Returns the site's source, if this edge knows it.
@@ -357,70 +274,8 @@ impl Edge {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets the site's source on all edges, and purges the whole site.
-    ///
-    /// # Errors
-    /// Fails if the source is invalid, or this node may not write to the space.
-    pub async fn set_source(&self, source: Source) -> Result<Receipt, EdgeError> {
-        self.build_origin(&source)?;
-        let purge = Purge { scope: Scope::All, is_soft: false };
-        self.publish(vec![(SOURCE.to_owned(), Record::Source(source))], purge).await
-    }
-
-    /// Returns the site's caching rules.
-    pub fn rules(&self) -> Vec<Rule> {
-        let state = self.state();
-        let rules = state.rules.iter().map(|(prefix, control)| (prefix.clone(), control.clone()));
-        rules.map(|(prefix, control)| Rule { prefix, control }).collect()
-    }
-
-    /// Sets or removes the caching rule for a path prefix, and purges that prefix on all edges.
-    ///
-    /// # Errors
-    /// Fails if `prefix` isn't a path, `control` has no known directive, or this node may not write
-    /// to the space.
-    pub async fn set_rule(
-        &self,
-        prefix: &str,
-        control: Option<&str>,
-    ) -> Result<Receipt, EdgeError> {
-        if !(is_path(prefix) && control.is_none_or(has_directive)) {
-            let control = control.unwrap_or_default().to_owned();
-            return Err(EdgeError::Rule { prefix: prefix.to_owned(), control });
-        }
-        let prefix = normal(prefix);
-        // Replace equivalent rules that earlier releases stored without normalizing them.
-        let same = |known: &&String| normal(known) == prefix && **known != prefix;
-        let old: Vec<String> = self.state().rules.keys().filter(same).cloned().collect();
-        let old = old.into_iter().map(|known| (format!("{RULE}{known}"), Record::Rule(None)));
-        let rule = (format!("{RULE}{prefix}"), Record::Rule(control.map(str::to_owned)));
-        let purge = Purge { scope: Scope::Prefix(prefix.into_owned()), is_soft: false };
-        self.publish(old.chain([rule]).collect(), purge).await
-    }
-
-    /// Has all edges answer every request with this HTML page and status 503, or with `None` serve
-    /// the site again. Purges the whole site.
-    ///
-    /// # Errors
-    /// Fails if the page exceeds 48 KiB, or this node may not write to the space.
-    pub async fn set_maintenance(&self, page: Option<&str>) -> Result<Receipt, EdgeError> {
-        if page.is_some_and(|page| page.len() > MAX_PAGE) {
-            return Err(EdgeError::Page);
-        }
-        let record = (MAINTENANCE.to_owned(), Record::Maintenance(page.map(str::to_owned)));
-        self.publish(vec![record], Purge { scope: Scope::All, is_soft: false }).await
-    }
-
-    /// Whether the site shows a [maintenance page](Self::set_maintenance).
-    pub fn is_in_maintenance(&self) -> bool {
-        self.state().maintenance.is_some()
-    }
-
-    /// Returns the rule that applies to a path.
-    pub fn rule_for(&self, path: &str) -> Option<Rule> {
-        let state = self.state();
-        let (prefix, control) = state.rule(path)?;
-        Some(Rule { prefix: prefix.clone(), control: control.clone() })
+    fn rule_set(&self) -> Arc<RuleSet> {
+        Arc::clone(&self.inner.rules.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Asks all edges what they have stored of a path, such as `/a?b`. This edge comes first, and
@@ -435,9 +290,8 @@ impl Edge {
         if !is_path(path) {
             return Err(EdgeError::Path { path: path.to_owned() });
         }
-        let client = self.inner.node.client(&self.inner.service);
         let ask = async |peer: PeerId| {
-            let call = client.call::<Explanation>("explain", &path).peer(&peer);
+            let call = self.inner.client.call::<Explanation>("explain", &path).peer(&peer);
             (peer, call.deadline(PEER_TIMEOUT).idempotent().await.ok())
         };
         let own = (self.inner.node.id(), Some(self.explain_here(path).await));
@@ -448,133 +302,12 @@ impl Edge {
     }
 
     async fn explain_here(&self, path: &str) -> Explanation {
-        self.inner.cache.explain(&format!("{}{path}", self.inner.service)).await
+        self.inner.cache.explain(&format!("{}{}", self.inner.service, self.stored_as(path))).await
     }
 
-    /// Makes all edges prefetch these paths, such as `/a?b`, unless already cached, so that no
-    /// client has to wait for them. The origin gets one request per path, for the host that most
-    /// clients have named, or before any came for its own.
-    pub async fn warm(&self, paths: &[String]) -> WarmReport {
-        let client = self.inner.node.client(&self.inner.service);
-        // Encode the paths as browsers do.
-        let forms: Vec<String> = paths.iter().map(|path| normal(path).into_owned()).collect();
-        let asked = self.peers().await.into_iter().map(|peer| {
-            let call = client.call::<Vec<String>>("warm", &forms).peer(&peer);
-            call.deadline(WARM_TIMEOUT).idempotent().into_future()
-        });
-        let (own, others) = tokio::join!(self.prefetch_all(forms.clone()), join_all(asked));
-        let (edges, mut done, mut missing) = (1 + others.len(), 0, BTreeSet::new());
-        for some in others.into_iter().flatten().chain([own]) {
-            done += 1;
-            missing.extend(some);
-        }
-        let missing = paths.iter().zip(&forms).filter(|(_, form)| missing.contains(*form));
-        WarmReport { edges, done, missing: missing.map(|(path, _)| path.clone()).collect() }
-    }
-
-    /// Purges responses on all edges, and reports how many acknowledged. Addresses are paths on the
-    /// site, such as `/a?b`. A tag is purged from all sites that share an edge's cache. Offline
-    /// edges apply the purge when they return; until then, edges that know of it use no responses
-    /// from them.
-    ///
-    /// # Errors
-    /// Fails if the path is invalid, or this node may not write to the space.
-    pub async fn purge(&self, purge: Purge) -> Result<Receipt, EdgeError> {
-        match &purge.scope {
-            Scope::Address(path) if !is_path(path) => Err(EdgeError::Path { path: path.clone() }),
-            // The empty prefix matches every path.
-            Scope::Prefix(path) if !(is_path(path) || path.is_empty()) => {
-                Err(EdgeError::Path { path: path.clone() })
-            }
-            _ => self.publish(Vec::new(), purge.normalized()).await,
-        }
-    }
-
-    /// Publishes records to all edges, followed by a purge.
-    async fn publish(
-        &self,
-        mut records: Vec<(String, Record)>,
-        Purge { scope, is_soft }: Purge,
-    ) -> Result<Receipt, EdgeError> {
-        let started = now();
-        self.expire_purges(started).await?;
-        // Separate rows, so that a soft purge can't replace a hard one that an edge has yet to see.
-        let kind = if is_soft { "soft-purged" } else { "purged" };
-        let (row, at) = (format!("{kind} {scope:?}"), millis(started));
-        records.push((row.clone(), Record::Purged { scope, is_soft, at }));
-        let mut batch = self.inner.records.batch();
-        for (row, record) in &records {
-            batch = batch.put(row, record)?;
-        }
-        self.inner.records.write(batch).await?;
-        let own = records.into_iter().map(|(row, record)| self.apply(row, record)).sum::<usize>();
-        let client = self.inner.node.client(&self.inner.service);
-        let asked = self.peers().await.into_iter().map(|peer| {
-            let call = client.call::<usize>("purged", &(&row, at)).peer(&peer);
-            call.deadline(PEER_TIMEOUT).idempotent().into_future()
-        });
-        let counts: Vec<Option<usize>> =
-            join_all(asked).await.into_iter().map(Result::ok).collect();
-        let took = now().duration_since(started).unwrap_or_default();
-        Ok(Receipt {
-            edges: 1 + counts.len(),
-            done: 1 + counts.iter().flatten().count(),
-            responses: own + counts.iter().flatten().sum::<usize>(),
-            took: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
-        })
-    }
-
-    async fn expire_purges(&self, now: SystemTime) -> Result<(), EdgeError> {
-        let oldest = millis(now - PURGE_RETENTION);
-        let old: Vec<String> = {
-            let state = self.state();
-            let old = state.purged.iter().filter(|(_, purged)| purged.at < oldest);
-            old.map(|(row, _)| row.clone()).collect()
-        };
-        for row in old {
-            self.inner.records.remove(&row).await?;
-        }
-        Ok(())
-    }
-
-    fn build_origin(&self, source: &Source) -> Result<SiteOrigin, EdgeError> {
-        Ok(match source {
-            Source::Servers { urls, health } => {
-                SiteOrigin::Servers(Upstreams::new(urls, ORIGIN_TIMEOUT, health.as_deref())?)
-            }
-            Source::Files(id) => {
-                let root: BlobId = id.parse().map_err(|_| EdgeError::Files { id: id.clone() })?;
-                SiteOrigin::Files(Files::new(self.inner.node.blobs(), root))
-            }
-        })
-    }
-
-    fn origin(&self) -> Result<SiteOrigin, Failure> {
-        let state = self.state();
-        let origin = state.local.clone().map(SiteOrigin::Local);
-        let origin = origin.or_else(|| state.source.as_ref().map(|(_, direct)| direct.clone()));
-        origin.ok_or_else(|| "the site has no source yet".into())
-    }
-}
-
-/// A layer that puts an edge in front of a service: see [`Edge::layer`].
-#[derive(Clone, Debug)]
-pub struct EdgeLayer(Edge);
-
-impl<S> Layer<S> for EdgeLayer
-where
-    Local<S>: Origin,
-{
-    type Service = Cached<Edge>;
-
-    fn layer(&self, service: S) -> Cached<Edge> {
-        let (edge, service) = (self.0.clone(), Local(service));
-        let answer = move |request| -> BoxFuture<'static, FetchResult> {
-            let service = service.clone();
-            Box::pin(async move { service.fetch(request).await })
-        };
-        edge.state().local = Some(Arc::new(answer));
-        Cached { cache: edge.cache().clone(), host: Some(edge.host()), origin: edge }
+    /// Returns a path and query without the parameters that the rules ignore.
+    fn stored_as(&self, path: &str) -> String {
+        self.rule_set().without_ignored(path).unwrap_or_else(|| path.to_owned())
     }
 }
 

@@ -65,7 +65,7 @@ impl Files {
 }
 
 /// Returns a body that streams a part of a blob.
-pub(crate) fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
+fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
     let pieces = stream::try_unfold(part.start, move |at| {
         let blobs = blobs.clone();
         async move {
@@ -113,6 +113,11 @@ fn find(list: &Collection, path: &str) -> Found {
 impl Origin for Files {
     async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let response = Response::builder().extension(OwnContent);
+        // A rule's headers make this the answer to a browser's preflight.
+        if request.method() == Method::OPTIONS {
+            let allowed = response.status(StatusCode::NO_CONTENT);
+            return Ok(allowed.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);
+        }
         if ![Method::GET, Method::HEAD].contains(request.method()) {
             let refused = response.status(StatusCode::METHOD_NOT_ALLOWED);
             return Ok(refused.header(header::ALLOW, "GET, HEAD").body(Body::empty())?);

@@ -2,7 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header, uri::Authority};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Request, Uri, header, request::Parts, uri::Authority,
+};
 use ipnet::IpNet;
 
 use crate::{body::Body, interim::InterimSender, rules::fields::members};
@@ -163,6 +165,12 @@ impl Forwarding {
         }
         visitor
     }
+}
+
+/// Returns the address of a request's client, as far as trusted proxies tell it, if a
+/// [`Server`](crate::Server) has received the request.
+pub fn client_address(request: &Parts) -> Option<IpAddr> {
+    request.extensions.get::<Visitor>()?.address()
 }
 
 /// Parses an address, to which some proxies add the port.

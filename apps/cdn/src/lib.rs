@@ -18,20 +18,26 @@
 //!
 //! - [`EdgeCache`], [`Options`]: the cache. [`EdgeCache::layer`] puts it in front of an in-process
 //!   service.
-//! - [`Origin`], [`Upstream`], [`Upstreams`], [`Local`]: the backends that serve misses.
+//! - [`Origin`], [`Upstream`], [`Upstreams`], [`Local`]: the backends that serve misses, and hooks
+//!   around the cache.
 //! - [`Purge`], [`Scope`]: invalidation of responses before they expire.
 //! - [`serve`], [`Server`]: the public HTTP server, a reverse proxy.
 //! - [`Explanation`], [`Uncached`]: what is stored of a URL, or why nothing is.
-//! - [`Edge`], [`Source`]: a site served jointly by several edges of a mesh.
+//! - [`Edge`], [`Source`], [`PathRule`]: a site served jointly by several edges of a mesh.
+//! - [`NameServer`]: sends each client to a near edge.
 //! - [`rules`]: the pure rules for storing and reusing responses.
 
 mod body;
 mod cache;
 #[cfg(feature = "mesh")]
 mod disk;
+#[cfg(feature = "dns")]
+mod dns;
 #[cfg(feature = "mesh")]
 mod edge;
 mod eviction;
+#[cfg(feature = "mesh")]
+mod figures;
 #[cfg(feature = "mesh")]
 mod files;
 mod forwarding;
@@ -49,20 +55,27 @@ mod upstreams;
 #[cfg(feature = "mesh")]
 mod wire;
 
+#[cfg(feature = "dns")]
+pub use self::dns::{DnsError, NameServer, Names};
 #[cfg(feature = "mesh")]
-pub use self::disk::DiskError;
-#[cfg(feature = "mesh")]
-pub use self::edge::{Edge, EdgeError, EdgeGuard, EdgeLayer, Receipt, Rule, Source, WarmReport};
+pub use self::{
+    disk::DiskError,
+    edge::{
+        Edge, EdgeError, EdgeGuard, EdgeLayer, EdgeState, EdgeStatus, Location, PartnerTicket,
+        PathRule, Place, Receipt, Rule, Source, WarmReport,
+    },
+    figures::Figures,
+};
 pub use aether_mesh::proto::blob::Eviction;
 pub use ipnet::IpNet;
 
 pub use self::{
     body::{Body, Failure},
     cache::{EdgeCache, Explanation, Options, Stats, Uncached, Variant},
-    forwarding::OriginHost,
-    origin::{CacheLayer, Cached, Local, Origin, Storable, Upstream, UpstreamError},
+    forwarding::{OriginHost, client_address},
+    origin::{CacheKey, CacheLayer, Cached, Local, Origin, Storable, Upstream, UpstreamError},
     purge::{Purge, Scope},
-    server::{Access, Server, Tls, serve},
+    server::{Access, Server, Tls, VirtualHosts, serve},
     upstreams::{UpstreamStatus, Upstreams},
 };
 

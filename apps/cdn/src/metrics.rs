@@ -6,6 +6,7 @@
 //! | `aether_cdn_misses_total` | requests that needed the origin or another edge |
 //! | `aether_cdn_addresses` | URLs cached in memory |
 //! | `aether_cdn_stored_bytes` | memory in use, in bytes |
+//! | `aether_cdn_site_…_total` | each of a site's [`Figures`], with the labels `site` and `id` |
 
 use std::{
     fmt,
@@ -15,18 +16,62 @@ use std::{
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
-    metrics::{counter::ConstCounter, gauge::ConstGauge},
+    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::Unit,
 };
 
 use crate::{
     cache::{Counts, Stats},
+    figures::{Figures, SiteLabel, Sites},
     store::ResponseStore,
 };
 
 /// Collects a cache's metrics on each scrape, while the cache exists. The reference is weak because
 /// the cache depends on the node, which owns the metrics.
-pub(crate) struct CacheCollector(pub(crate) Weak<ResponseStore>, pub(crate) Arc<Counts>);
+pub(crate) struct CacheCollector {
+    pub(crate) store: Weak<ResponseStore>,
+    pub(crate) counts: Arc<Counts>,
+    pub(crate) sites: Arc<Sites>,
+}
+
+/// The name and help of a site's counter, and its value.
+type SiteCounter = (&'static str, &'static str, fn(&Figures) -> u64);
+
+const SITE_COUNTERS: [SiteCounter; 7] = [
+    ("hits", "Requests served from stored responses", |site| site.hits),
+    ("misses", "Requests that were forwarded", |site| site.misses),
+    ("sent_bytes", "Bytes of bodies sent to clients", |site| site.bytes_sent),
+    ("origin_requests", "Requests to the origin", |site| site.origin_requests),
+    ("origin_bytes", "Bytes of bodies from the origin", |site| site.origin_bytes),
+    ("peer_responses", "Responses from other edges", |site| site.peer_responses),
+    ("peer_bytes", "Bytes of bodies from other edges", |site| site.peer_bytes),
+];
+
+fn encode_sites(
+    sites: &[(SiteLabel, Figures)],
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    // The encoder doesn't escape labels.
+    let labels = |(name, id): &SiteLabel| {
+        vec![("site", name.replace(['"', '\\', '\n'], "_")), ("id", id.clone())]
+    };
+    for (name, help, read) in SITE_COUNTERS {
+        let name = format!("aether_cdn_site_{name}");
+        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Counter)?;
+        for (site, figures) in sites {
+            ConstCounter::new(read(figures)).encode(family.encode_family(&labels(site))?)?;
+        }
+    }
+    let (name, help) = ("aether_cdn_site_responses", "Responses to clients");
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for (site, figures) in sites {
+        for (status, count) in &figures.statuses {
+            let labels = [labels(site), vec![("status", status.to_string())]].concat();
+            ConstCounter::new(*count).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}
 
 impl fmt::Debug for CacheCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,8 +81,9 @@ impl fmt::Debug for CacheCollector {
 
 impl Collector for CacheCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(store) = self.0.upgrade() else { return Ok(()) };
-        let Stats { hits, misses, addresses, bytes } = Stats::read(&store, &self.1);
+        let Some(store) = self.store.upgrade() else { return Ok(()) };
+        encode_sites(&self.sites.read(), &mut encoder)?;
+        let Stats { hits, misses, addresses, bytes } = Stats::read(&store, &self.counts);
         let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
         let addresses = u64::try_from(addresses).unwrap_or(u64::MAX);
         let counters = [

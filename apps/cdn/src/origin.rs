@@ -1,5 +1,6 @@
 //! Origins: the backends from which a cache fetches responses.
 
+mod pools;
 mod translation;
 mod upstream;
 
@@ -8,7 +9,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use http::{HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response, header, request::Parts};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -18,12 +19,48 @@ use crate::{
     body::{Body, Failure},
     cache::EdgeCache,
     forwarding::sanitize,
+    server::wanted_upgrade,
 };
 
 /// A request extension marking the response as storable, so that it may be fetched from another
 /// cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Storable;
+
+/// A request extension with the path and query under which the response is stored and purged, in
+/// place of the request's own. The origin still gets the request's own.
+///
+/// Set it in [`Origin::before_cache`], or in a layer outside the cache's. Requests with one key get
+/// one response, so it must hold all that the response depends on and `Vary` doesn't name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CacheKey(pub(crate) String);
+
+impl CacheKey {
+    /// Creates a key such as `/logo.png?tenant=7`.
+    pub fn new(path: &str) -> Self {
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        Self(format!("{slash}{}", path.replace('#', "%23")))
+    }
+}
+
+/// A request extension for a client whose address is unknown, so that it may be anyone.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnknownClient;
+
+/// A request extension with the version of a file that a slice must be of.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct FileVersion([Option<HeaderValue>; 3]);
+
+impl FileVersion {
+    pub(crate) fn of(fields: &HeaderMap) -> Self {
+        let names = [header::ETAG, header::LAST_MODIFIED, header::CONTENT_ENCODING];
+        Self(names.map(|name| fields.get(name).cloned()))
+    }
+
+    pub(crate) fn matches(&self, response: &Response<Body>) -> bool {
+        response.status().is_success() && *self == Self::of(response.headers())
+    }
+}
 
 /// A request extension with the protocol that the client wants to switch to.
 #[derive(Clone, Debug)]
@@ -38,13 +75,35 @@ pub(crate) struct OwnContent;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeadOnly;
 
-/// A backend that serves the requests a cache can't. Cloning is cheap.
+/// A backend that serves the requests a cache can't, with hooks around the cache. Cloning is cheap.
 pub trait Origin: Clone + Send + Sync + 'static {
     /// Serves a request. Its hop-by-hop headers have already been removed.
     fn fetch(
         &self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, Failure>> + Send;
+
+    /// Sees each request before the cache does. It may change the request, give it a [`CacheKey`],
+    /// or answer it. [`client_address`](crate::client_address) tells who asks.
+    fn before_cache(
+        &self,
+        request: &mut Parts,
+    ) -> impl Future<Output = Option<Response<Body>>> + Send {
+        let _ = request;
+        std::future::ready(None)
+    }
+
+    /// Sees each response on its way to the client, whoever gave it. Changes aren't stored.
+    fn after_cache(&self, request: &Parts, response: &mut Response<Body>) {
+        let _ = (request, response);
+    }
+
+    /// Learns that a write has changed these addresses, each a host and a path with its query, and
+    /// that this cache has forgotten them. The write is answered when this returns.
+    fn after_write(&self, addresses: &[String]) -> impl Future<Output = ()> + Send {
+        let _ = addresses;
+        std::future::ready(())
+    }
 }
 
 /// An origin that calls an in-process service, such as an `axum` route.
@@ -103,6 +162,10 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let (Self { cache, origin, host }, mut request) = (self.clone(), request.map(Body::new));
+        request.extensions_mut().insert(UnknownClient);
+        if let Some(protocol) = wanted_upgrade(&request) {
+            request.extensions_mut().insert(Upgrade(protocol));
+        }
         if let Some(host) = host {
             request = sanitize(request, host);
         }

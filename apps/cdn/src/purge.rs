@@ -52,21 +52,40 @@ impl Purge {
         Self { scope, ..self }
     }
 
+    /// Limits the purge to the cache keys with this prefix.
+    pub(crate) fn within(self, prefix: &str) -> KeyPurge {
+        KeyPurge { purge: self.normalized(), prefix: prefix.to_owned() }
+    }
+}
+
+/// A purge as it is held against cache keys.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyPurge {
+    purge: Purge,
+    prefix: String,
+}
+
+impl KeyPurge {
+    pub(crate) const fn is_soft(&self) -> bool {
+        self.purge.is_soft
+    }
+
     /// Returns the address, if the purge targets exactly one.
     pub(crate) fn address(&self) -> Option<&str> {
-        match &self.scope {
+        match &self.purge.scope {
             Scope::Address(address) => Some(address),
             _ => None,
         }
     }
 
     pub(crate) fn matches(&self, key: &str, tags: &[String]) -> bool {
-        match &self.scope {
+        let is_in_scope = match &self.purge.scope {
             Scope::Address(address) => key == address,
             Scope::Prefix(prefix) => key.starts_with(&prefix[..]),
             Scope::Tag(tag) => tags.contains(tag),
             Scope::All => true,
-        }
+        };
+        is_in_scope && key.starts_with(&self.prefix)
     }
 }
 

@@ -1,12 +1,14 @@
 //! The public HTTP server in front of a cache.
 //!
 //! - `connection.rs`: a connection, from its first byte until it is closed.
+//! - `fairness.rs`: turns for the connections that send much.
 //! - `proxy_protocol.rs`: the client's address, from a load balancer.
 //! - `tunnel.rs`: WebSockets and other upgrades.
 //! - `access_log.rs`: the record of each request.
 
 mod access_log;
 mod connection;
+mod fairness;
 mod proxy_protocol;
 mod tunnel;
 
@@ -18,6 +20,7 @@ use ipnet::IpNet;
 use tokio::{net::TcpListener, sync::watch};
 
 pub use self::access_log::Access;
+pub(crate) use self::tunnel::wanted_upgrade;
 use self::{access_log::AccessLog, connection::Connection, tunnel::Tunnel};
 use crate::{
     body::Body,
@@ -30,6 +33,8 @@ use crate::{
 
 /// Default timeout for a client that has stopped reading its response.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Default time for requests to finish at a stop.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves an origin through a cache, over HTTP/1.1 and HTTP/2, until the future is dropped.
 /// Shorthand for a [`Server`] with default settings.
@@ -49,6 +54,9 @@ pub async fn serve<O: Origin>(
 /// certificate can be replaced at run time.
 pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 
+/// Virtual hosts by their names in lower case: each one's origin, and the host that this sees.
+pub type VirtualHosts<O> = BTreeMap<String, (O, HeaderValue)>;
+
 /// An HTTP/1.1 and HTTP/2 reverse proxy that serves sites through a cache. Bodies stream in both
 /// directions, and WebSockets and gRPC pass. Origins learn the client's address and scheme from
 /// `X-Forwarded-For`, `X-Forwarded-Proto`, `X-Real-IP` and `Forwarded`.
@@ -58,7 +66,10 @@ pub type Tls = watch::Receiver<Arc<rustls::ServerConfig>>;
 pub struct Server<O> {
     cache: EdgeCache,
     site: (O, HeaderValue),
-    virtual_hosts: BTreeMap<String, (O, HeaderValue)>,
+    virtual_hosts: VirtualHosts<O>,
+    changing_hosts: Option<watch::Receiver<VirtualHosts<O>>>,
+    is_draining: Option<watch::Receiver<bool>>,
+    drain_timeout: Duration,
     tls: Option<Tls>,
     hsts: Option<HeaderValue>,
     forwarding: Forwarding,
@@ -77,6 +88,9 @@ impl<O: Origin> Server<O> {
             cache,
             site: (origin, host),
             virtual_hosts: BTreeMap::new(),
+            changing_hosts: None,
+            is_draining: None,
+            drain_timeout: DRAIN_TIMEOUT,
             tls: None,
             hsts: None,
             forwarding: Forwarding::default(),
@@ -92,6 +106,25 @@ impl<O: Origin> Server<O> {
     /// which sees `host`. Each origin must have a distinct `host`.
     pub fn site(mut self, name: &str, origin: O, host: HeaderValue) -> Self {
         self.virtual_hosts.insert(name.to_ascii_lowercase(), (origin, host));
+        self
+    }
+
+    /// Adds virtual hosts that may change while the server runs.
+    pub fn sites(mut self, hosts: watch::Receiver<VirtualHosts<O>>) -> Self {
+        self.changing_hosts = Some(hosts);
+        self
+    }
+
+    /// While the value is true, each connection by HTTP/1.1 is closed after its next response. Set
+    /// it some time before a stop, which would close a connection just as a client sends on it.
+    pub fn draining(mut self, is_draining: watch::Receiver<bool>) -> Self {
+        self.is_draining = Some(is_draining);
+        self
+    }
+
+    /// Sets how long requests get to finish at a [stop](Self::run_until). Default: five seconds.
+    pub fn drain_timeout(mut self, timeout: Duration) -> Self {
+        self.drain_timeout = timeout;
         self
     }
 
@@ -166,7 +199,7 @@ impl<O: Origin> Server<O> {
     }
 
     /// Serves until `stop` completes. WebSockets and event streams then end, so that clients move
-    /// on, and other requests get five seconds to finish.
+    /// on, and other requests get [time to finish](Self::drain_timeout).
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         connection::accept_all(Arc::new(self), listener, stop).await;
     }
@@ -196,6 +229,11 @@ impl<O: Origin> Server<O> {
             let own = response.headers_mut().entry(header::STRICT_TRANSPORT_SECURITY);
             own.or_insert_with(|| policy.clone());
         }
+        let is_draining =
+            self.is_draining.as_ref().is_some_and(|is_draining| *is_draining.borrow());
+        if is_draining && takes_interim && !response.status().is_informational() {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         access_log::trace(client, &method, &path, &response);
         let response = drain.attach(response);
         match access {
@@ -214,20 +252,22 @@ impl<O: Origin> Server<O> {
         if request.method() == Method::CONNECT {
             return text_response(StatusCode::NOT_IMPLEMENTED, "this is no forward proxy");
         }
-        let (origin, host) = self.site_for(&request, &visitor);
+        let named = self.virtual_host(&request, &visitor);
+        let (origin, host) = named.as_ref().unwrap_or(&self.site);
         request.extensions_mut().insert(visitor);
         self.cache.answer(sanitize(request, host.clone()), origin).await
     }
 
-    /// Returns the site that a request is addressed to.
-    fn site_for(&self, request: &Request<Body>, visitor: &Visitor) -> &(O, HeaderValue) {
-        if self.virtual_hosts.is_empty() {
-            return &self.site;
+    /// Returns the virtual host that a request is addressed to, if any.
+    fn virtual_host(&self, request: &Request<Body>, visitor: &Visitor) -> Option<(O, HeaderValue)> {
+        let changing = self.changing_hosts.as_ref().map(watch::Receiver::borrow);
+        let mut all = [&self.virtual_hosts].into_iter().chain(changing.as_deref());
+        if all.clone().all(BTreeMap::is_empty) {
+            return None;
         }
         let named = visitor.host.as_ref().and_then(|host| host.parse().ok());
-        let name = named.or_else(|| authority(request)).map(|it| it.host().to_ascii_lowercase());
-        let site = name.and_then(|name| self.virtual_hosts.get(name.trim_end_matches('.')));
-        site.unwrap_or(&self.site)
+        let name = named.or_else(|| authority(request))?.host().to_ascii_lowercase();
+        all.find_map(|hosts| hosts.get(name.trim_end_matches('.'))).cloned()
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     hash::{BuildHasher as _, RandomState},
+    num::NonZeroUsize,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::{Duration, Instant},
 };
@@ -18,11 +19,12 @@ use aether_mesh::proto::service::balancer::{
 };
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use http::{HeaderValue, Request, Response, Uri, uri::PathAndQuery};
+use lru::LruCache;
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
     body::{Body, Failure},
-    origin::{Origin, TimedOut, Upstream, UpstreamError, is_retryable},
+    origin::{FileVersion, Origin, TimedOut, Upstream, UpstreamError, is_retryable},
 };
 
 /// Interval between health checks.
@@ -39,6 +41,8 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
+/// The number of sliced files whose server is remembered.
+const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("it isn't zero");
 
 /// A set of interchangeable servers, such as two instances of one application.
 ///
@@ -48,7 +52,7 @@ const MAX_OUTPUTS: usize = 16;
 /// request (RFC 9110, section 9.2.2) without a body is sent to another server if the first fails,
 /// returns 502, 503 or 504, or hasn't started to respond within a quarter of the timeout or 7.5
 /// seconds. Any response counts as healthy, whatever its status: otherwise one broken page could
-/// take the site down.
+/// take the site down. The slices of a large file come from a server that has the same version.
 ///
 /// A single server gets every request, as there is no alternative. It is retried only if the
 /// connection closes before it responds.
@@ -71,6 +75,8 @@ struct State {
     balancer: Balancer,
     requests: BTreeMap<CallId, mpsc::Sender<Output>>,
     next: u64,
+    /// The server that last gave a slice of each version of a file.
+    holders: LruCache<FileVersion, usize>,
 }
 
 /// The status of one upstream server.
@@ -119,10 +125,15 @@ impl Upstreams {
         health: Option<&str>,
     ) -> Result<Self, UpstreamError> {
         let servers = addresses.iter().map(|address| Upstream::new(address, timeout));
-        let servers = servers.collect::<Result<Vec<_>, _>>()?;
-        if servers.is_empty() {
-            return Err(UpstreamError::Nobody);
-        }
+        Self::of(servers.collect::<Result<_, _>>()?, health)
+    }
+
+    /// Like [`new`](Self::new), of servers that may have [TLS of their own](Upstream::with_tls).
+    ///
+    /// # Errors
+    /// Fails if there is no server, or `health` isn't a path.
+    pub fn of(servers: Vec<Upstream>, health: Option<&str>) -> Result<Self, UpstreamError> {
+        let timeout = servers.iter().map(Upstream::timeout).max().ok_or(UpstreamError::Nobody)?;
         let health = health.map(|path| match path.parse::<PathAndQuery>() {
             Ok(health) if path.starts_with('/') => Ok(health),
             _ => Err(UpstreamError::Health { path: path.to_owned() }),
@@ -136,8 +147,8 @@ impl Upstreams {
         };
         // Seed randomly, so that two processes don't make the same choices.
         let seed = RandomState::new().hash_one(timeout);
-        let state =
-            State { balancer: Balancer::new(config, seed), requests: BTreeMap::new(), next: 0 };
+        let (balancer, holders) = (Balancer::new(config, seed), LruCache::new(MAX_VERSIONS));
+        let state = State { balancer, requests: BTreeMap::new(), next: 0, holders };
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
             let mut checks = JoinSet::new();
             if let Some(path) = health {
@@ -204,6 +215,30 @@ impl Upstreams {
             }
         }
     }
+
+    /// Fetches a slice from a server that has this version of the file, if any has. Copies of a
+    /// file differ in their times, and so in their validators.
+    async fn fetch_slice(
+        &self,
+        request: &Request<()>,
+        version: &FileVersion,
+    ) -> Result<HttpResponse, Failure> {
+        let ask =
+            |index: usize| self.inner.servers[index].fetch(request.clone().map(|()| Body::empty()));
+        let mut servers = self.inner.available();
+        let holder = self.inner.state().holders.get(version).copied();
+        let (mut answer, mut index) = match holder.filter(|holder| servers.contains(holder)) {
+            Some(holder) => (ask(holder).await, holder),
+            None => self.send(request, Body::empty(), true).await.map(|(a, at)| (Ok(a), at))?,
+        };
+        servers.retain(|other| *other != index);
+        while !answer.as_ref().is_ok_and(|answer| version.matches(answer)) {
+            let Some(other) = servers.pop() else { return answer };
+            (answer, index) = (ask(other).await, other);
+        }
+        self.inner.state().holders.put(version.clone(), index);
+        answer
+    }
 }
 
 type HttpResponse = Response<Body>;
@@ -240,6 +275,9 @@ impl Origin for Upstreams {
         let retryable = is_retryable(&request);
         let (parts, body) = request.into_parts();
         let request = Request::from_parts(parts, ());
+        if let Some(version) = request.extensions().get() {
+            return self.fetch_slice(&request, version).await;
+        }
         let (answer, index) = self.send(&request, body, retryable).await?;
         if !(retryable && is_gateway_error(&answer)) {
             return Ok(answer);
@@ -303,11 +341,14 @@ impl Inner {
         self.handle(Input::Instances(listed.collect()));
     }
 
+    fn available(&self) -> Vec<usize> {
+        let state = self.state();
+        state.balancer.instances().filter(is_available).map(|one| index_of(&one.instance)).collect()
+    }
+
     /// Returns the next available server in the list, other than the given one.
     fn next_available(&self, than: usize) -> Option<&Upstream> {
-        let state = self.state();
-        let available = state.balancer.instances().filter(is_available);
-        let available: Vec<usize> = available.map(|one| index_of(&one.instance)).collect();
+        let available = self.available();
         let (before, after): (Vec<_>, Vec<_>) =
             available.into_iter().filter(|index| *index != than).partition(|index| *index < than);
         after.first().or(before.first()).map(|index| &self.servers[*index])

@@ -1,4 +1,4 @@
-//! The CBOR form of headers, used between edges and on disk.
+//! The CBOR form of headers, as they are kept on disk.
 
 use ciborium::Value;
 use http::{HeaderMap, HeaderName, HeaderValue};

@@ -29,7 +29,7 @@ const MAX_CONNECTIONS: usize = 16_384;
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a silent client keeps its place when a new one needs it.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// The time that requests get to finish at a stop. Docker kills a program after twice that.
+/// The default time for requests to finish at a stop. Docker kills a program after twice that.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which would probably fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -46,6 +46,7 @@ pub struct Listener {
     refusal: Vec<u8>,
     files_per_connection: usize,
     greeting_timeout: Duration,
+    drain_timeout: Duration,
     max_connections: usize,
 }
 
@@ -61,6 +62,7 @@ impl Listener {
             refusal: Vec::new(),
             files_per_connection: 1,
             greeting_timeout: GREETING_TIMEOUT,
+            drain_timeout: DRAIN_TIMEOUT,
             max_connections: MAX_CONNECTIONS,
         }
     }
@@ -84,6 +86,12 @@ impl Listener {
         Self { greeting_timeout, ..self }
     }
 
+    /// Sets the time that connections get to end at a stop. Default: 5 seconds.
+    #[must_use]
+    pub fn drain_timeout(self, drain_timeout: Duration) -> Self {
+        Self { drain_timeout, ..self }
+    }
+
     /// Sets the maximum number of connections. Default: 16,384.
     #[must_use]
     pub fn max_connections(self, max_connections: usize) -> Self {
@@ -91,8 +99,8 @@ impl Listener {
     }
 
     /// Runs `protocol` for each client, in a task of its own, until `stop` completes. Then closes
-    /// the port, and returns when all connections have ended, or cuts them off after five seconds.
-    /// Dropping the future cuts them off at once.
+    /// the port, and returns when all connections have ended, or cuts them off after the
+    /// [time for that](Self::drain_timeout). Dropping the future cuts them off at once.
     pub async fn serve<F>(
         self,
         stop: impl Future<Output = ()>,
@@ -123,7 +131,7 @@ impl Listener {
         }
         drop(self.socket);
         self.shared.is_stopping.send_replace(true);
-        connections.drain(self.shared.name).await;
+        connections.drain(self.shared.name, self.drain_timeout).await;
     }
 
     /// Returns the files for a new connection, for which it closes silent ones if it must.
@@ -239,9 +247,9 @@ impl Connections {
         false
     }
 
-    async fn drain(mut self, listener: &str) {
+    async fn drain(mut self, listener: &str, limit: Duration) {
         let ended = async { while self.reap().await.is_some() {} };
-        if timeout(DRAIN_TIMEOUT, ended).await.is_err() {
+        if timeout(limit, ended).await.is_err() {
             let open = self.tasks.len();
             tracing::warn!(listener, open, "requests did not end in time, and are cut off");
             self.tasks.shutdown().await;

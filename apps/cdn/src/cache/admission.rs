@@ -11,7 +11,9 @@ use http::{
     header::{self, Entry},
     response::Parts,
 };
+use http_body::Frame;
 use http_body_util::BodyExt as _;
+use tokio::time::timeout;
 
 use super::{
     EdgeCache, Uncached, control, generation,
@@ -20,7 +22,7 @@ use super::{
     slices::{SLICE_SIZE, is_sliceable},
 };
 use crate::{
-    body::{Body, SharedBody},
+    body::{Body, NoReaders, SharedBody},
     origin::{HeadOnly, OwnContent},
     purge,
     rules::{
@@ -36,7 +38,11 @@ use crate::{
 };
 
 /// How long requests for a URL aren't collapsed after it returned an uncacheable response.
-const BYPASS_TTL: Duration = Duration::from_secs(120);
+pub(super) const BYPASS_TTL: Duration = Duration::from_secs(120);
+/// The silence after which a body is no longer stored, so that new requests go to the origin.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The silence after which it is given up for the clients that are reading it.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A response's head, judged as if it were that of the whole body.
 struct Verdict {
@@ -70,11 +76,13 @@ impl EdgeCache {
         let len = http_body::Body::size_hint(&body).exact().filter(|_| is_whole);
         let len = part.as_ref().map(|(_, len)| *len).or(len);
         let mut verdict = self.judge(req, &parts, len, times);
+        let is_own = parts.extensions.get::<OwnContent>().is_some();
         let too_large = len.filter(|len| *len > self.options.largest);
         if let (Some(total), None) = (too_large, verdict.refusal) {
-            let is_own = parts.extensions.get::<OwnContent>().is_some();
             let each = SLICE_SIZE.min(self.options.largest);
-            if is_sliceable(parts.status, &parts.headers) && !is_own && each > 0 {
+            let is_sliced_elsewhere = parts.extensions.get::<HeadOnly>().is_some();
+            let has_slices = is_sliced_elsewhere || is_sliceable(parts.status, &parts.headers);
+            if has_slices && !is_own && each > 0 {
                 let body = (body, part.map_or(0, |(range, _)| range.start));
                 let slices = Slices { total, each };
                 return self.admit_sliced(flight, req, (verdict, slices), parts, body);
@@ -86,7 +94,8 @@ impl EdgeCache {
             record_hint(flight, req, (parts.status, &verdict), times.came);
         }
         // A body of unknown length is treated as a stream: each client needs its own.
-        let is_shareable = verdict.is_shareable && !flight.is_solo() && len.is_some();
+        let is_shareable =
+            verdict.is_shareable && !flight.is_solo() && len.is_some() && req.is_client_known();
         if !is_whole || too_large.is_some() || verdict.refusal.is_some() && !is_shareable {
             let response = Response::from_parts(parts, body);
             return (
@@ -103,7 +112,8 @@ impl EdgeCache {
         if !(is_stored || is_shared) {
             stored.content.release();
         }
-        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored));
+        // The edge's own content is on its disk already.
+        self.fill(flight.key().clone(), stored.content.clone(), (body, is_stored && !is_own));
         (response, is_stored)
     }
 
@@ -221,14 +231,14 @@ impl EdgeCache {
         &self,
         key: Arc<str>,
         content: Arc<SharedBody>,
-        (body, is_stored): (Body, bool),
+        (body, is_for_disk): (Body, bool),
     ) {
         let (store, largest) = (self.store.clone(), self.options.largest);
         #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
         tokio::spawn(async move {
             let gone = || store.finalize(&key, &content, (false, None));
             let is_whole = pump(body, &content, (largest, gone)).await;
-            let name = match store.disk().filter(|_| is_whole && is_stored) {
+            let name = match store.disk().filter(|_| is_whole && is_for_disk) {
                 Some(disk) => disk.hold(content.clone()).await,
                 None => None,
             };
@@ -268,35 +278,41 @@ fn record_hint(
 }
 
 /// Reads a body until it ends or has no readers, and returns whether it is complete and may be
-/// retained. For an oversized body, calls `gone` before discarding any bytes.
+/// retained. For an oversized or stalled body, calls `gone` before discarding any bytes.
 async fn pump(
     mut body: Body,
     content: &Arc<SharedBody>,
     (largest, gone): (u64, impl Fn()),
 ) -> bool {
-    let mut is_retained = true;
-    loop {
-        match body.frame().await {
-            None => {
-                content.end(Ok(()));
-                return is_retained;
-            }
-            Some(Err(error)) => {
-                content.end(Err(&error));
-                return false;
-            }
-            Some(Ok(frame)) => {
-                let Ok(bytes) = frame.into_data() else { continue };
-                match content.push(bytes).await {
-                    Ok(len) if is_retained && len > largest => {
-                        is_retained = false;
-                        gone();
-                        content.release();
-                    }
-                    Ok(_) => {}
-                    Err(_) => return false,
-                }
-            }
+    let (mut is_retained, mut silence) = (true, Duration::ZERO);
+    let release = |is_retained: &mut bool| {
+        if std::mem::take(is_retained) {
+            gone();
+            content.release();
         }
-    }
+    };
+    let end = loop {
+        let Ok(next) = timeout(STALL_TIMEOUT, body.frame()).await else {
+            release(&mut is_retained);
+            silence += STALL_TIMEOUT;
+            if silence >= SILENCE_TIMEOUT || !content.has_readers() {
+                break Err(format!("the origin sent nothing for {} s", silence.as_secs()).into());
+            }
+            continue;
+        };
+        silence = Duration::ZERO;
+        let bytes = match next.map(|frame| frame.map(Frame::into_data)) {
+            None => break Ok(()),
+            Some(Err(error)) => break Err(error),
+            Some(Ok(Err(_trailers))) => continue,
+            Some(Ok(Ok(bytes))) => bytes,
+        };
+        match content.push(bytes).await {
+            Ok(len) if len > largest => release(&mut is_retained),
+            Ok(_) => {}
+            Err(NoReaders) => return false,
+        }
+    };
+    content.end(end.as_ref().copied());
+    is_retained && end.is_ok()
 }

@@ -64,7 +64,7 @@ impl EdgeCache {
         let source = response.extensions_mut().remove::<Source>().map(|source| source.0);
         let body = match source.filter(|it| it.slices.is_none() && it.content.len().is_some()) {
             Some(stored) => {
-                let make = async {
+                let make = |_| async {
                     let _permit = encoders.try_acquire()?;
                     encode_stored(&stored, coding).await
                 };

@@ -12,7 +12,7 @@ use super::{EdgeCache, request::KeyedRequest};
 use crate::{
     body::{Body, Failure, SharedBody},
     rules::vary::Selection,
-    store::{Flight, FlightRole, Row, Stored},
+    store::{Flight, FlightId, FlightRole, Row, Stored},
 };
 
 pub(super) fn derived_key(req: &KeyedRequest, parent: &Stored, name: impl Display) -> Arc<str> {
@@ -21,11 +21,11 @@ pub(super) fn derived_key(req: &KeyedRequest, parent: &Stored, name: impl Displa
 
 impl EdgeCache {
     /// Returns a derived row, and whether it existed. Of concurrent callers, one awaits `make`.
-    pub(super) async fn derive(
+    pub(super) async fn derive<F: Future<Output = Result<Body, Failure>>>(
         &self,
         key: Arc<str>,
         parent: &Stored,
-        make: impl Future<Output = Result<Body, Failure>>,
+        make: impl FnOnce(Option<FlightId>) -> F,
     ) -> Result<(Arc<Stored>, bool), Failure> {
         let mut has_waited = false;
         let flight = loop {
@@ -36,15 +36,18 @@ impl EdgeCache {
                 FlightRole::Leader(flight) => break flight,
                 FlightRole::Changed => {}
                 FlightRole::Follower(_) if has_waited => break self.store.solo_flight(&key),
-                FlightRole::Follower(mut receiver) => {
-                    while receiver.changed().await.is_ok() {}
+                FlightRole::Follower(follower) => {
+                    follower.outcome().await;
                     has_waited = true;
                 }
             }
         };
         match flight.load().await.first() {
             Some(stored) => Ok((stored.clone(), true)),
-            None => Ok((self.store_derived(&flight, parent, Box::pin(make).await?), false)),
+            None => {
+                let body = Box::pin(make(flight.id())).await?;
+                Ok((self.store_derived(&flight, parent, body), false))
+            }
         }
     }
 

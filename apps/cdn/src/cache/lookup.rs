@@ -9,15 +9,17 @@ use http::{Method, Response, StatusCode, header};
 
 use super::{
     EdgeCache, clock,
+    handover::Handover,
     request::{KeyedRequest, origin_request, shared_request},
     response::{
-        Source, gateway_error, has_failed, respond, serve_collapsed, serve_stale, text_response,
+        Source, apply_range, gateway_error, has_failed, respond, serve_collapsed, serve_stale,
+        text_response,
     },
 };
 use crate::{
     body::{Body, Failure},
     origin::{HeadOnly, Origin, OwnContent, TimedOut},
-    purge::{Purge, Scope},
+    purge::{Purge, Scope, normal_address},
     rules::{
         addresses::normal,
         control::Control,
@@ -26,7 +28,7 @@ use crate::{
         status::{CacheStatus, Forwarded},
         storing::Audience,
     },
-    store::{Flight, FlightOutcome, FlightRole, Row, Stored},
+    store::{Flight, FlightOutcome, FlightRole, NO_FLIGHT, Row, Stored},
 };
 
 /// The longest wait for the origin if a stale response can stand in for it.
@@ -101,10 +103,8 @@ impl EdgeCache {
                     FlightRole::Follower(_) if has_waited && !is_small => {
                         self.store.solo_flight(&req.key)
                     }
-                    FlightRole::Follower(mut receiver) => {
-                        // The channel closes when the flight ends.
-                        while receiver.changed().await.is_ok() {}
-                        let result = receiver.borrow().clone();
+                    FlightRole::Follower(follower) => {
+                        let result = follower.outcome().await;
                         if let Some(answer) = serve_collapsed(req, result, found, clock()) {
                             return answer;
                         }
@@ -113,9 +113,25 @@ impl EdgeCache {
                     }
                 }
             };
-            return Box::pin(self.load_or_fetch(&flight, req, (why, found), is_small, origin))
-                .await;
+            return self.lead(flight, req, (why, found), is_small, origin).await;
         }
+    }
+
+    /// Serves a miss. If the client leaves, the fetch goes on for the requests that wait for it.
+    fn lead<O: Origin>(
+        &self,
+        flight: Flight,
+        req: &KeyedRequest,
+        known: (Forwarded, Option<Arc<Stored>>),
+        is_small: bool,
+        origin: &O,
+    ) -> Handover<Answer> {
+        let (store, key, id) = (self.store.clone(), req.key.clone(), flight.id());
+        let (cache, req, origin) = (self.clone(), req.clone(), origin.clone());
+        Handover::new(
+            async move { cache.load_or_fetch(&flight, &req, known, is_small, &origin).await },
+            move || id.is_some_and(|id| store.has_followers(&key, id)),
+        )
     }
 
     /// Serves a stored response if it is fresh enough.
@@ -181,16 +197,11 @@ impl EdgeCache {
         }
         // A body of unknown size may be a film, of which only the wanted part is to be fetched.
         let keeps_range = found.as_ref().map_or(!is_small, |stored| stored.slices.is_some());
-        let answer = self.fetch(flight, req, (why, found), keeps_range, origin).await;
+        let (response, outcome) = self.fetch(flight, req, (why, found), keeps_range, origin).await;
         let is_more_than_wanted = !(keeps_range || flight.is_solo())
             && req.fields().contains_key(header::RANGE)
-            && answer.0.status() == StatusCode::OK
-            && answer.0.extensions().get::<Source>().is_none();
-        if is_more_than_wanted {
-            drop(answer);
-            return self.pass(req, Body::empty(), origin, (why, None)).await;
-        }
-        answer
+            && response.extensions().get::<Source>().is_none();
+        (if is_more_than_wanted { apply_range(response, req) } else { response }, outcome)
     }
 
     /// Fetches a missing or stale response from the origin, and stores it if allowed.
@@ -202,9 +213,25 @@ impl EdgeCache {
         keeps_range: bool,
         origin: &O,
     ) -> Answer {
-        let request = match flight.is_solo() {
-            true => origin_request(req, req.fields().clone(), Body::empty()),
-            false => shared_request(req, found.as_deref(), keeps_range),
+        // A body that is still arriving may never end, so a 304 must not renew it.
+        let found = found.filter(|stored| stored.is_complete());
+        let request = match flight.id() {
+            None => {
+                let mut request = origin_request(req, req.fields().clone(), Body::empty());
+                // Asking other caches takes a round trip, which a visitor's own pages must not pay.
+                if why == Forwarded::Missing && req.is_for_an_asset() {
+                    request.extensions_mut().insert(req.lookup(NO_FLIGHT, None));
+                }
+                request
+            }
+            Some(id) => {
+                let mut request = shared_request(req, found.as_deref(), keeps_range);
+                // No other cache can help with what the origin must confirm each time.
+                if found.as_ref().is_none_or(|stored| stored.policy.is_of_use()) {
+                    request.extensions_mut().insert(req.lookup(id, None));
+                }
+                request
+            }
         };
         let started = clock();
         let answer = unless_late(origin.fetch(request), found.as_deref()).await;
@@ -224,11 +251,8 @@ impl EdgeCache {
         // A solo flight sent the client's validators, not those of the stored response.
         let (response, is_stored) = match found.filter(|_| !flight.is_solo()) {
             Some(stored) if code == StatusCode::NOT_MODIFIED => {
-                match self.freshen(flight, req, &stored, response.headers(), times) {
-                    Some(answer) => answer,
-                    // The stored body has turned out to be too large in the meantime.
-                    None => return self.pass(req, Body::empty(), origin, (why, None)).await,
-                }
+                let renewed = self.freshen(flight, req, &stored, response.headers(), times);
+                renewed.unwrap_or_else(|| (gateway_error(&"the stored body is gone".into()), false))
             }
             found => {
                 let admitted = self.admit(flight, req, response, times);
@@ -236,6 +260,7 @@ impl EdgeCache {
                 if let Some(old) = found.filter(|_| !matches!(code.as_u16(), 416 | 429 | 500..)) {
                     self.store.finalize(flight.key(), &old.content, (false, None));
                 }
+                // Another edge gave a head that can't be used. The origin hasn't been asked yet.
                 if admitted.0.extensions().get::<HeadOnly>().is_some() {
                     return self.pass(req, Body::empty(), origin, (why, None)).await;
                 }
@@ -277,11 +302,13 @@ impl EdgeCache {
         let mut changed = vec![req.key.to_string()];
         for name in [header::LOCATION, header::CONTENT_LOCATION] {
             let location = response.headers().get(name).and_then(|location| location.to_str().ok());
-            changed.extend(location.and_then(|location| req.resolve(location)));
+            let address = location.and_then(|location| req.resolve(location));
+            changed.extend(address.map(|address| normal_address(&address)));
         }
-        for address in changed {
-            self.purge(&Purge { scope: Scope::Address(address), is_soft: false });
+        for address in &changed {
+            self.purge(&Purge { scope: Scope::Address(address.clone()), is_soft: false });
         }
+        origin.after_write(&changed).await;
         let location = response.headers().get(header::CONTENT_LOCATION);
         let is_of_itself =
             location.and_then(|location| location.to_str().ok()).is_some_and(|location| {

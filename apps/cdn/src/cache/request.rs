@@ -1,13 +1,13 @@
 //! Client requests, their cache keys, and the origin requests derived from them.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, ops::Range, sync::Arc};
 
 use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 
 use crate::{
     body::Body,
     forwarding::Visitor,
-    origin::{Storable, Upgrade},
+    origin::{CacheKey, FileVersion, Storable, UnknownClient, Upgrade},
     rules::{
         addresses::normal,
         conditions,
@@ -15,8 +15,31 @@ use crate::{
         fields::{members, remove_hops},
         storing::Audience,
     },
-    store::Stored,
+    store::{FlightId, Stored},
 };
+
+/// A request extension with what the cache is looking for, by which another cache can find it.
+#[derive(Clone, Debug)]
+#[cfg_attr(feature = "mesh", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only edges ask other caches"))]
+pub(crate) struct Lookup {
+    pub(crate) key: String,
+    pub(super) spelling: Option<String>,
+    pub(super) base: Option<String>,
+    /// The flight that will store the response.
+    pub(crate) flight: FlightId,
+    /// The bytes of a slice, if the head is known already.
+    pub(crate) slice: Option<Range<u64>>,
+}
+
+#[cfg(feature = "mesh")]
+impl Lookup {
+    /// Returns the same lookup at a cache that is fetching it in this flight.
+    pub(crate) fn in_flight(&self, flight: FlightId) -> Self {
+        let flight = if self.flight == crate::store::NO_FLIGHT { self.flight } else { flight };
+        Self { flight, ..self.clone() }
+    }
+}
 
 /// A request head and its cache key.
 #[derive(Clone)]
@@ -32,17 +55,20 @@ pub(super) struct KeyedRequest {
 }
 
 impl KeyedRequest {
-    /// Returns `None` if the request names no host.
-    pub(super) fn new(mut parts: request::Parts) -> Option<Self> {
+    /// Returns the request unchanged if it names no host.
+    pub(super) fn new(mut parts: request::Parts) -> Result<Self, Box<request::Parts>> {
         let host = match parts.uri.authority() {
-            Some(authority) => authority.as_str(),
-            None => parts.headers.get(header::HOST)?.to_str().ok()?,
+            Some(authority) => Some(authority.as_str()),
+            None => parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
         };
         // Either would let one URL pass for another.
-        if host.contains(['/', '#']) {
-            return None;
-        }
-        let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
+        let Some(host) = host.filter(|host| !host.contains(['/', '#'])) else {
+            return Err(Box::new(parts));
+        };
+        let path = match parts.extensions.get() {
+            Some(CacheKey(path)) => path,
+            None => parts.uri.path_and_query().map_or("/", |path| path.as_str()),
+        };
         let form = normal(path);
         let spelling = (form != path).then(|| path.into());
         let key = format!("{}{form}", host.to_ascii_lowercase()).into();
@@ -50,7 +76,38 @@ impl KeyedRequest {
         remove_hops(&mut parts.headers);
         let base = parts.extensions.get().map(Visitor::base);
         let audience = Audience::asking(&parts.headers);
-        Some(Self { parts, key, spelling, base, audience, takes_trailers })
+        Ok(Self { parts, key, spelling, base, audience, takes_trailers })
+    }
+
+    /// Returns the request for which another cache is looking.
+    #[cfg(feature = "mesh")]
+    pub(super) fn of_lookup(parts: request::Parts, lookup: &Lookup) -> Self {
+        Self {
+            key: lookup.key[..].into(),
+            spelling: lookup.spelling.as_deref().map(Into::into),
+            base: lookup.base.as_deref().map(Into::into),
+            audience: Audience::asking(&parts.headers),
+            takes_trailers: false,
+            parts,
+        }
+    }
+
+    pub(super) fn lookup(&self, flight: FlightId, slice: Option<Range<u64>>) -> Lookup {
+        let [spelling, base] =
+            [&self.spelling, &self.base].map(|text| text.as_deref().map(Into::into));
+        Lookup { key: self.key.to_string(), spelling, base, flight, slice }
+    }
+
+    /// Whether a browser says that it wants a part of a page, which is rarely one visitor's.
+    pub(super) fn is_for_an_asset(&self) -> bool {
+        let kind = self.fields().get("sec-fetch-dest");
+        let assets = ["audio", "font", "image", "script", "style", "video"];
+        kind.is_some_and(|kind| assets.iter().any(|asset| kind == asset))
+    }
+
+    /// Whether the client can be told from others, or there is only one.
+    pub(super) fn is_client_known(&self) -> bool {
+        self.client().is_some() || self.parts.extensions.get::<UnknownClient>().is_none()
     }
 
     fn visitor(&self) -> Option<&Visitor> {
@@ -130,6 +187,13 @@ pub(super) fn origin_request(
     body: Body,
 ) -> Request<Body> {
     let mut request = Request::new(body);
+    // A router keeps its path parameters and the connection there.
+    let extensions = request.extensions_mut();
+    extensions.clone_from(&req.parts.extensions);
+    // These are of another cache in front of this one.
+    extensions.remove::<Storable>();
+    extensions.remove::<Lookup>();
+    extensions.remove::<FileVersion>();
     // HTTP/2 may split cookies, which HTTP/1.1 must not (RFC 9113, section 8.2.3).
     let cookies: Vec<_> =
         fields.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
@@ -145,14 +209,13 @@ pub(super) fn origin_request(
     }
     if let Some(visitor) = req.visitor() {
         visitor.describe(&mut fields);
-        request.extensions_mut().insert(visitor.clone());
     }
     if let Some(upgrade) = req.parts.extensions.get::<Upgrade>() {
         fields.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         fields.insert(header::UPGRADE, upgrade.0.clone());
-        request.extensions_mut().insert(upgrade.clone());
     }
     *request.method_mut() = req.parts.method.clone();
+    *request.version_mut() = req.parts.version;
     *request.uri_mut() = req.parts.uri.clone();
     *request.headers_mut() = fields;
     request

@@ -37,9 +37,7 @@ pub(super) fn serve_collapsed(
         FlightOutcome::Nothing => None,
         FlightOutcome::Failed(status) => {
             let fallback = found.and_then(|stored| serve_stale(&stored, req, now));
-            Some(fallback.unwrap_or_else(|| {
-                (text_response(status, "the origin failed"), CacheStatus::Collapsed)
-            }))
+            Some(fallback.unwrap_or_else(|| (failure_of_another(status), CacheStatus::Collapsed)))
         }
         FlightOutcome::Shared(_, client) if client != req.client() => None,
         FlightOutcome::Shared(stored, _) => {
@@ -47,6 +45,12 @@ pub(super) fn serve_collapsed(
             Some((response, CacheStatus::Collapsed))
         }
     }
+}
+
+/// Returns the response for a request that has waited for one on which the origin failed. That
+/// one's body may be meant for its client alone.
+pub(crate) fn failure_of_another(status: StatusCode) -> Response<Body> {
+    text_response(status, "the origin failed")
 }
 
 /// Serves a stale response after an origin failure, if allowed.
@@ -107,6 +111,15 @@ pub(super) fn apply_conditions(mut response: Response<Body>, req: &KeyedRequest)
         *response.body_mut() = Body::empty();
     }
     response
+}
+
+/// Applies the client's range, which wasn't forwarded, to an unstored response of known length.
+pub(super) fn apply_range(mut response: Response<Body>, req: &KeyedRequest) -> Response<Body> {
+    let len = http_body::Body::size_hint(response.body()).exact();
+    let Some(len) = len.filter(|_| response.status() == StatusCode::OK) else { return response };
+    let (status, part) = ranges::select(req.fields(), response.headers_mut(), len);
+    *response.status_mut() = status;
+    response.map(|body| body.part(part))
 }
 
 pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {

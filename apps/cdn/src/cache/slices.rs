@@ -17,18 +17,18 @@ use super::{
 };
 use crate::{
     body::{Body, Failure},
-    origin::Origin,
+    origin::{FileVersion, Origin},
     rules::ranges::content_range,
-    store::{Slices, Stored},
+    store::{FlightId, Slices, Stored},
 };
 
 /// The size of a slice, unless the cache is too small for it.
-pub(crate) const SLICE_SIZE: u64 = 1 << 20;
+pub(super) const SLICE_SIZE: u64 = 1 << 20;
 /// The number of slices of a response that are fetched at a time.
 const PIPELINE: usize = 2;
 
 impl Slices {
-    fn range(self, number: u64) -> Range<u64> {
+    pub(super) fn range(self, number: u64) -> Range<u64> {
         number * self.each..self.total.min((number + 1).saturating_mul(self.each))
     }
 }
@@ -63,7 +63,8 @@ impl EdgeCache {
             #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
             let task = tokio::spawn(async move {
                 let (cache, head, req, origin) = &*shared;
-                let fetch = cache.fetch_slice((head, slices), slice, req, origin);
+                let fetch =
+                    |flight| cache.fetch_slice((head, slices), (slice, flight), req, origin);
                 let (stored, is_hit) =
                     cache.derive(derived_key(req, head, number), head, fetch).await?;
                 let body = stored.content.read(from, Some(to)).ok_or("a slice is too long")?;
@@ -83,7 +84,7 @@ impl EdgeCache {
     async fn fetch_slice<O: Origin>(
         &self,
         (head, slices): (&Stored, Slices),
-        slice: Range<u64>,
+        (slice, flight): (Range<u64>, Option<FlightId>),
         req: &KeyedRequest,
         origin: &O,
     ) -> Result<Body, Failure> {
@@ -92,13 +93,17 @@ impl EdgeCache {
             (request.headers_mut(), format!("bytes={}-{}", slice.start, slice.end - 1));
         fields.insert(header::RANGE, range.parse()?);
         fields.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        let version = FileVersion::of(&head.fields);
+        request.extensions_mut().insert(version.clone());
+        if let Some(flight) = flight {
+            request.extensions_mut().insert(req.lookup(flight, Some(slice.clone())));
+        }
         let response = origin.fetch(request).await?;
         let (status, fields) = (response.status(), response.headers());
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             return Err(format!("the origin answers {status} for a slice").into());
         }
-        let described = [header::ETAG, header::LAST_MODIFIED, header::CONTENT_ENCODING];
-        let is_same = described.iter().all(|name| fields.get(name) == head.fields.get(name))
+        let is_same = version.matches(&response)
             && status == StatusCode::PARTIAL_CONTENT
             && content_range(fields) == Some((slice.clone(), slices.total));
         if !is_same {

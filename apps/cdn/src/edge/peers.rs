@@ -1,320 +1,308 @@
-//! Requests between the edges of a site, and from them to the origin.
+//! The calls between the edges of a site.
+//!
+//! Each edge exchanges a [`Report`] with each other once a second, and at once after a write or a
+//! change of its own state. So each knows who answers, and learns the writes that it has missed.
 
-use aether_core::{BlobId, Domain};
-use aether_mesh::{Call, Failure as Refusal, PeerId, Service};
-use ciborium::Value;
-use futures::{StreamExt as _, future, stream};
-use http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
+use std::{collections::BTreeSet, future::ready, time::Duration};
+
+use aether_mesh::{Call, CallFailed, Failure as Refusal, PeerId, Service, services::Code};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::{Edge, PEER_TIMEOUT, SiteOrigin, edge_row, state::State};
+use super::{
+    Edge, EdgeStatus, Location, PEER_TIMEOUT, Receipt,
+    claims::{Claim, Holder},
+    origin::Given,
+    partners::Proof,
+    roster::{Cursor, Presence},
+    state::State,
+    writes::Write,
+};
 use crate::{
-    body::{Body, Failure},
-    cache::{CACHE_STATUS, SLICE_SIZE},
-    files,
-    forwarding::{Visitor, sanitize},
-    origin::{HeadOnly, Origin, OwnContent, Storable},
-    rules::control::Control,
-    wire::{decode_fields, encode_fields},
+    cache::instant,
+    purge::{Purge, Scope},
 };
 
-const RANK: Domain = Domain::new("aether 2026-12 cdn rank v1");
-/// Maximum size of a body sent inline between edges. Larger ones are sent as blobs.
-const MAX_INLINE: usize = 256 << 10;
-/// Maximum size of a blob that an edge makes for another: it passes through memory.
-const MAX_BLOB: u64 = 64 << 20;
-/// Maximum number of pages fetched concurrently while warming.
-const MAX_PREFETCHES: usize = 8;
-/// The header for directives targeted at CDN caches (RFC 9213).
-pub(super) const CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that a client's request waits for an edge that turns out to be silent.
+const CLIENT_PATIENCE: Duration = Duration::from_secs(3);
+/// The maximum calls that an edge serves at a time.
+const MAX_CALLS: u32 = 1024;
 
-/// A request to another edge: a path, and the headers that the response may depend on.
+/// What two edges tell each other.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct PeerRequest {
-    path: String,
-    fields: Vec<(String, Value)>,
-    /// Digest of the sender's view of the source and purges.
+struct Report {
+    incarnation: u64,
+    presence: Presence,
+    /// The digest of its settings and purges.
     digest: u64,
-    #[serde(default)]
-    visitor: Option<Visitor>,
+    /// In a call the sender's new writes, and in a reply all since the caller's cursor.
+    writes: Vec<Write>,
+    /// In a reply, the last position in the sender's log of writes.
+    last_write: u64,
+    /// How far the sender knows the receiver's writes.
+    cursor: Cursor,
+    /// Between a partner's edge and one of the site's own.
+    proof: Option<Proof>,
 }
 
-/// A response from another edge.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct PeerResponse {
-    status: u16,
-    fields: Vec<(String, Value)>,
-    body: PeerBody,
-    /// Whether the request's visitor was heeded, which earlier releases don't do.
-    #[serde(default)]
-    is_for_visitor: bool,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum PeerBody {
-    /// The complete body, inline.
-    Whole(Value),
-    /// The id of a blob, and its size.
-    Blob(String, u64),
-    /// No body: the response is too large, or the edges' digests differ.
-    Nothing,
+fn stranger() -> Refusal {
+    Refusal::new(2, "only edges of the site may ask for this")
 }
 
 impl Edge {
     /// Returns the endpoints that the other edges call.
     pub(super) fn service(&self) -> Service {
-        let [asked, purging, warming, explaining] = [(); 4].map(|()| self.clone());
+        /// Gives each call of a handler its own handle.
+        fn with<A, F>(
+            edge: &Edge,
+            handler: fn(Edge, Call<A>) -> F,
+        ) -> impl Fn(Call<A>) -> F + use<A, F> {
+            let edge = edge.clone();
+            move |call| handler(edge.clone(), call)
+        }
         Service::new()
-            .endpoint("get", move |call: Call<PeerRequest>| {
-                let edge = asked.clone();
-                async move { edge.on_get(&call.caller, call.value).await }
-            })
-            .endpoint("purged", move |call: Call<(String, u64)>| {
-                let edge = purging.clone();
-                async move {
-                    let (row, at) = call.value;
-                    let purged = |state: &State| {
-                        let purged = state.purged.get(&row).filter(|purged| purged.at >= at);
-                        purged.map(|purged| purged.count)
-                    };
-                    // Don't trust the caller: wait for the purge to arrive through the space.
-                    Ok::<usize, Refusal>(edge.wait_for(purged).await)
-                }
-            })
-            .endpoint("warm", move |call: Call<Vec<String>>| {
-                let edge = warming.clone();
-                async move {
-                    // Warming is expensive for the origin.
-                    edge.require_edge(&call.caller)?;
-                    Ok::<_, Refusal>(edge.prefetch_all(call.value).await)
-                }
-            })
-            .endpoint("explain", move |call: Call<String>| {
-                let edge = explaining.clone();
-                async move {
-                    edge.require_edge(&call.caller)?;
-                    Ok::<_, Refusal>(edge.explain_here(&call.value).await)
-                }
-            })
+            .concurrency(MAX_CALLS)
+            .endpoint("report", with(self, |edge, call| ready(edge.on_report(call))))
+            .endpoint(
+                "claim",
+                with(self, |edge, call: Call<Claim>| ready(edge.on_claim(call.caller, call.value))),
+            )
+            .endpoint("purged", with(self, Self::on_purged))
+            .endpoint("rows", with(self, |edge, call| ready(edge.on_rows(call))))
+            .endpoint("warm", with(self, Self::on_warm))
+            .endpoint("explain", with(self, Self::on_explain))
     }
 
-    fn require_edge(&self, peer: &PeerId) -> Result<(), Refusal> {
-        let is_known = self.state().edges.contains(&edge_row(peer));
-        is_known
-            .then_some(())
-            .ok_or_else(|| Refusal::new(2, "only edges of the site may ask for this"))
+    pub(super) fn require_member(&self, peer: &PeerId) -> Result<(), Refusal> {
+        self.state().is_member(peer).then_some(()).ok_or_else(stranger)
     }
 
-    /// Returns the edge that fetches `path` from the origin, or `None` if it is this one. All edges
-    /// pick the same owner by rendezvous hashing (Thaler and Ravishankar, "A Name-Based Mapping
-    /// Scheme for Rendezvous", 1996).
-    async fn owner(&self, path: &str) -> Option<PeerId> {
+    async fn on_purged(self, call: Call<(String, u64)>) -> Result<usize, Refusal> {
+        let (row, at) = call.value;
+        if self.is_partner() && self.state().is_trusted(&call.caller) {
+            self.inner.poll_now.notify_one();
+        }
+        let purged = |state: &State| {
+            state.purged.get(&row).filter(|purged| purged.at >= at).map(|purged| purged.count)
+        };
+        // Don't trust the caller: wait for the purge to arrive through the space.
+        Ok(self.wait_for(purged).await)
+    }
+
+    async fn on_warm(self, call: Call<Vec<String>>) -> Result<Vec<String>, Refusal> {
+        // Warming is expensive for the origin.
+        self.state().is_trusted(&call.caller).then_some(()).ok_or_else(stranger)?;
+        Ok(self.prefetch_all(call.value).await)
+    }
+
+    async fn on_explain(self, call: Call<String>) -> Result<crate::Explanation, Refusal> {
+        self.require_member(&call.caller)?;
+        Ok(self.explain_here(&call.value).await)
+    }
+
+    fn on_claim(&self, caller: PeerId, claim: Claim) -> Result<Vec<Holder>, Refusal> {
+        self.require_member(&caller)?;
+        let mut state = self.state();
+        let holders = state.claims.holders(caller, claim);
+        // Nobody takes a response from a partner.
+        if state.is_trusted(&caller) {
+            state.claims.record(caller, claim);
+        }
+        Ok(holders)
+    }
+
+    /// Claims a URL at its owner, and returns the edges that have claimed it before.
+    pub(super) async fn claim(&self, claim: Claim) -> Vec<Holder> {
         let me = self.inner.node.id();
-        let rank = |peer: &PeerId| RANK.hash(&[&peer.to_bytes()[..], path.as_bytes()].concat());
-        let others = self.peers().await.into_iter();
-        others.chain([me]).max_by_key(rank).filter(|owner| *owner != me)
-    }
-
-    /// Handles a request from another edge.
-    async fn on_get(&self, caller: &PeerId, req: PeerRequest) -> Result<PeerResponse, Refusal> {
-        let failed = |error: Failure| Refusal::new(1, error.to_string());
-        // Another node would pass for a visitor, or for this machine, to the origin.
-        self.require_edge(caller)?;
-        let mut reply = PeerResponse {
-            status: 200,
-            fields: Vec::new(),
-            body: PeerBody::Nothing,
-            is_for_visitor: true,
+        let owner = {
+            let state = self.state();
+            claim
+                .owner(state.roster.cooperating().chain([me]).filter(|edge| state.is_trusted(edge)))
         };
-        if req.digest != self.state().digest {
-            return Ok(reply);
-        }
-        let mut request = Request::new(Body::empty());
-        *request.uri_mut() = req.path.parse().map_err(|_| failed("it is no path".into()))?;
-        *request.headers_mut() = decode_fields(req.fields).map_err(failed)?;
-        // The response is stored for everyone, so it must depend on the path, not the caller.
-        let mut request = sanitize(request, self.host());
-        if let Some(visitor) = req.visitor {
-            request.extensions_mut().insert(visitor);
-        }
-        self.origin().map_err(failed)?;
-        let response = self.inner.cache.answer(request, &Direct(self.clone())).await;
-        let (parts, body) = response.into_parts();
-        let is_shared = is_stored(&parts.headers);
-        let size = http_body::Body::size_hint(&body);
-        (reply.status, reply.fields) = (parts.status.as_u16(), encode_fields(&parts.headers));
-        let most =
-            if is_shared { MAX_BLOB.min(self.inner.cache.largest()) } else { MAX_INLINE as u64 };
-        if size.upper().map_or(!is_shared, |len| len > most) {
-            return Ok(reply);
-        }
-        let bytes = Limited::new(body, most as usize).collect().await.map_err(failed)?.to_bytes();
-        // As a blob, each slice would wait for the disks of both edges.
-        let is_slice =
-            parts.status == StatusCode::PARTIAL_CONTENT && bytes.len() as u64 <= SLICE_SIZE;
-        reply.body = if bytes.len() <= MAX_INLINE || is_slice {
-            PeerBody::Whole(Value::Bytes(bytes.into()))
-        } else {
-            let added = self.inner.node.blobs().add_bytes(bytes).await;
-            let added = added.map_err(|error| failed(error.into()))?;
-            PeerBody::Blob(added.id().to_string(), added.size())
+        let Some(owner) = owner.filter(|owner| *owner != me) else {
+            return self.on_claim(me, claim).unwrap_or_default();
         };
-        Ok(reply)
+        let call = self.inner.client.call("claim", &claim).peer(&owner).deadline(CLIENT_PATIENCE);
+        call.await.inspect_err(|error| self.on_failure(&owner, error)).unwrap_or_default()
     }
 
-    /// Fetches the paths that aren't cached yet, and returns those that couldn't be stored.
-    pub(super) async fn prefetch_all(&self, paths: Vec<String>) -> Vec<String> {
-        let tries = paths.into_iter().map(async |path| {
-            let is_cached = self.prefetch(&path).await.unwrap_or_default();
-            (!is_cached).then_some(path)
-        });
-        stream::iter(tries)
-            .buffer_unordered(MAX_PREFETCHES)
-            .filter_map(future::ready)
-            .collect()
-            .await
-    }
-
-    async fn prefetch(&self, path: &str) -> Result<bool, Failure> {
-        let mut request = sanitize(Request::get(path).body(Body::empty())?, self.host());
-        if let Some(usual) = self.state().usual.0.clone() {
-            request.extensions_mut().insert(usual);
+    fn on_failure(&self, peer: &PeerId, error: &CallFailed) {
+        tracing::debug!(%peer, %error, "another edge did not answer");
+        let mut state = self.state();
+        match error {
+            CallFailed::Overloaded { .. } | CallFailed::Busy => return,
+            // An earlier release lacks the endpoint.
+            CallFailed::Refused(error)
+                if error.code == Code::NotFound && state.is_trusted(peer) =>
+            {
+                state.roster.hear(instant(), *peer, None);
+            }
+            CallFailed::Service(_) if self.is_partner() && state.roster.answers(peer) => {
+                tracing::warn!(%peer, "an edge of the site refuses this one: is its ticket revoked?");
+                state.roster.lose(peer);
+            }
+            _ => state.roster.lose(peer),
         }
-        let response = self.inner.cache.answer(request, self).await;
-        let is_cached = response.status().is_success() && is_stored(response.headers());
-        let mut body = response.into_body();
-        while let Some(frame) = body.frame().await {
-            frame?;
-        }
-        Ok(is_cached)
+        self.inner.updates.send_replace(());
     }
 
-    /// Sends a request to the edge that owns its path, or else to the origin.
-    async fn route(&self, request: Request<Body>, path: &str) -> Result<Response<Body>, Failure> {
-        let origin = self.origin()?;
-        // Files need no owner: they are fetched from any peer that has them.
-        let is_shared = !matches!(origin, SiteOrigin::Files(_))
-            && request.extensions().get::<Storable>().is_some();
-        if is_shared && let Some(owner) = self.owner(path).await {
-            let digest = self.state().digest;
-            let req = PeerRequest {
-                path: path.to_owned(),
-                fields: encode_fields(request.headers()),
-                digest,
-                visitor: request.extensions().get().cloned(),
-            };
-            match self.fetch_from(&owner, &req).await {
-                Ok(Some(response)) => return Ok(response),
-                Ok(None) => {}
-                Err(error) => tracing::debug!(%owner, %error, "another edge can't be asked"),
+    fn presence(&self, state: &State) -> Presence {
+        let has_origin = state.source.is_some() || !matches!(state.given, Given::None);
+        Presence { has_origin, ..state.presence.clone() }
+    }
+
+    fn report(&self, to: &PeerId, writes: Vec<Write>) -> Report {
+        let state = self.state();
+        Report {
+            incarnation: self.inner.incarnation,
+            presence: self.presence(&state),
+            digest: state.digest,
+            writes,
+            last_write: 0,
+            cursor: state.roster.cursor(to),
+            proof: self.proof_for(&state, to),
+        }
+    }
+
+    fn on_report(&self, call: Call<Report>) -> Result<Report, Refusal> {
+        let Call { caller, value: report, .. } = call;
+        let (incarnation, number) = report.cursor;
+        self.take_report(caller, report).then_some(()).ok_or_else(stranger)?;
+        let known = if incarnation == self.inner.incarnation { number } else { 0 };
+        let (writes, last_write) = self.state().writes.since(known);
+        Ok(Report { last_write, ..self.report(&caller, writes) })
+    }
+
+    /// Acts on a report if it is from an edge of the site, and returns whether it is.
+    fn take_report(&self, peer: PeerId, report: Report) -> bool {
+        let (mut state, now) = (self.state(), instant());
+        let partner = report.proof.and_then(|proof| self.check_proof(&mut state, &peer, &proof));
+        if partner.is_none() && !state.is_member(&peer) {
+            return false;
+        }
+        let is_news = !state.roster.answers(&peer);
+        state.roster.hear(now, peer, Some((report.incarnation, report.presence)));
+        partner.into_iter().for_each(|partner| state.roster.admit(&peer, partner));
+        let site = format!("{}/", self.inner.service);
+        for write in report.writes.iter().filter(|write| write.address.starts_with(&site)) {
+            if state.writes.note(now, write) {
+                let scope = Scope::Address(write.address.clone());
+                self.inner.cache.purge(&Purge { scope, is_soft: false });
             }
         }
-        origin.fetch(request).await
+        if is_news {
+            self.inner.updates.send_replace(());
+            self.inner.poll_now.notify_one();
+        }
+        true
     }
 
-    /// Fetches from another edge. Returns `None` if it has no usable response.
-    async fn fetch_from(
-        &self,
-        owner: &PeerId,
-        req: &PeerRequest,
-    ) -> Result<Option<Response<Body>>, Failure> {
-        let client = self.inner.node.client(&self.inner.service);
-        let call = client.call::<PeerResponse>("get", req).peer(owner).deadline(PEER_TIMEOUT);
-        let reply = call.idempotent().await?;
-        if req.visitor.is_some() && !reply.is_for_visitor {
-            return Ok(None);
-        }
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::from_u16(reply.status)?;
-        *response.headers_mut() = decode_fields(reply.fields)?;
-        // Earlier releases also cache responses that set cookies.
-        let is_old = has_cache_status(response.headers(), &["; hit", "; collapsed"]);
-        if is_old && response.headers().contains_key(header::SET_COOKIE) {
-            return Ok(None);
-        }
-        *response.body_mut() = match reply.body {
-            PeerBody::Whole(Value::Bytes(bytes)) => bytes::Bytes::from(bytes).into(),
-            PeerBody::Blob(id, size) => {
-                let (blobs, id) = (self.inner.node.blobs(), id.parse::<BlobId>()?);
-                blobs.get(id).from(*owner).await?;
-                files::body(blobs, id, 0..size)
+    /// Exchanges reports with an edge. Returns its digest if it has answered as one of the site's.
+    async fn exchange(&self, peer: PeerId, writes: Vec<Write>, patience: Duration) -> Option<u64> {
+        let call = self.inner.client.call::<Report>("report", &self.report(&peer, writes));
+        let reply = call.peer(&peer).deadline(patience).await;
+        let reply = reply.inspect_err(|error| self.on_failure(&peer, error)).ok()?;
+        let (cursor, digest) = ((reply.incarnation, reply.last_write), reply.digest);
+        self.take_report(peer, reply).then_some(())?;
+        self.state().roster.advance(&peer, cursor);
+        Some(digest)
+    }
+
+    /// Polls each of the other edges once a second, for as long as this one runs.
+    pub(super) async fn poll_peers(self) {
+        let (mut polls, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut ticks = interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let poll = async |peer| {
+            if let Some(digest) = self.exchange(peer, Vec::new(), PEER_TIMEOUT).await {
+                self.follow(peer, digest).await;
             }
-            PeerBody::Nothing => return Ok(self.without_body(response)),
-            PeerBody::Whole(_) => return Ok(None),
+            peer
         };
-        Ok(Some(response))
-    }
-
-    /// Returns the head of a response that the owner stores, if this edge would store it in slices.
-    fn without_body(&self, mut response: Response<Body>) -> Option<Response<Body>> {
-        let len: u64 =
-            response.headers().get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
-        *response.body_mut() = Body::sized(stream::iter([Err("the body is left out".into())]), len);
-        response.extensions_mut().insert(HeadOnly);
-        (is_stored(response.headers()) && len > self.inner.cache.largest()).then_some(response)
-    }
-}
-
-/// Whether `Cache-Status` reports that the response is stored, or will be.
-fn is_stored(fields: &HeaderMap) -> bool {
-    has_cache_status(fields, &["; hit", "; stored", "; collapsed"])
-}
-
-/// Whether the nearest cache's `Cache-Status` contains any of these parameters.
-fn has_cache_status(fields: &HeaderMap, what: &[&str]) -> bool {
-    let status = fields.get_all(CACHE_STATUS).iter().next_back().and_then(|it| it.to_str().ok());
-    status.is_some_and(|status| what.iter().any(|what| status.contains(what)))
-}
-
-impl Edge {
-    /// Applies the site's maintenance page and rules to a fetch of `path`.
-    async fn apply_settings(
-        &self,
-        path: &str,
-        fetch: impl Future<Output = Result<Response<Body>, Failure>>,
-    ) -> Result<Response<Body>, Failure> {
-        if let Some(page) = self.state().maintenance.clone() {
-            let response = Response::builder()
-                .status(StatusCode::SERVICE_UNAVAILABLE)
-                .header(header::CONTENT_TYPE, "text/html; charset=utf-8")
-                .header(header::CACHE_CONTROL, "no-store")
-                .header(header::RETRY_AFTER, "120");
-            return Ok(response.extension(OwnContent).body(page.into())?);
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => {}
+                () = self.inner.poll_now.notified() => {}
+                Some(peer) = polls.next() => {
+                    asked.remove(&peer);
+                    continue;
+                }
+            }
+            // A partner finds out by asking which nodes are edges of the site.
+            let listed =
+                if self.is_partner() { self.instances().await } else { self.peers().await };
+            let mut state = self.state();
+            state.roster.sweep(instant(), PEER_TIMEOUT, &listed);
+            self.inner.links.retain(|peer| state.roster.knows(peer));
+            self.inner.updates.send_replace(());
+            polls.extend(listed.into_iter().filter(|peer| asked.insert(*peer)).map(&poll));
         }
-        let mut response = fetch.await?;
-        let rule = self.state().rule(path).and_then(|(_, control)| control.parse().ok());
-        let rule: HeaderMap = rule.map(|control| (CONTROL, control)).into_iter().collect();
-        let forbids = Control::targeted(&rule).is_some_and(|it| it.no_store || it.private);
-        // A rule's lifetime is meant for pages, not for a failure or a refusal of the moment.
-        if forbids || matches!(response.status().as_u16(), ..400 | 404 | 410) {
-            response.headers_mut().extend(rule);
-        }
-        Ok(response)
     }
-}
 
-fn path_of(request: &Request<Body>) -> String {
-    request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned()
-}
-
-impl Origin for Edge {
-    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        if let Some(visitor) = request.extensions().get() {
-            self.state().vote(visitor);
-        }
-        let path = path_of(&request);
-        self.apply_settings(&path, self.route(request, &path)).await
+    /// Sends a report to all edges that answer, and waits for them.
+    async fn announce(&self, writes: Vec<Write>) -> Receipt {
+        let started = instant();
+        let peers: Vec<PeerId> = {
+            let state = self.state();
+            state.roster.cooperating().filter(|peer| state.is_member(peer)).collect()
+        };
+        let told = peers.iter().map(|peer| self.exchange(*peer, writes.clone(), CLIENT_PATIENCE));
+        let done = join_all(told).await.into_iter().flatten().count();
+        let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Receipt { edges: 1 + peers.len(), done: 1 + done, responses: 0, took }
     }
-}
 
-/// An edge as an origin that asks no other edge.
-#[derive(Clone)]
-struct Direct(Edge);
+    /// Has the other edges forget the addresses that a write has changed.
+    pub(super) async fn announce_writes(&self, addresses: &[String]) {
+        let log =
+            |address: &String| self.state().writes.add(instant(), self.inner.incarnation, address);
+        self.announce(addresses.iter().map(log).collect()).await;
+    }
 
-impl Origin for Direct {
-    async fn fetch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let (path, origin) = (path_of(&request), self.0.origin()?);
-        self.0.apply_settings(&path, origin.fetch(request)).await
+    async fn change_presence(&self, change: impl FnOnce(&mut Presence)) -> Receipt {
+        {
+            let presence = &mut self.state().presence;
+            change(presence);
+            presence.version += 1;
+        }
+        self.announce(Vec::new()).await
+    }
+
+    /// Tells the other edges where clients reach this one, and that it takes them from now on.
+    pub async fn set_location(&self, location: Location) -> Receipt {
+        self.change_presence(|presence| presence.location = Some(location)).await
+    }
+
+    /// Tells the other edges that this one wants no new clients, or wants them again. It goes on
+    /// serving those that come.
+    pub async fn set_draining(&self, is_draining: bool) -> Receipt {
+        self.change_presence(|presence| presence.is_draining = is_draining).await
+    }
+
+    /// Returns this edge, and then the others that it has heard from in the last five minutes.
+    pub fn roster(&self) -> Vec<EdgeStatus> {
+        let state = self.state();
+        let partner = self.inner.partner.as_ref().map(|ticket| ticket.name().to_owned());
+        let own = self.presence(&state).status(self.inner.node.id(), partner);
+        let others = state.roster.statuses().filter(|other| state.is_member(&other.peer));
+        [own].into_iter().chain(others).collect()
+    }
+
+    /// Waits until this edge has learned the writes that it missed from the other edges, or until
+    /// the timeout expires. Call it before a cache with a disk serves clients again.
+    pub async fn wait_for_edges(&self, limit: Duration) {
+        let caught_up = async {
+            while self.state().edges.len() > 1 || self.is_partner() {
+                let listed = self.peers().await;
+                if !listed.is_empty() && listed.iter().all(|it| self.state().roster.is_synced(it)) {
+                    return;
+                }
+                self.inner.poll_now.notify_one();
+                sleep(POLL_INTERVAL / 10).await;
+            }
+        };
+        let _ = timeout(limit, caught_up).await;
     }
 }

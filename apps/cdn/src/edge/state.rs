@@ -1,18 +1,30 @@
 //! The persistent state that the edges of a site replicate.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, PoisonError},
+};
 
 use aether_core::Domain;
-use aether_crdt::LookupError;
+use aether_crdt::{Changed, LookupError, Watch};
+use aether_mesh::PeerId;
 use aether_store::{Batch, Durability};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Edge, EdgeError, LocalService, SiteOrigin, Source};
+use super::{
+    Edge, EdgeError, PathRule, SiteOrigin, Source,
+    claims::Claims,
+    edge_row,
+    origin::Given,
+    partners::{PARTNER, Secret},
+    path_rules::{CompiledRule, RuleSet},
+    roster::{Presence, Roster},
+    writes::Writes,
+};
 use crate::{
     forwarding::Visitor,
     purge::{Purge, Scope},
-    rules::addresses::normal,
 };
 
 const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
@@ -20,7 +32,7 @@ const PURGE: Domain = Domain::new("aether 2026-12 cdn purge v1");
 pub(super) const SOURCE: &str = "source";
 /// Key of the row that holds the maintenance page.
 pub(super) const MAINTENANCE: &str = "maintenance";
-/// Key prefix of the rows that hold rules. The rest of the key is the path prefix.
+/// Key prefix of the rows that hold rules. The rest of the key is the prefix or pattern.
 pub(super) const RULE: &str = "rule ";
 
 /// A row of the site's shared state.
@@ -31,7 +43,8 @@ pub(super) enum Record {
     Rule(Option<String>),
     /// Registers a node as an edge. Only writers of the space can; no other node is trusted.
     Edge,
-    /// Invalidates responses stored before `at`, in milliseconds since the Unix epoch.
+    /// Invalidates responses whenever `at` changes. That is the author's time in milliseconds since
+    /// the Unix epoch, or more if the row had as much before.
     Purged {
         scope: Scope,
         is_soft: bool,
@@ -39,16 +52,20 @@ pub(super) enum Record {
     },
     /// The page that stands in for the whole site, or `None` if it is served again.
     Maintenance(Option<String>),
+    /// A rule that does more than a `Rule`.
+    PathRule(PathRule),
+    /// The secret of the partner in the row's key, or `None` if its ticket was revoked.
+    Partner(Option<Secret>),
 }
 
 /// An edge's local view of its site.
 #[derive(Default)]
 pub(super) struct State {
     pub(super) source: Option<(Source, SiteOrigin)>,
-    /// The in-process origin, if any.
-    pub(super) local: Option<LocalService>,
-    /// Caching directives, by path prefix.
-    pub(super) rules: BTreeMap<String, String>,
+    /// The origins that the program has put behind this edge.
+    pub(super) given: Given,
+    /// The rules, by prefix or pattern.
+    pub(super) rules: BTreeMap<String, Arc<CompiledRule>>,
     pub(super) maintenance: Option<Bytes>,
     /// The scheme and host that most misses named, and their lead over all others.
     pub(super) usual: (Option<Visitor>, u16),
@@ -58,12 +75,19 @@ pub(super) struct State {
     pub(super) purged: BTreeMap<String, AppliedPurge>,
     /// Digest of the source, rules and purges: edges with equal digests agree on them.
     pub(super) digest: u64,
+    /// The secrets of the invited partners, by name.
+    pub(super) partners: BTreeMap<String, Secret>,
+    /// What this edge says of itself, and what the others have said.
+    pub(super) presence: Presence,
+    pub(super) roster: Roster,
+    pub(super) claims: Claims,
+    pub(super) writes: Writes,
 }
 
 /// A purge that this edge has applied.
 #[derive(Clone, Copy)]
 pub(super) struct AppliedPurge {
-    /// When the purge was issued, in milliseconds since the Unix epoch.
+    /// The number in its record.
     pub(super) at: u64,
     /// Number of responses purged.
     pub(super) count: usize,
@@ -89,16 +113,20 @@ impl State {
         }
     }
 
-    /// Returns the prefix and directives of the rule with the longest prefix matching `path`.
-    pub(super) fn rule(&self, path: &str) -> Option<(&String, &String)> {
-        let path = normal(path);
-        let rules = self.rules.iter().filter(|(prefix, _)| path.starts_with(&*normal(prefix)));
-        rules.max_by_key(|(prefix, _)| prefix.len())
+    /// Whether a node is an edge whose responses are believed.
+    pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.edges.contains(&edge_row(peer))
+    }
+
+    /// Whether a node is such an edge, or one of a partner whose ticket holds.
+    pub(super) fn is_member(&self, peer: &PeerId) -> bool {
+        let holds = |(name, secret): &(String, Secret)| self.partners.get(name) == Some(secret);
+        self.is_trusted(peer) || self.roster.partner(peer).is_some_and(holds)
     }
 }
 
 /// Maps a row that can't be decoded, because another release wrote it, to `None`.
-fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, LookupError> {
+pub(super) fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, LookupError> {
     match read {
         Err(error @ (LookupError::Decode { .. } | LookupError::Key)) => {
             tracing::warn!(%error, "an edge of another release said something about the site");
@@ -145,8 +173,37 @@ impl Edge {
         drop(self.inner.node.store().try_commit(batch, Durability::Buffered));
     }
 
+    /// Applies the changes of the site's space as they come.
+    pub(super) async fn apply_changes(self, mut changes: Watch<String>) {
+        while let Some(change) = changes.next().await {
+            let applied = match change {
+                Ok(Changed::Key { key, .. }) => self.apply_row(key),
+                Ok(Changed::Rebuilt) => self.apply_all(),
+                Err(error) => Err(error),
+            };
+            if let Err(error) = applied {
+                tracing::error!(%error, "an edge doesn't know what changed of its site");
+                return;
+            }
+        }
+    }
+
     pub(super) fn apply_all(&self) -> Result<(), LookupError> {
-        for record in self.inner.records.iter() {
+        self.apply_settings()?;
+        self.apply_each(self.inner.records.iter())
+    }
+
+    /// Applies what must precede a purge, so that responses aren't fetched again the old way.
+    fn apply_settings(&self) -> Result<(), LookupError> {
+        let kinds = [SOURCE, MAINTENANCE, RULE].into_iter();
+        self.apply_each(kinds.flat_map(|kind| self.inner.records.prefix(kind)))
+    }
+
+    fn apply_each(
+        &self,
+        records: impl Iterator<Item = Result<(String, Record), LookupError>>,
+    ) -> Result<(), LookupError> {
+        for record in records {
             if let Some((row, record)) = readable(record)? {
                 self.apply(row, record);
             }
@@ -154,18 +211,15 @@ impl Edge {
         Ok(())
     }
 
-    pub(super) fn apply_row(&self, row: String) -> Result<(), LookupError> {
-        // Apply these first, so that purged responses aren't refetched from the old source.
-        for first in [SOURCE, MAINTENANCE].map(str::to_owned) {
-            if row != first
-                && let Some(Some(record)) = readable(self.inner.records.get(&first))?
-            {
-                self.apply(first, record);
-            }
-        }
+    fn apply_row(&self, row: String) -> Result<(), LookupError> {
         match readable(self.inner.records.get(&row))? {
             None => {}
-            Some(Some(record)) => drop(self.apply(row, record)),
+            Some(Some(record)) => {
+                if matches!(record, Record::Purged { .. }) {
+                    self.apply_settings()?;
+                }
+                self.apply(row, record);
+            }
             Some(None) => {
                 let mut state = self.state();
                 if let Some(purged) = state.purged.remove(&row) {
@@ -180,70 +234,93 @@ impl Edge {
     /// Applies a record idempotently, and returns the number of responses purged.
     pub(super) fn apply(&self, row: String, record: Record) -> usize {
         let count = self.apply_locked(&mut self.state(), row, record);
-        self.inner.updates.send_modify(|count| *count += 1);
+        self.inner.updates.send_replace(());
         count
     }
 
     fn apply_locked(&self, state: &mut State, row: String, record: Record) -> usize {
         match record {
             Record::Edge => {
-                state.edges.insert(row);
-                0
+                if state.edges.insert(row) {
+                    self.inner.poll_now.notify_one();
+                }
             }
-            Record::Maintenance(page) => {
-                state.maintenance = page.map(Bytes::from);
-                0
+            Record::Partner(secret) => {
+                let name = row.strip_prefix(PARTNER).unwrap_or(&row).to_owned();
+                match secret {
+                    Some(secret) => state.partners.insert(name, secret),
+                    None => state.partners.remove(&name),
+                };
             }
+            Record::Maintenance(page) => state.maintenance = page.map(Bytes::from),
             Record::Rule(control) => {
-                let Some(prefix) = row.strip_prefix(RULE) else { return 0 };
-                let known = match control.clone() {
-                    Some(control) => state.rules.insert(prefix.to_owned(), control),
-                    None => state.rules.remove(prefix),
-                };
-                for control in [known, control].into_iter().flatten() {
-                    state.toggle_digest(&format!("{row} {control}"), 0);
-                }
-                0
+                let pattern = row.strip_prefix(RULE).unwrap_or(&row).to_owned();
+                let rule = PathRule { pattern, control, ..PathRule::default() };
+                self.apply_rule(state, rule, CompiledRule::of_prefix);
             }
-            Record::Source(source) => {
-                if state.source.as_ref().is_some_and(|(known, _)| *known == source) {
-                    return 0;
-                }
-                let known = state.source.take();
-                if let Some((before, _)) = &known {
-                    state.toggle_digest(&format!("{before:?}"), 0);
-                }
-                state.source = match self.build_origin(&source) {
-                    Ok(direct) => Some((source, direct)),
-                    Err(error) => {
-                        tracing::error!(%error, "the site's source can't be used");
-                        known
-                    }
-                };
-                if let Some((now, _)) = &state.source {
-                    let now = format!("{now:?}");
-                    state.toggle_digest(&now, 0);
-                }
-                0
-            }
+            Record::PathRule(rule) => self.apply_rule(state, rule, CompiledRule::new),
+            Record::Source(source) => self.apply_source(state, source),
             Record::Purged { scope, is_soft, at } => {
-                let known = state.purged.get(&row).copied();
-                if let Some(known) = known.filter(|known| known.at >= at) {
-                    return known.count;
-                }
-                // Purge before updating the state, so that no acknowledgement is sent early.
-                let count = self
-                    .inner
-                    .cache
-                    .purge(&Purge { scope: scope.with_host(&self.inner.service), is_soft });
-                if let Some(before) = known {
-                    state.toggle_digest(&row, before.at);
-                }
-                state.toggle_digest(&row, at);
-                self.persist_purge(&row, Some(at));
-                state.purged.insert(row, AppliedPurge { at, count });
-                count
+                return self.apply_purge(state, (row, at), Purge { scope, is_soft });
             }
         }
+        0
+    }
+
+    fn apply_rule(
+        &self,
+        state: &mut State,
+        rule: PathRule,
+        compile: fn(PathRule) -> Result<CompiledRule, EdgeError>,
+    ) {
+        let known = state.rules.get(&rule.pattern);
+        if known.map_or(rule.is_empty(), |known| known.rule == rule) {
+            return;
+        }
+        if let Some(known) = state.rules.remove(&rule.pattern) {
+            state.toggle_digest(&format!("{:?}", known.rule), 0);
+        }
+        match (!rule.is_empty()).then(|| compile(rule)) {
+            None => {}
+            Some(Err(error)) => tracing::error!(%error, "a rule of the site can't be used"),
+            Some(Ok(new)) => {
+                state.toggle_digest(&format!("{:?}", new.rule), 0);
+                state.rules.insert(new.rule.pattern.clone(), Arc::new(new));
+            }
+        }
+        let rules = Arc::new(RuleSet::new(state.rules.values().cloned().collect()));
+        *self.inner.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+    }
+
+    fn apply_source(&self, state: &mut State, source: Source) {
+        if state.source.as_ref().is_some_and(|(known, _)| *known == source) {
+            return;
+        }
+        let origin = match self.build_origin(&source) {
+            Ok(origin) => origin,
+            Err(error) => return tracing::error!(%error, "the site's source can't be used"),
+        };
+        state.toggle_digest(&format!("{source:?}"), 0);
+        if let Some((before, _)) = state.source.replace((source, origin)) {
+            state.toggle_digest(&format!("{before:?}"), 0);
+        }
+        state.presence.version += 1;
+    }
+
+    fn apply_purge(&self, state: &mut State, (row, at): (String, u64), purge: Purge) -> usize {
+        let known = state.purged.get(&row).copied();
+        if let Some(known) = known.filter(|known| known.at == at) {
+            return known.count;
+        }
+        // Purge before updating the state, so that no acknowledgement is sent early.
+        let purge = Purge { scope: purge.scope.with_host(&self.inner.service), ..purge };
+        let count = self.inner.cache.purge_within(&format!("{}/", self.inner.service), &purge);
+        if let Some(before) = known {
+            state.toggle_digest(&row, before.at);
+        }
+        state.toggle_digest(&row, at);
+        self.persist_purge(&row, Some(at));
+        state.purged.insert(row, AppliedPurge { at, count });
+        count
     }
 }

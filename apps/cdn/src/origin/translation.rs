@@ -38,6 +38,11 @@ impl Base {
     }
 }
 
+/// Splits a host into its name, and its port with the colon.
+fn split_port(host: &str) -> (&str, &str) {
+    host.split_at(host.rfind(':').filter(|_| !host.ends_with(']')).unwrap_or(host.len()))
+}
+
 /// Strips a default port.
 fn shortest(host: &str) -> &str {
     host.strip_suffix(":80").or_else(|| host.strip_suffix(":443")).unwrap_or(host)
@@ -111,7 +116,8 @@ impl Translation {
             let url = fields.get(&name).and_then(|url| url.to_str().ok());
             // A server that ignores `X-Forwarded-Proto` would lead clients out of TLS.
             let insecure = |url| self.public.strip(url).filter(|_| self.public.scheme == "https");
-            let path = url.and_then(|url| self.own.strip(url).or_else(|| insecure(url)));
+            let inner = |url| self.own.strip(url).or_else(|| self.public_at_own_port().strip(url));
+            let path = url.and_then(|url| inner(url).or_else(|| insecure(url)));
             // A server that insists on another address would redirect in circles.
             let path = path.filter(|path| !is_bare || self.path.as_deref() != Some(path));
             if let Some(public) = path.and_then(|path| self.public.join(path)) {
@@ -119,6 +125,13 @@ impl Translation {
             }
         }
         self.translate_cookies(fields);
+    }
+
+    /// Returns the client's name with the server's port, of which nginx makes its redirects.
+    fn public_at_own_port(&self) -> Base {
+        let ((name, _), (_, port)) = (split_port(&self.public.host), split_port(&self.own.host));
+        let host = if port.is_empty() { self.own.host.clone() } else { format!("{name}{port}") };
+        Base { scheme: self.own.scheme.clone(), host }
     }
 
     /// Removes a `Domain` for which browsers would refuse the cookie.
@@ -181,6 +194,19 @@ mod tests {
         let cookie = |text| translated("GET", "set-cookie", text);
         assert_eq!(cookie("domain=example.net; Domain=.example.net; a"), "domain=example.net; a");
         assert_eq!(cookie("a=b; domain=example.org"), "a=b; domain=example.org");
+    }
+
+    #[test]
+    fn a_redirect_loses_the_port_of_the_server() {
+        for (given, passed) in [
+            ("http://www.example.org:8000/docs/", "https://www.example.org/docs/"),
+            ("http://www.example.org:9000/docs/", "http://www.example.org:9000/docs/"),
+        ] {
+            let response = Response::builder().status(301).header("location", given);
+            let mut response = response.body(()).unwrap();
+            of("GET", "http://127.0.0.1:8000").0.outbound(&mut response);
+            assert_eq!(response.headers()["location"], passed);
+        }
     }
 
     #[test]

@@ -1,61 +1,32 @@
-//! An origin server, and the pools of connections to it.
+//! An origin server.
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::InvalidUri};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
-use hyper_util::{
-    client::legacy::{self, Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_util::client::legacy;
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName};
 use rustls_platform_verifier::Verifier;
-use tokio::sync::Semaphore;
 
-use super::{Origin, Upgrade, translation::Translation};
+use super::{
+    Origin, Upgrade,
+    pools::{Connections, Http, Pools},
+    translation::Translation,
+};
 use crate::{
     body::{Body, Failure},
     forwarding::Visitor,
     rules::ranges::content_range,
-    uploads::{OriginConnector, Progress, expect_continue},
+    uploads::{Progress, expect_continue},
 };
 
-type Http = Client<HttpsConnector<OriginConnector>, Body>;
-
-/// The longest wait for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an idle connection stays in the pool, and when TCP probes a silent one.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Idle timeout of the pools for non-retryable requests: shorter than those of servers.
-const FRESH_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum concurrent requests by HTTP/2; further ones go by HTTP/1.1. They share a connection, on
-/// which most servers allow 100, so a hundred event streams would block the site.
-const MAX_STREAMS: usize = 64;
-/// The maximum number of headers in a response, and their size by HTTP/2.
-const MAX_FIELDS: usize = 500;
-const MAX_HEAD: u32 = 256 << 10;
-/// The bytes that a server may send ahead on one HTTP/2 stream, and on all: no number of paused
-/// downloads blocks the others.
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 1 << 30;
-
 /// An origin server, with or without TLS. It is asked by HTTP/2 if it offers that with TLS, or if
-/// the request is gRPC, and else by HTTP/1.1.
+/// the request is gRPC, and else by HTTP/1.1. A connection takes requests for 30 seconds at most,
+/// so a new address of the server's name is followed.
 #[derive(Clone)]
 pub struct Upstream {
-    pools: Arc<Pools>,
+    connections: Arc<Connections>,
     base: Arc<Uri>,
     timeout: Duration,
-}
-
-struct Pools {
-    usual: Http,
-    /// Only recently used connections. Many servers close a connection after a few idle seconds,
-    /// and a request sent at that moment is lost.
-    fresh: Http,
-    http1: Http,
-    grpc: Http,
-    streams: Arc<Semaphore>,
 }
 
 impl fmt::Debug for Upstream {
@@ -97,6 +68,19 @@ impl Upstream {
     /// # Errors
     /// Fails if the address isn't an HTTP or HTTPS URL, or has a path.
     pub fn new(address: &str, timeout: Duration) -> Result<Self, UpstreamError> {
+        Self::with_tls(address, timeout, tls()?)
+    }
+
+    /// Like [`new`](Self::new), with the roots to trust and the client certificate of `tls`. Its
+    /// ALPN protocols are replaced.
+    ///
+    /// # Errors
+    /// Fails if the address isn't an HTTP or HTTPS URL, or has a path.
+    pub fn with_tls(
+        address: &str,
+        timeout: Duration,
+        tls: ClientConfig,
+    ) -> Result<Self, UpstreamError> {
         let wrong = |source| UpstreamError::Address { address: address.to_owned(), source };
         let base: Uri = address.parse().map_err(|error| wrong(Some(error)))?;
         let name = match (base.scheme_str(), base.host(), base.path()) {
@@ -105,33 +89,12 @@ impl Upstream {
             _ => return Err(wrong(None)),
         };
         let name = ServerName::try_from(name.to_owned()).map_err(|_| wrong(None))?;
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_keepalive(Some(IDLE_TIMEOUT));
-        http.set_connect_timeout(Some(timeout.min(CONNECT_TIMEOUT)));
-        let (connector, tls) = (OriginConnector(http, base.clone()), tls()?);
-        let pool = |protocols: &[&str], idle| {
-            let mut tls = tls.clone();
-            tls.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
-            let name = Arc::new(FixedServerNameResolver::new(name.clone()));
-            let mut client = Client::builder(TokioExecutor::new());
-            client.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
-            client.http2_only(protocols == ["h2"]).http2_initial_stream_window_size(STREAM_WINDOW);
-            client.http2_initial_connection_window_size(CONNECTION_WINDOW);
-            client.http1_max_headers(MAX_FIELDS).http2_max_header_list_size(MAX_HEAD);
-            client.http1_allow_obsolete_multiline_headers_in_responses(true);
-            client.http1_ignore_invalid_headers_in_responses(true);
-            client.build(HttpsConnector::new(connector.clone(), tls, false, name))
-        };
-        let pools = Pools {
-            usual: pool(&["h2", "http/1.1"], IDLE_TIMEOUT),
-            fresh: pool(&["h2", "http/1.1"], FRESH_IDLE_TIMEOUT),
-            http1: pool(&["http/1.1"], FRESH_IDLE_TIMEOUT),
-            grpc: pool(&["h2"], IDLE_TIMEOUT),
-            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
-        };
-        Ok(Self { pools: Arc::new(pools), base: Arc::new(base), timeout })
+        let connections = Arc::new(Connections::new(base.clone(), name, tls, timeout));
+        Ok(Self { connections, base: Arc::new(base), timeout })
+    }
+
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// Returns the server's address, without a path.
@@ -168,7 +131,8 @@ impl Upstream {
 
     /// Sends a request by the pool that suits it, and again if that is safe and of use.
     async fn dispatch(&self, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        let Pools { usual, fresh, http1, grpc, streams } = &*self.pools;
+        let pools = self.connections.pools();
+        let Pools { usual, fresh, http1, grpc, streams } = &*pools;
         if is_grpc(&request) {
             return self.send(grpc, request).await;
         }
@@ -240,7 +204,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 
 /// Builds the TLS client configuration. On a system without root certificates, HTTPS requests fail
 /// but plain HTTP still works.
-fn tls() -> Result<ClientConfig, rustls::Error> {
+pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone());
     let config = config.with_safe_default_protocol_versions()?;

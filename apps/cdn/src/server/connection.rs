@@ -29,7 +29,7 @@ use tokio::{
 };
 use tokio_io_timeout::TimeoutStream;
 
-use super::{Server, proxy_protocol};
+use super::{Server, fairness::Fair, proxy_protocol};
 use crate::{
     body::{Body, Failure},
     interim::InterimQueue,
@@ -136,6 +136,7 @@ pub(super) async fn accept_all<O: Origin>(
 ) {
     let mut listener =
         Listener::new("edge", listener).files_per_connection(2).greeting_timeout(HEAD_TIMEOUT);
+    listener = listener.drain_timeout(server.drain_timeout);
     if server.tls.is_none() {
         let words = aether_listener::http::refusal("text/plain", "too many connections\n");
         listener = listener.refusal(words);
@@ -181,7 +182,7 @@ async fn shake_hands<O: Origin>(
     let limiter = server.connections.clone().filter(|_| !server.forwarding.is_proxy(peer));
     let slot = limiter.map(|limiter| limiter.admit(peer).ok_or("the client has too many"));
     let _slot = slot.transpose()?;
-    let mut stream = TimeoutStream::new(stream);
+    let mut stream = TimeoutStream::new(Fair::new(stream));
     stream.set_write_timeout(Some(server.write_timeout));
     let stream = Box::pin(stream);
     let tls = server.tls.as_ref().map(|tls| tls.borrow().clone());

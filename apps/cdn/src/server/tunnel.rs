@@ -81,7 +81,8 @@ impl Tunnel {
     }
 }
 
-fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
+/// Returns the protocol that a request by HTTP/1.1 asks to switch to.
+pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
     let protocol = request.headers().get(header::UPGRADE)?;
     let mut options = members(request.headers(), &header::CONNECTION);
     let is_meant = options.any(|option| option.eq_ignore_ascii_case(b"upgrade"));

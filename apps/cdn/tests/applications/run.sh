@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Uses real web applications bare, behind an edge by HTTP/1.1, behind one by HTTPS with HTTP/2, and
-# behind three edges of one site. Each action must end alike in all four ways.
+# behind three edges of one site, under a host name.
+# Each action must end alike in all four ways.
 #
 #   run.sh            the quick applications
 #   run.sh all        all that have a file in actions/

@@ -70,7 +70,8 @@ export class Site {
       await eventually("edges to meet", async () => (await this.#status(n)).edges === 3);
     }
     this.#balancer = await roundRobin(all.map(({ url }) => new URL(url).port));
-    this.url = `http://127.0.0.1:${this.#balancer.address().port}`;
+    // A name, unlike the origin's address, shows what an application makes of its `Host`.
+    this.url = `http://localhost:${this.#balancer.address().port}`;
   }
 
   #startEdge(n, flags) {

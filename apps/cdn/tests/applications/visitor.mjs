@@ -14,7 +14,7 @@ export async function openBrowser(tls) {
     args: [
       // Chromium caches nothing from a server whose certificate it merely puts up with.
       `--ignore-certificate-errors-spki-list=${createHash("sha256").update(key).digest("base64")}`,
-      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
       "--disable-background-networking",
       "--disable-component-update",
     ],

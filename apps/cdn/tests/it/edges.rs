@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use aether_cdn::{
-    Body, Edge, EdgeCache, EdgeGuard, Options, Origin as _, Purge, Scope, Source, Storable,
-};
+use aether_cdn::{Body, Edge, EdgeCache, EdgeGuard, Options, Purge, Scope, Source};
 use aether_crdt::Spaces;
 use aether_mesh::{Call, Node, Preset, Service};
 use aether_store::{Batch, Durability};
@@ -27,13 +25,13 @@ use crate::web::Web;
 pub(crate) struct TestEdge {
     pub(crate) node: Node,
     pub(crate) edge: Edge,
-    _spaces: Spaces,
-    _guard: EdgeGuard,
+    pub(crate) _spaces: Spaces,
+    pub(crate) _guard: EdgeGuard,
 }
 
 impl TestEdge {
     /// Starts an edge of the ticket's site, or of a new site. Also returns a ticket for others.
-    async fn new(mesh: &str, ticket: Option<&str>) -> (Self, String) {
+    pub(crate) async fn new(mesh: &str, ticket: Option<&str>) -> (Self, String) {
         Self::on(Node::builder(Preset::Local).mesh(mesh).spawn().await.unwrap(), ticket).await
     }
 
@@ -185,7 +183,7 @@ async fn what_was_stored_is_there_after_a_restart() {
     again.node.shutdown().await;
 }
 
-fn page(request: &Request<Incoming>) -> Response<Body> {
+pub(crate) fn page(request: &Request<Incoming>) -> Response<Body> {
     let text = format!("{} ", request.uri()).repeat(match request.uri().path() {
         "/large" => 100_000,
         _ => 1,
@@ -242,7 +240,7 @@ async fn who_is_not_in_the_space_is_not_believed() {
     let stranger = stranger.seeds(edges[0].node.addresses().await.unwrap()).spawn().await.unwrap();
     let known = edges[0].node.services().await.unwrap();
     let name = known.into_iter().find(|one| one.service.starts_with("cdn.")).unwrap().service;
-    let _serving = stranger.serve(&name, Service::new().endpoint("get", get)).await.unwrap();
+    let _serving = stranger.serve(&name, Service::new().endpoint("claim", get)).await.unwrap();
     while edges[1].node.services().await.unwrap().iter().all(|one| one.peer != stranger.id()) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -378,36 +376,6 @@ async fn addresses_may_be_typed_as_they_are_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_part_of_an_address_makes_no_difference_to_another_edge() {
-    let web = Web::new(|request| {
-        let said = request.headers().get("x-forwarded-host").is_some();
-        let response = Response::builder().header("cache-control", "max-age=600");
-        response.body(format!("evil: {said}").into()).unwrap()
-    });
-    let web = web.await;
-    let edges = three("cdn unkeyed", Source::server(&web.address())).await;
-    let mut asked = 0;
-    for number in 0.. {
-        let request = Request::get(format!("/{number}")).header("x-forwarded-host", "evil");
-        let mut request = request.body(Body::empty()).unwrap();
-        request.extensions_mut().insert(Storable);
-        let response = edges[0].edge.fetch(request).await.unwrap();
-        // The URL's owner has cached the response.
-        if response.headers().contains_key("cache-status") {
-            let text = response.into_body().collect().await.unwrap().to_bytes();
-            assert_eq!(text, "evil: false");
-            asked += 1;
-        }
-        if asked == 5 {
-            break;
-        }
-    }
-    for one in edges {
-        one.node.shutdown().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_another_release_says_does_no_harm() {
     let web = Web::new(page).await;
     let node = Node::builder(Preset::Local).mesh("cdn releases").spawn().await.unwrap();
@@ -479,16 +447,20 @@ async fn all_edges_explain_a_page_and_close_for_maintenance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rule_holds_on_the_edge_that_fetches_for_another_and_keeps_no_failure() {
+async fn a_rule_holds_on_all_edges_and_keeps_no_failure() {
     let failing = |request: &Request<Incoming>| match request.uri().path() {
         "/static/a" => crate::response(500, "", ""),
+        "/static/b" => crate::response(404, "cache-control: no-cache", ""),
         _ => page(request),
     };
     let web = Web::new(failing).await;
     let edges = three("cdn owner's rules", Source::server(&web.address())).await;
     edges[0].edge.set_rule("/static/", Some("max-age=600")).await.unwrap();
     edges[0].edge.set_rule("/own/", Some("no-store")).await.unwrap();
-    for path in (0..10).map(|number| format!("/own/{number}")).chain(["/static/a".to_owned()]) {
+    for path in (0..10)
+        .map(|number| format!("/own/{number}"))
+        .chain(["/static/a", "/static/b"].map(str::to_owned))
+    {
         for one in edges.iter().chain(&edges) {
             assert!(!one.get(&path).await.2.contains("hit"), "{path}");
         }

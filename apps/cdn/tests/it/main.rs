@@ -7,18 +7,28 @@ mod attacks;
 #[cfg(feature = "compression")]
 mod compression;
 #[cfg(feature = "mesh")]
+mod disk;
+#[cfg(feature = "dns")]
+mod dns;
+#[cfg(feature = "mesh")]
 mod edges;
+mod embedding;
+#[cfg(feature = "mesh")]
+mod histories;
 mod origins;
 mod privacy;
 mod proxying;
 #[cfg(feature = "mesh")]
 mod released;
 mod serving;
+#[cfg(feature = "mesh")]
+mod sites;
 mod slices;
 #[cfg(feature = "mesh")]
 mod tampering;
 mod uploads;
 mod visitors;
+mod waiting;
 mod web;
 
 use std::{
@@ -123,6 +133,17 @@ async fn ask(
         Err(error) => format!("broken: {error}"),
     };
     (status, body, outcome)
+}
+
+/// Waits for a condition. Only a bug can reach the timeout.
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let waited = tokio::time::timeout(Duration::from_secs(90), wait).await;
+    waited.unwrap_or_else(|_| panic!("waited in vain for {what}"));
 }
 
 async fn get(cache: &EdgeCache, origin: &MockOrigin, path: &str) -> (u16, String, String) {

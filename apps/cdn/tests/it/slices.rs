@@ -170,3 +170,20 @@ async fn edges_take_a_large_file_from_each_other() {
     assert_eq!(asked.iter().filter(|part| **part == (0..LARGE)).count(), 1, "{asked:?}");
     assert!(asked.len() as u64 <= 1 + LARGE.div_ceil(1 << 20), "{asked:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_download_stays_with_a_server_that_has_its_version() {
+    let server = async |tag| {
+        let said = format!("cache-control: max-age=600\netag: \"{tag}\"");
+        crate::web::Web::new(move |request| serve(request, 1, &said)).await
+    };
+    let servers = [server("a").await, server("b").await];
+    let addresses = servers.each_ref().map(crate::web::Web::address);
+    let origin = aether_cdn::Upstreams::new(&addresses, std::time::Duration::from_secs(60), None);
+    let (cache, origin) = (small_cache(), origin.unwrap());
+    for (said, len) in [("range: bytes=0-9", 10), ("", LEN)] {
+        let body = cache.answer(request("GET", "/film", said), &origin).await.into_body();
+        let body = http_body_util::BodyExt::collect(body).await.unwrap().to_bytes();
+        assert!(body == film(1)[..len]);
+    }
+}

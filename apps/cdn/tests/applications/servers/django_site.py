@@ -5,7 +5,7 @@ from django.conf import settings
 
 settings.configure(
     SECRET_KEY="test",
-    ALLOWED_HOSTS=["127.0.0.1"],
+    ALLOWED_HOSTS=["127.0.0.1", "localhost"],
     ROOT_URLCONF=__name__,
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "site.db"}},
     INSTALLED_APPS=[

@@ -1,0 +1,117 @@
+//! The cache's answers to other caches. They come from what it has or is fetching anyway: it never
+//! asks the origin for another cache.
+
+use std::{ops::Range, sync::Arc};
+
+use http::{Response, StatusCode, header, request::Parts};
+
+use super::{
+    EdgeCache,
+    admission::BYPASS_TTL,
+    clock,
+    derived::derived_key,
+    request::{KeyedRequest, Lookup},
+    response::{respond, with_cache_status},
+};
+use crate::{
+    body::Body,
+    rules::{
+        freshness::{State, is_reload},
+        status::CacheStatus,
+    },
+    store::{FlightId, FlightOutcome, Row, Stored},
+};
+
+/// What a cache has for another.
+#[derive(Debug)]
+pub(crate) enum Offer {
+    /// A fresh response, whose body may still be arriving.
+    Copy(Response<Body>),
+    /// The head of a fresh response that is stored in slices, and the length of its body.
+    Head(Response<Body>, u64),
+    /// The flight that was waited for has failed with this status.
+    Failed(StatusCode),
+    /// The URL's last response could not be stored.
+    Uncacheable,
+    /// It has nothing fresh, so those that fetched before it have nothing either.
+    Stale,
+    /// It lacks this variant or slice, which those that fetched before it may have.
+    Other,
+}
+
+impl EdgeCache {
+    /// Answers another cache's lookup, after waiting for the flight of this cache that it names.
+    pub(crate) async fn offer(&self, parts: Parts, lookup: &Lookup) -> Offer {
+        let mut req = KeyedRequest::of_lookup(parts, lookup);
+        if let Some(slice) = &lookup.slice {
+            let offered = self.offer_slice(&req, slice, lookup.flight).await;
+            return offered.map_or(Offer::Other, Offer::Copy);
+        }
+        // Joined first, so that a flight can't end unseen after the look into the store.
+        let follower = self.store.follow(&req.key, lookup.flight);
+        let offer = self.offer_stored(&mut req, false).await;
+        let Some(follower) = follower.filter(|_| matches!(offer, Offer::Stale | Offer::Other))
+        else {
+            return offer;
+        };
+        match follower.outcome().await {
+            FlightOutcome::Failed(status) => Offer::Failed(status),
+            _ => self.offer_stored(&mut req, true).await,
+        }
+    }
+
+    async fn offer_stored(&self, req: &mut KeyedRequest, has_waited: bool) -> Offer {
+        if matches!(self.store.get(&req.key), Some(Row::Bypass(until)) if until > clock()) {
+            return Offer::Uncacheable;
+        }
+        let known = self.store.solo_flight(&req.key).load().await;
+        let now = clock();
+        let is_fresh = |stored: &Arc<Stored>| stored.policy.state(now) == State::Fresh;
+        let Some(stored) = req.find(&known) else {
+            return if known.iter().any(is_fresh) { Offer::Other } else { Offer::Stale };
+        };
+        let is_reload = is_reload(req.fields(), &stored.fields, stored.policy.age(now));
+        if !is_fresh(&stored) || is_reload && !has_waited {
+            return Offer::Stale;
+        }
+        if stored.slices.is_some() {
+            req.parts.headers.remove(header::RANGE);
+        }
+        let Some(response) = respond(&stored, req, Some(now)) else { return Offer::Stale };
+        let hit = CacheStatus::Hit { left: stored.policy.left(now), is_stand_in: false };
+        let response = with_cache_status(response, hit, None);
+        match stored.slices.filter(|_| response.status() == StatusCode::OK) {
+            Some(slices) => Offer::Head(response, slices.total),
+            None => Offer::Copy(response),
+        }
+    }
+
+    /// Returns a slice of any version of the file. The other cache checks that it is its own.
+    async fn offer_slice(
+        &self,
+        req: &KeyedRequest,
+        slice: &Range<u64>,
+        flight: FlightId,
+    ) -> Option<Response<Body>> {
+        let head = req.find(&self.store.solo_flight(&req.key).load().await)?;
+        let mut response = respond(&head, req, Some(clock()))?;
+        let Some(slices) = head.slices else { return Some(response) };
+        let number = slice.start / slices.each;
+        (slice.start < slices.total && slices.range(number) == *slice).then_some(())?;
+        let key = derived_key(req, &head, number);
+        if let Some(follower) = self.store.follow(&key, flight) {
+            follower.outcome().await;
+        }
+        let found = self.store.solo_flight(&key).load().await;
+        *response.body_mut() = found.first()?.content.read(0, Some(slice.end - slice.start))?;
+        Some(response)
+    }
+
+    /// Sends the requests that wait for a lookup to the origin, as another cache has found that its
+    /// URL can't be stored.
+    pub(crate) fn bypass(&self, lookup: &Lookup) {
+        let key = lookup.key[..].into();
+        self.store.set_hint(&key, Row::Bypass(clock() + BYPASS_TTL));
+        self.store.dismiss(&key, lookup.flight);
+    }
+}

@@ -1,0 +1,121 @@
+//! The form in which responses are kept on disk.
+
+use aether_core::BlobId;
+use bytes::Bytes;
+use ciborium::Value;
+use http::{HeaderMap, HeaderName, StatusCode, header};
+use serde::{Deserialize, Serialize};
+
+use super::{MAX_INLINE, bodies::Bodies};
+use crate::{
+    body::{Failure, SharedBody},
+    cache::{control, generation},
+    rules::{freshness::Policy, storing::Audience},
+    store::{Slices, Stored},
+    wire::{decode_fields, encode_fields},
+};
+
+/// The on-disk form of a response.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    status: u16,
+    fields: Vec<(String, Value)>,
+    selection: Vec<(String, Value)>,
+    /// Absent in rows written by earlier releases.
+    #[serde(default)]
+    spelling: Option<String>,
+    #[serde(default)]
+    base: Option<String>,
+    #[serde(default)]
+    generation: Option<u64>,
+    #[serde(default)]
+    slices: Option<Slices>,
+    #[serde(default)]
+    audience: Option<Audience>,
+    policy: Policy,
+    pub(super) tags: Vec<String>,
+    len: u64,
+    body: RecordBody,
+}
+
+#[derive(Serialize, Deserialize)]
+enum RecordBody {
+    Here(Value),
+    Blob(String),
+}
+
+impl Record {
+    /// Returns `None` if the body can't be persisted.
+    pub(super) fn from_stored(stored: &Stored) -> Option<Self> {
+        let (len, name) = (stored.content.len()?, stored.name.as_deref());
+        let body = match name {
+            Some(name) => RecordBody::Blob(name.to_owned()),
+            None if len <= MAX_INLINE => RecordBody::Here(Value::Bytes(stored.content.whole()?)),
+            None => return None,
+        };
+        let selection = stored.selection.iter();
+        let selection =
+            selection.map(|(name, value)| (name.to_string(), Value::Bytes(value.to_vec())));
+        Some(Self {
+            status: stored.status.as_u16(),
+            fields: encode_fields(&stored.fields),
+            selection: selection.collect(),
+            spelling: stored.spelling.as_deref().map(str::to_owned),
+            base: stored.base.as_deref().map(str::to_owned),
+            generation: Some(stored.generation),
+            slices: stored.slices,
+            audience: Some(stored.audience),
+            policy: stored.policy,
+            tags: stored.tags.to_vec(),
+            len,
+            body,
+        })
+    }
+
+    /// Returns the id and length of its body, if that is stored separately.
+    pub(super) fn blob(&self) -> Option<(BlobId, u64)> {
+        let RecordBody::Blob(name) = &self.body else { return None };
+        Some((name.parse().ok()?, self.len))
+    }
+
+    pub(super) async fn read(self, bodies: &Bodies) -> Result<Stored, Failure> {
+        let fields = decode_fields(self.fields)?;
+        let audience = match self.audience {
+            Some(audience) => audience,
+            None => legacy_audience(&fields, &self.policy).ok_or("it may be one user's")?,
+        };
+        let (bytes, name) = match self.body {
+            RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
+            RecordBody::Here(_) => return Err("a body isn't bytes".into()),
+            RecordBody::Blob(name) => (bodies.read(name.parse()?).await?, Some(name.into())),
+        };
+        let mut selection = Vec::new();
+        for (name, value) in self.selection {
+            let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };
+            selection.push((HeaderName::try_from(name)?, value));
+        }
+        Ok(Stored {
+            status: StatusCode::from_u16(self.status)?,
+            fields,
+            selection: selection.into_iter().collect(),
+            spelling: self.spelling.map(Into::into),
+            base: self.base.map(Into::into),
+            generation: self.generation.unwrap_or_else(generation),
+            slices: self.slices,
+            audience,
+            policy: self.policy,
+            content: SharedBody::from_bytes(bytes),
+            len: Some(self.len),
+            tags: self.tags.into(),
+            name,
+        })
+    }
+}
+
+/// Returns the audience of a response stored by an earlier release, if its headers state one. Those
+/// releases served one user's responses to everyone.
+fn legacy_audience(fields: &HeaderMap, policy: &Policy) -> Option<Audience> {
+    let audience = Audience::of(fields, &control(fields), policy);
+    let is_explicit = audience > Audience::Strangers && !fields.contains_key(header::SET_COOKIE);
+    is_explicit.then_some(audience)
+}

@@ -1,0 +1,204 @@
+//! A name server that sends each client to a near edge that is alive.
+//!
+//! - `zone.rs`: the reply to a query. Pure.
+//! - `steering.rs`: the choice of edges. Pure.
+
+mod steering;
+mod zone;
+
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use aether_listener::{Accepted, Listener};
+use hickory_proto::rr::Name;
+use ipnet::IpNet;
+use maxminddb::{MaxMindDbError, PathElement, Reader};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream, UdpSocket},
+    sync::watch,
+    time::timeout,
+};
+
+use self::zone::{Transport, Zones};
+use crate::{
+    edge::{Edge, EdgeStatus, Place},
+    rate_limit::ClientLimiter,
+};
+
+/// The default limit of queries per second from one network by UDP.
+const RATE: NonZeroU32 = NonZeroU32::new(200).expect("it isn't zero");
+/// The time that a client by TCP has for each query.
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_CONNECTIONS: usize = 256;
+/// The longest query that is read.
+const MAX_QUERY: usize = 4096;
+
+/// The names that a [`NameServer`] answers for, in lower case, and the site of each.
+pub type Names = BTreeMap<String, Edge>;
+
+/// An error setting up a [`NameServer`].
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DnsError {
+    /// A name server's name is invalid.
+    #[error("invalid name {0:?}: write one like ns1.example.org")]
+    Name(String),
+    /// The file of places can't be used.
+    #[error("can't read {} as a MaxMind database: {reason}", path.display())]
+    Places {
+        /// The file.
+        path: PathBuf,
+        /// Why not.
+        reason: String,
+    },
+}
+
+/// An authoritative name server, to which a site's names are delegated. It never resolves for
+/// others.
+///
+/// It answers with the [ready](crate::EdgeState::Ready) edges that are nearest to the client's
+/// subnet (RFC 7871) or else to its resolver: those that state the narrowest network that it is in;
+/// else those nearest to its [place](Self::places); else all. Farther edges are left out, because
+/// resolvers shuffle an answer. If no edge is ready, it answers with those that drain.
+#[derive(Clone)]
+pub struct NameServer {
+    names: watch::Receiver<Names>,
+    servers: Vec<Name>,
+    places: Option<Arc<Reader<Vec<u8>>>>,
+    limiter: Arc<ClientLimiter>,
+}
+
+impl fmt::Debug for NameServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("NameServer").field(&self.names.borrow().keys()).finish()
+    }
+}
+
+impl NameServer {
+    /// How long resolvers may keep an answer.
+    pub const TTL: Duration = Duration::from_secs(5);
+
+    /// Creates a server for names that may change while it runs.
+    pub fn new(names: watch::Receiver<Names>) -> Self {
+        let limiter = Arc::new(ClientLimiter::new(RATE));
+        Self { names, servers: Vec::new(), places: None, limiter }
+    }
+
+    /// Sets the `NS` records: the names of the servers to which the names are delegated.
+    ///
+    /// # Errors
+    /// Fails if one isn't a domain name.
+    pub fn servers(mut self, names: &[String]) -> Result<Self, DnsError> {
+        let parse = |text: &String| {
+            let name = Name::from_ascii(format!("{}.", text.trim_end_matches('.')));
+            name.ok().filter(|name| !name.is_root()).ok_or_else(|| DnsError::Name(text.clone()))
+        };
+        self.servers = names.iter().map(parse).collect::<Result<_, _>>()?;
+        Ok(self)
+    }
+
+    /// Reads the places of clients from a file in MaxMind's format with coordinates, such as
+    /// GeoLite2 City. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the file can't be read, or is of another format.
+    pub fn places(mut self, path: &Path) -> Result<Self, DnsError> {
+        let failed = |error: MaxMindDbError| DnsError::Places {
+            path: path.to_owned(),
+            reason: error.to_string(),
+        };
+        self.places = Some(Arc::new(Reader::open_readfile(path).map_err(failed)?));
+        Ok(self)
+    }
+
+    /// Limits the queries per second by UDP from one /24 or /56. Default: 200. Past it, every other
+    /// query is dropped, and the rest are told to use TCP, whose sender can't be forged.
+    pub fn rate(mut self, per_second: NonZeroU32) -> Self {
+        self.limiter = Arc::new(ClientLimiter::new(per_second));
+        self
+    }
+
+    /// Serves by UDP and TCP until `stop` completes.
+    pub async fn run_until(self, udp: UdpSocket, tcp: TcpListener, stop: impl Future<Output = ()>) {
+        let listener = Listener::new("dns", tcp).max_connections(MAX_CONNECTIONS);
+        let by_tcp =
+            listener.serve(stop, |stream, accepted| self.clone().serve_tcp(stream, accepted));
+        tokio::select! {
+            () = by_tcp => {}
+            () = self.serve_udp(udp) => {}
+        }
+    }
+
+    async fn serve_udp(&self, socket: UdpSocket) {
+        let (mut query, mut is_dropped) = (vec![0; MAX_QUERY], false);
+        loop {
+            // An error concerns one datagram.
+            let Ok((len, from)) = socket.recv_from(&mut query).await else { continue };
+            let mut transport = Transport::Udp;
+            if self.limiter.throttle(network(from)).is_some() {
+                (transport, is_dropped) = (Transport::Throttled, !is_dropped);
+                if is_dropped {
+                    continue;
+                }
+            }
+            if let Some(reply) =
+                zone::reply(self, &query[..len], from.ip().to_canonical(), transport)
+            {
+                let _ = socket.send_to(&reply, from).await;
+            }
+        }
+    }
+
+    async fn serve_tcp(self, mut stream: TcpStream, accepted: Accepted) {
+        while let Ok(Ok(())) = timeout(TCP_TIMEOUT, self.exchange(&mut stream, &accepted)).await {}
+    }
+
+    async fn exchange(&self, stream: &mut TcpStream, accepted: &Accepted) -> io::Result<()> {
+        let len = tokio::select! {
+            len = stream.read_u16() => usize::from(len?),
+            () = accepted.stopping() => return Err(io::ErrorKind::Interrupted.into()),
+        };
+        let mut query = vec![0; len.min(MAX_QUERY)];
+        stream.read_exact(&mut query).await?;
+        accepted.set_established();
+        let reply = zone::reply(self, &query, accepted.peer().ip().to_canonical(), Transport::Tcp);
+        let reply = reply.filter(|_| len <= MAX_QUERY).ok_or(io::ErrorKind::InvalidData)?;
+        let len = u16::try_from(reply.len()).map_err(io::Error::other)?;
+        stream.write_all(&[&len.to_be_bytes()[..], &reply].concat()).await
+    }
+}
+
+/// Returns the network that a sender counts for.
+fn network(sender: SocketAddr) -> IpAddr {
+    let address = sender.ip().to_canonical();
+    IpNet::new_assert(address, if address.is_ipv4() { 24 } else { 56 }).network()
+}
+
+impl Zones for NameServer {
+    fn edges(&self, name: &str) -> Option<Vec<EdgeStatus>> {
+        self.names.borrow().get(name).map(Edge::roster)
+    }
+
+    fn servers(&self) -> &[Name] {
+        &self.servers
+    }
+
+    fn place(&self, client: IpAddr) -> Option<Place> {
+        let found = self.places.as_ref()?.lookup(client).ok()?;
+        let degrees = |name| {
+            found
+                .decode_path(&[PathElement::Key("location"), PathElement::Key(name)])
+                .ok()
+                .flatten()
+        };
+        Some(Place { latitude: degrees("latitude")?, longitude: degrees("longitude")? })
+    }
+}

@@ -1,0 +1,78 @@
+//! The errors of an edge.
+
+use aether_crdt::{LookupError, WriteError};
+use aether_mesh::{Closed, ServeError};
+use aether_store::{KeyspaceError, ReadError};
+
+use super::settings::MAX_PAGE;
+use crate::origin::UpstreamError;
+
+/// An error serving or configuring a site.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EdgeError {
+    /// The site's shared state can't be read.
+    #[error("what the edges of the site share can't be read")]
+    Read(#[from] LookupError),
+    /// The site's shared state can't be written.
+    #[error("what the edges of the site share can't be written")]
+    Write(#[from] WriteError),
+    /// The node's store can't be read.
+    #[error("what was purged before can't be read")]
+    Done(#[from] ReadError),
+    /// The node's store can't be used.
+    #[error(transparent)]
+    Keyspace(#[from] KeyspaceError),
+    /// The node already serves this site, or has stopped.
+    #[error(transparent)]
+    Serve(#[from] ServeError),
+    /// The site's origin servers can't be set up.
+    #[error(transparent)]
+    Upstream(#[from] UpstreamError),
+    /// The rule has an invalid prefix or no recognized directive.
+    #[error(
+        "{prefix} {control} is no rule: say a path such as /static/, and what Cache-Control may \
+         say, such as max-age=3600 or no-store"
+    )]
+    Rule {
+        /// The rule's path prefix.
+        prefix: String,
+        /// The rule's directives.
+        control: String,
+    },
+    /// The path isn't a valid path on the site.
+    #[error(
+        "{path} is no path of the site: say what follows the host, from its / on, such as \
+         /news?page=2; a # in a name is %23"
+    )]
+    Path {
+        /// The rejected path.
+        path: String,
+    },
+    /// The maintenance page is too large.
+    #[error("a maintenance page has at most {} KiB: link to its pictures", MAX_PAGE >> 10)]
+    Page,
+    /// The id of the site's folder is malformed.
+    #[error("{id} isn't the id of a folder")]
+    Files {
+        /// The rejected id.
+        id: String,
+    },
+    /// A part of a [`PathRule`](super::PathRule) is invalid.
+    #[error("invalid rule for {pattern}: {reason}")]
+    PathRule {
+        /// The rule's pattern.
+        pattern: String,
+        /// What is wrong, and how to write it.
+        reason: String,
+    },
+    /// The edge is a partner's, and may only serve.
+    #[error("this edge only serves the site: make changes at one that has the site's own ticket")]
+    OnlyServes,
+    /// A partner's name is invalid or unknown, or its ticket is damaged.
+    #[error("{0}")]
+    Partner(String),
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Closed(#[from] Closed),
+}

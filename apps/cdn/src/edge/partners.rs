@@ -1,0 +1,302 @@
+//! Partners: edges that serve a site, but can change nothing and are believed in nothing.
+//!
+//! A partner isn't in the site's space. Its ticket has a secret that the space has too, by which it
+//! and the site's own edges know each other. It copies the site's rows into a space of its own.
+
+use std::{collections::BTreeMap, fmt, ops::Bound, str::FromStr};
+
+use aether_core::Domain;
+use aether_crdt::Space;
+use aether_mesh::{Call, Failure as Refusal, Multiaddr, Node, PeerId};
+use data_encoding::BASE32_NOPAD;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Edge, EdgeError, EdgeGuard, PEER_TIMEOUT, edge_row,
+    state::{Record, State, readable},
+};
+use crate::{body::Failure, cache::EdgeCache};
+
+const PROOF: Domain = Domain::new("aether 2026-12 cdn partner proof v1");
+const CHECK: Domain = Domain::new("aether 2026-12 cdn partner ticket v1");
+/// Key prefix of the rows that hold partners. The rest of the key is the name.
+pub(super) const PARTNER: &str = "partner ";
+const MAX_NAME: usize = 64;
+const MAX_SEEDS: usize = 8;
+/// The number of rows in one reply.
+const PAGE: usize = 256;
+
+/// The secret of a partner's ticket.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Secret([u8; 16]);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// Evidence that its sender knows a partner's secret. It is good for one sender and one receiver.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Proof {
+    name: String,
+    is_partner: bool,
+    hash: [u8; 32],
+}
+
+impl Proof {
+    fn new(name: &str, secret: Secret, is_partner: bool, [from, to]: [&PeerId; 2]) -> Self {
+        let parts = [&secret.0[..], &[is_partner.into()], &from.to_bytes(), &to.to_bytes()];
+        Self { name: name.to_owned(), is_partner, hash: *PROOF.hash(&parts.concat()).as_bytes() }
+    }
+
+    /// Compares in a time that says nothing of the right hash.
+    fn is(&self, expected: &Self) -> bool {
+        self.is_partner == expected.is_partner
+            && PROOF.hash(&self.hash) == PROOF.hash(&expected.hash)
+    }
+}
+
+/// A ticket with which a node serves a site, but can't change it. It begins with `serve-`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartnerTicket {
+    /// The first half of the id of the site's space, from which the space can't be joined.
+    site: String,
+    name: String,
+    secret: Secret,
+    /// The id of the site's mesh, in short.
+    mesh: String,
+    seeds: Vec<Multiaddr>,
+}
+
+impl PartnerTicket {
+    /// The beginning of its text.
+    pub const PREFIX: &str = "serve-";
+
+    /// Returns the site's id.
+    pub fn site(&self) -> &str {
+        &self.site
+    }
+
+    /// Returns the name that the site has given the partner.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl fmt::Display for PartnerTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(self, &mut bytes).map_err(|_| fmt::Error)?;
+        bytes.extend_from_slice(&CHECK.hash(&bytes).as_bytes()[..4]);
+        write!(f, "{}{}", Self::PREFIX, BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+    }
+}
+
+impl FromStr for PartnerTicket {
+    type Err = EdgeError;
+
+    fn from_str(text: &str) -> Result<Self, EdgeError> {
+        let parse = || {
+            let text = text.trim().to_ascii_lowercase();
+            let text = text.strip_prefix(Self::PREFIX)?.to_ascii_uppercase();
+            let bytes = BASE32_NOPAD.decode(text.as_bytes()).ok()?;
+            let (front, check) = bytes.split_last_chunk::<4>()?;
+            CHECK.hash(front).as_bytes().starts_with(check).then_some(())?;
+            let ticket: Self = ciborium::from_reader(front).ok()?;
+            let is_id =
+                ticket.site.len() == 32 && ticket.site.bytes().all(|it| it.is_ascii_alphanumeric());
+            is_id.then_some(ticket)
+        };
+        let damaged = "the partner's ticket is cut off or mistyped: copy it again";
+        parse().ok_or_else(|| EdgeError::Partner(damaged.to_owned()))
+    }
+}
+
+impl Edge {
+    /// Starts serving a site as a partner. `space` must be this node's alone, and the same at each
+    /// start: it keeps the site's settings, so that the edge also starts while no other answers.
+    ///
+    /// # Errors
+    /// Fails if the ticket is of another mesh, and as [`open`](Self::open).
+    pub async fn open_as_partner(
+        node: &Node,
+        space: &Space,
+        ticket: PartnerTicket,
+        cache: EdgeCache,
+    ) -> Result<(Self, EdgeGuard), EdgeError> {
+        if ticket.mesh != node.mesh().short() {
+            let why = "the ticket is of another mesh: start the node in the mesh of the site";
+            return Err(EdgeError::Partner(why.to_owned()));
+        }
+        for seed in &ticket.seeds {
+            node.dial(seed.clone()).await?;
+        }
+        Self::start(node, space, cache, Some(ticket)).await
+    }
+
+    /// Returns the ticket by which this edge serves, if it is a partner's.
+    pub fn partner_ticket(&self) -> Option<&PartnerTicket> {
+        self.inner.partner.as_ref()
+    }
+
+    pub(super) fn is_partner(&self) -> bool {
+        self.inner.partner.is_some()
+    }
+
+    pub(super) fn check_may_write(&self) -> Result<(), EdgeError> {
+        if self.is_partner() { Err(EdgeError::OnlyServes) } else { Ok(()) }
+    }
+
+    /// Returns the ticket of a partner, which is invited unless it is already. Its edges get the
+    /// site's settings and what the other edges have stored. No other edge takes a response or a
+    /// setting from them. The ticket works at any of the site's own edges.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid, or this node may not write to the space.
+    pub async fn invite(&self, name: &str) -> Result<PartnerTicket, EdgeError> {
+        self.check_may_write()?;
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+        if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
+            let why =
+                format!("invalid name {name:?}: use up to {MAX_NAME} of a-z, 0-9, -, _ and .");
+            return Err(EdgeError::Partner(why));
+        }
+        let _one_at_a_time = self.inner.publishing.lock().await;
+        let known = self.state().partners.get(name).copied();
+        let mut secret = known.unwrap_or(Secret([0; 16]));
+        if known.is_none() {
+            getrandom::fill(&mut secret.0)
+                .map_err(|error| EdgeError::Partner(error.to_string()))?;
+            self.put_partner(name, Some(secret)).await?;
+        }
+        let node = &self.inner.node;
+        let seeds = node.addresses().await?.into_iter().take(MAX_SEEDS).collect();
+        let site = self.inner.service.trim_start_matches("cdn.").to_owned();
+        let mesh = node.mesh().short();
+        Ok(PartnerTicket { site, name: name.to_owned(), secret, mesh, seeds })
+    }
+
+    /// Revokes a partner's ticket. Each edge shuts the partner out when it learns of that.
+    ///
+    /// # Errors
+    /// Fails if there is no such partner, or this node may not write to the space.
+    pub async fn revoke(&self, name: &str) -> Result<(), EdgeError> {
+        self.check_may_write()?;
+        if !self.state().partners.contains_key(name) {
+            return Err(EdgeError::Partner(format!("the site has no partner named {name:?}")));
+        }
+        self.put_partner(name, None).await
+    }
+
+    /// Returns the names of the invited partners.
+    pub fn partners(&self) -> Vec<String> {
+        self.state().partners.keys().cloned().collect()
+    }
+
+    async fn put_partner(&self, name: &str, secret: Option<Secret>) -> Result<(), EdgeError> {
+        let (row, record) = (format!("{PARTNER}{name}"), Record::Partner(secret));
+        self.inner.records.put(&row, &record).await?;
+        self.apply(row, record);
+        Ok(())
+    }
+
+    /// Returns the proof for a report, if it goes from a partner or to one.
+    pub(super) fn proof_for(&self, state: &State, to: &PeerId) -> Option<Proof> {
+        let parties = [&self.inner.node.id(), to];
+        match &self.inner.partner {
+            Some(ticket) => Some(Proof::new(&ticket.name, ticket.secret, true, parties)),
+            None => {
+                let (name, secret) = state.roster.partner(to)?;
+                Some(Proof::new(name, *secret, false, parties))
+            }
+        }
+    }
+
+    /// Checks a proof. A partner then trusts its sender as an edge of the site; such an edge gets
+    /// the name and secret of the partner that has sent it.
+    pub(super) fn check_proof(
+        &self,
+        state: &mut State,
+        from: &PeerId,
+        proof: &Proof,
+    ) -> Option<(String, Secret)> {
+        let parties = [from, &self.inner.node.id()];
+        if let Some(ticket) = &self.inner.partner {
+            if proof.is(&Proof::new(&ticket.name, ticket.secret, false, parties)) {
+                state.edges.insert(edge_row(from));
+            }
+            return None;
+        }
+        let secret = *state.partners.get(&proof.name)?;
+        proof
+            .is(&Proof::new(&proof.name, secret, true, parties))
+            .then(|| (proof.name.clone(), secret))
+    }
+
+    /// Returns the next settings and purges after a row.
+    fn rows_after(&self, after: String) -> Result<Vec<(String, Record)>, Failure> {
+        let mut rows = Vec::new();
+        for item in self.inner.records.range((Bound::Excluded(after), Bound::Unbounded)) {
+            let item = readable(item)?;
+            rows.extend(
+                item.filter(|(_, record)| !matches!(record, Record::Edge | Record::Partner(_))),
+            );
+            if rows.len() == PAGE {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    pub(super) fn on_rows(&self, call: Call<String>) -> Result<Vec<(String, Record)>, Refusal> {
+        self.require_member(&call.caller)?;
+        self.rows_after(call.value).map_err(|error| Refusal::new(1, error.to_string()))
+    }
+
+    /// Copies an edge's rows if this is a partner and they differ. It follows only the first of the
+    /// edges that answer, since two that disagree would have it go back and forth.
+    pub(super) async fn follow(&self, peer: PeerId, digest: u64) {
+        let is_due = {
+            let state = self.state();
+            self.is_partner()
+                && state.digest != digest
+                && state.roster.cooperating().min() == Some(peer)
+        };
+        if is_due && let Err(error) = self.copy_rows(peer).await {
+            tracing::warn!(%peer, %error, "can't copy the site's settings from another edge");
+        }
+    }
+
+    async fn copy_rows(&self, peer: PeerId) -> Result<(), Failure> {
+        let mut theirs = BTreeMap::<String, Record>::new();
+        loop {
+            let after = theirs.keys().next_back().cloned().unwrap_or_default();
+            let call = self.inner.client.call::<Vec<(String, Record)>>("rows", &after).peer(&peer);
+            let page = call.deadline(PEER_TIMEOUT).await?;
+            let known = theirs.len();
+            theirs.extend(page);
+            if theirs.len() < known + PAGE {
+                break;
+            }
+        }
+        let records = &self.inner.records;
+        let own = records.iter().collect::<Result<BTreeMap<_, _>, _>>()?;
+        for (row, record) in own.iter().filter(|(row, _)| !theirs.contains_key(*row)) {
+            match record {
+                Record::Purged { .. } => records.remove(row).await?,
+                Record::Rule(Some(_)) | Record::PathRule(_) => {
+                    records.put(row, &Record::Rule(None)).await?;
+                }
+                _ => {}
+            }
+        }
+        let mut new: Vec<_> = theirs.iter().filter(|(row, it)| own.get(*row) != Some(it)).collect();
+        new.sort_by_key(|(_, record)| matches!(record, Record::Purged { .. }));
+        for some in new.chunks(PAGE / 16) {
+            let batch = some.iter().try_fold(records.batch(), |all, (row, it)| all.put(row, it))?;
+            records.write(batch).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,239 @@
+//! The responses that edges give each other, by HTTP/2 on one stream of the mesh.
+//!
+//! A request is the client's own, with the header `aether-lookup`. The reply's `aether-offer` says
+//! what it is. No edge asks the origin for another, so an edge that gets no reply can always go on
+//! to the origin itself.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use aether_mesh::{Incoming as Streams, PeerId, Stream};
+use data_encoding::BASE64;
+use futures::stream;
+use http::{HeaderName, HeaderValue, Request, Response, Uri, header, request::Parts};
+use hyper::{
+    body::Incoming,
+    client::conn::http2::{self as client, SendRequest},
+    server::conn::http2 as server,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
+
+use super::{
+    Edge, PEER_TIMEOUT,
+    claims::{Claim, Holder, short_hash},
+    origin::ORIGIN_TIMEOUT,
+};
+use crate::{
+    body::{Body, Failure},
+    cache::{Lookup, Offer, failure_of_another, instant},
+    origin::{FileVersion, HeadOnly},
+};
+
+/// The sender's digest and its [`Lookup`], in CBOR and base64.
+const LOOKUP: HeaderName = HeaderName::from_static("aether-lookup");
+/// The kind of [`Offer`], and after `head` the length of the body.
+const OFFER: HeaderName = HeaderName::from_static("aether-offer");
+
+/// The maximum requests that one edge has open at another.
+const MAX_STREAMS: u32 = 4096;
+const MAX_HEAD: u32 = 1 << 20;
+/// The bytes that an edge may send ahead in one response, and in all.
+const STREAM_WINDOW: u32 = 4 << 20;
+const CONNECTION_WINDOW: u32 = 1 << 30;
+/// The silence after which a connection is pinged, and again after which it is given up.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A connection to another edge. Locked while it is made.
+type Link = Arc<tokio::sync::Mutex<Option<SendRequest<Body>>>>;
+
+/// The connections to the other edges.
+#[derive(Default)]
+pub(super) struct Links(Mutex<BTreeMap<PeerId, Link>>);
+
+impl Links {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PeerId, Link>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn retain(&self, keeps: impl Fn(&PeerId) -> bool) {
+        self.lock().retain(|peer, _| keeps(peer));
+    }
+}
+
+fn encode(offer: Offer) -> Response<Body> {
+    let empty = || Response::new(Body::empty());
+    let (mut response, kind) = match offer {
+        Offer::Copy(response) => (response, "copy".to_owned()),
+        Offer::Head(mut response, len) => {
+            response.headers_mut().remove(header::CONTENT_LENGTH);
+            (response, format!("head {len}"))
+        }
+        Offer::Failed(status) => (failure_of_another(status), "failed".to_owned()),
+        Offer::Uncacheable => (empty(), "uncacheable".to_owned()),
+        Offer::Stale => (empty(), "stale".to_owned()),
+        Offer::Other => (empty(), "other".to_owned()),
+    };
+    response.headers_mut().insert(OFFER, kind.try_into().expect("it is plain text"));
+    response
+}
+
+fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
+    let (mut parts, body) = response.into_parts();
+    let kind = parts.headers.remove(OFFER).ok_or("the reply is no offer")?;
+    let mut response = Response::new(Body::new(body));
+    (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
+    Ok(match kind.to_str()? {
+        "copy" => Offer::Copy(response),
+        "failed" => Offer::Failed(parts.status),
+        "uncacheable" => Offer::Uncacheable,
+        "stale" => Offer::Stale,
+        kind => match kind.strip_prefix("head ") {
+            Some(len) => Offer::Head(response, len.parse()?),
+            None => Offer::Other,
+        },
+    })
+}
+
+/// Makes a head into a response whose body the cache will fetch in slices.
+fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
+    *response.body_mut() = Body::sized(stream::iter([Err("the body is left out".into())]), len);
+    response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
+    response.extensions_mut().insert(HeadOnly);
+    response
+}
+
+impl Edge {
+    /// Returns the response to a miss from an edge that has it or is fetching it, if there is one.
+    pub(super) async fn ask_peers(&self, request: &Parts) -> Option<Response<Body>> {
+        let lookup: &Lookup = request.extensions.get()?;
+        let (url, slice) = (short_hash(lookup.key.as_bytes()), lookup.slice.as_ref());
+        let claim = Claim { url, slice: slice.map(|slice| slice.start), flight: lookup.flight };
+        let holders = self.claim(claim).await;
+        if self.state().writes.is_settling(instant(), &lookup.key) {
+            return None;
+        }
+        let version: Option<&FileVersion> = request.extensions.get();
+        for holder in holders {
+            match self.ask(holder, request, lookup).await {
+                Ok(Offer::Copy(response)) if version.is_none_or(|it| it.matches(&response)) => {
+                    return Some(response);
+                }
+                Ok(Offer::Head(response, len)) if len > self.inner.cache.largest() => {
+                    return Some(without_body(response, len));
+                }
+                Ok(Offer::Failed(status)) => return Some(failure_of_another(status)),
+                Ok(Offer::Uncacheable) => {
+                    self.inner.cache.bypass(lookup);
+                    return None;
+                }
+                Ok(Offer::Stale) => return None,
+                Ok(_) => {}
+                Err(error) => tracing::debug!(peer = %holder.0, %error, "can't ask another edge"),
+            }
+        }
+        None
+    }
+
+    /// Asks one edge, and waits for as long as it is at work and not silent.
+    async fn ask(
+        &self,
+        (peer, flight): Holder,
+        request: &Parts,
+        lookup: &Lookup,
+    ) -> Result<Offer, Failure> {
+        let digest = {
+            let state = self.state();
+            state.is_trusted(&peer).then_some(state.digest).ok_or("it is no edge of the site")?
+        };
+        let mut encoded = Vec::new();
+        ciborium::into_writer(&(digest, lookup.in_flight(flight)), &mut encoded)?;
+        let mut question = Request::new(Body::empty());
+        *question.uri_mut() = Uri::from_static("http://edge/");
+        question.headers_mut().clone_from(&request.headers);
+        question.headers_mut().remove(header::HOST);
+        question.headers_mut().insert(LOOKUP, HeaderValue::try_from(BASE64.encode(&encoded))?);
+        let reply = async {
+            let mut link = timeout(PEER_TIMEOUT, self.link(peer)).await??;
+            decode(timeout(ORIGIN_TIMEOUT, link.send_request(question)).await??)
+        };
+        let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
+        tokio::select! {
+            biased;
+            () = silent => Err("it is silent".into()),
+            offer = reply => offer,
+        }
+    }
+
+    async fn link(&self, peer: PeerId) -> Result<SendRequest<Body>, Failure> {
+        let link = Arc::clone(self.inner.links.lock().entry(peer).or_default());
+        let mut link = link.lock().await;
+        if let Some(open) = link.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(open.clone());
+        }
+        let stream = self.inner.node.open_stream(peer, &self.inner.service).await?;
+        let mut builder = client::Builder::new(TokioExecutor::new());
+        builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD);
+        builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
+        builder.initial_stream_window_size(STREAM_WINDOW);
+        builder.initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(256 << 10);
+        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
+        // It ends when its senders and responses are gone.
+        self.inner.node.runtime().spawn(connection);
+        Ok(link.insert(sender).clone())
+    }
+
+    /// Answers other edges until it is told to stop, and then finishes the bodies under way.
+    pub(super) async fn share(self, mut streams: Streams, mut is_stopping: watch::Receiver<bool>) {
+        let (mut connections, stopping) = (JoinSet::new(), is_stopping.clone());
+        loop {
+            let stream = tokio::select! {
+                Some(stream) = streams.next() => stream,
+                Some(_) = connections.join_next() => continue,
+                _ = is_stopping.wait_for(|is_stopping| *is_stopping) => break,
+            };
+            if self.state().is_member(&stream.peer()) {
+                connections.spawn(self.clone().serve_link(stream, stopping.clone()));
+            }
+        }
+        drop(streams);
+        while connections.join_next().await.is_some() {}
+    }
+
+    async fn serve_link(self, stream: Stream, mut is_stopping: watch::Receiver<bool>) {
+        let peer = stream.peer();
+        let answer = service_fn(move |request: Request<Incoming>| {
+            let (edge, (parts, _)) = (self.clone(), request.into_parts());
+            async move {
+                let offer = edge.offer(peer, parts).await.unwrap_or(Offer::Other);
+                Ok::<_, Infallible>(encode(offer))
+            }
+        });
+        let mut builder = server::Builder::new(TokioExecutor::new());
+        builder.timer(TokioTimer::new()).auto_date_header(false);
+        builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
+        builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD);
+        let connection = builder.serve_connection(TokioIo::new(stream), answer);
+        let stop = async { _ = is_stopping.wait_for(|is_stopping| *is_stopping).await };
+        let served =
+            aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
+        if let Err(error) = served.await {
+            tracing::debug!(%peer, %error, "the connection from another edge broke");
+        }
+    }
+
+    async fn offer(&self, peer: PeerId, mut request: Parts) -> Option<Offer> {
+        let encoded = BASE64.decode(request.headers.remove(LOOKUP)?.as_bytes()).ok()?;
+        let (digest, lookup): (u64, Lookup) = ciborium::from_reader(&encoded[..]).ok()?;
+        let path = lookup.key.strip_prefix(&self.inner.service)?;
+        // With another digest, one of the two has missed a purge.
+        let is_fit = super::is_path(path) && self.state().digest == digest;
+        (is_fit && self.require_member(&peer).is_ok()).then_some(())?;
+        Some(self.inner.cache.offer(request, &lookup).await)
+    }
+}

@@ -1,0 +1,92 @@
+//! Fetching pages before clients ask for them.
+
+use std::{collections::BTreeSet, future::IntoFuture as _, time::Duration};
+
+use futures::{
+    StreamExt as _,
+    future::{self, join_all},
+    stream,
+};
+use http::{HeaderMap, Request};
+use http_body_util::BodyExt as _;
+use serde::{Deserialize, Serialize};
+
+use super::Edge;
+use crate::{
+    body::{Body, Failure},
+    cache::CACHE_STATUS,
+    forwarding::sanitize,
+    rules::addresses::normal,
+};
+
+/// Timeout for another edge to warm its cache.
+const WARM_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum number of pages fetched concurrently while warming.
+const MAX_PREFETCHES: usize = 8;
+
+/// The result of prefetching pages on all edges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WarmReport {
+    /// Number of live edges.
+    pub edges: usize,
+    /// Number of edges that attempted every page.
+    pub done: usize,
+    /// Paths that at least one edge failed to store.
+    pub missing: BTreeSet<String>,
+}
+
+impl Edge {
+    /// Makes all edges prefetch these paths, such as `/a?b`, unless already cached, so that no
+    /// client has to wait for them. The origin gets one request per path, for the host that most
+    /// clients have named, or before any came for its own.
+    pub async fn warm(&self, paths: &[String]) -> WarmReport {
+        // Encode the paths as browsers do.
+        let forms: Vec<String> = paths.iter().map(|path| normal(path).into_owned()).collect();
+        let asked = self.peers().await.into_iter().map(|peer| {
+            let call = self.inner.client.call::<Vec<String>>("warm", &forms).peer(&peer);
+            call.deadline(WARM_TIMEOUT).idempotent().into_future()
+        });
+        let (own, others) = tokio::join!(self.prefetch_all(forms.clone()), join_all(asked));
+        let (edges, mut done, mut missing) = (1 + others.len(), 0, BTreeSet::new());
+        for some in others.into_iter().flatten().chain([own]) {
+            done += 1;
+            missing.extend(some);
+        }
+        let missing = paths.iter().zip(&forms).filter(|(_, form)| missing.contains(*form));
+        WarmReport { edges, done, missing: missing.map(|(path, _)| path.clone()).collect() }
+    }
+
+    /// Fetches the paths that aren't cached yet, and returns those that couldn't be stored.
+    pub(super) async fn prefetch_all(&self, paths: Vec<String>) -> Vec<String> {
+        let tries = paths.into_iter().map(async |path| {
+            let is_cached = self.prefetch(&path).await.unwrap_or_default();
+            (!is_cached).then_some(path)
+        });
+        stream::iter(tries)
+            .buffer_unordered(MAX_PREFETCHES)
+            .filter_map(future::ready)
+            .collect()
+            .await
+    }
+
+    async fn prefetch(&self, path: &str) -> Result<bool, Failure> {
+        let mut request = sanitize(Request::get(path).body(Body::empty())?, self.host());
+        if let Some(usual) = self.state().usual.0.clone() {
+            request.extensions_mut().insert(usual);
+        }
+        let response = self.inner.cache.answer(request, self).await;
+        let is_cached = response.status().is_success() && is_stored(response.headers());
+        let mut body = response.into_body();
+        while let Some(frame) = body.frame().await {
+            frame?;
+        }
+        Ok(is_cached)
+    }
+}
+
+/// Whether the nearest cache's `Cache-Status` reports that the response is stored, or will be.
+fn is_stored(fields: &HeaderMap) -> bool {
+    let status = fields.get_all(CACHE_STATUS).iter().next_back().and_then(|it| it.to_str().ok());
+    let signs = ["; hit", "; stored", "; collapsed"];
+    status.is_some_and(|status| signs.iter().any(|sign| status.contains(sign)))
+}

@@ -1,0 +1,124 @@
+//! The addresses that writes have changed, at this edge and at the others. Pure.
+//!
+//! Each edge logs every write that it learns of. So one that was away learns it from any other,
+//! also after the edge that took it has restarted.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::claims::short_hash;
+
+/// The bytes of addresses that are kept for edges that have missed them. One reply holds them all.
+const MAX_LOG: usize = 2 << 20;
+/// The bytes that an entry counts for besides its address.
+const OVERHEAD: usize = 48;
+/// The time after a write in which another edge may still have the old response.
+const SETTLING: Duration = Duration::from_secs(10);
+
+/// A change of an address. It stands for its author's earlier ones, but for no other edge's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Write {
+    pub(super) address: String,
+    /// The incarnation of the edge that took it, and its number there.
+    author: u64,
+    number: u64,
+}
+
+impl Write {
+    fn key(&self) -> (u64, u64) {
+        (short_hash(self.address.as_bytes()), self.author)
+    }
+
+    const fn size(&self) -> usize {
+        self.address.len() + OVERHEAD
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Writes {
+    /// Each author's latest write to each address, and when it was learned, in that order.
+    log: BTreeMap<u64, (Write, Instant)>,
+    /// The position of each in the log, by its key.
+    positions: BTreeMap<(u64, u64), u64>,
+    log_size: usize,
+    last_position: u64,
+}
+
+impl Writes {
+    /// Logs a write that this edge has taken.
+    pub(super) fn add(&mut self, now: Instant, author: u64, address: &str) -> Write {
+        let write = Write { address: address.to_owned(), author, number: self.last_position };
+        self.note(now, &write);
+        write
+    }
+
+    /// Logs a write unless it is known, and returns whether it is news.
+    pub(super) fn note(&mut self, now: Instant, write: &Write) -> bool {
+        let key = write.key();
+        if let Some(&position) = self.positions.get(&key) {
+            if self.log[&position].0.number >= write.number {
+                return false;
+            }
+            self.remove(position);
+        }
+        self.last_position += 1;
+        self.positions.insert(key, self.last_position);
+        self.log.insert(self.last_position, (write.clone(), now));
+        self.log_size += write.size();
+        while self.log_size > MAX_LOG
+            && let Some(&oldest) = self.log.keys().next()
+        {
+            self.remove(oldest);
+        }
+        true
+    }
+
+    fn remove(&mut self, position: u64) {
+        if let Some((write, _)) = self.log.remove(&position) {
+            self.positions.remove(&write.key());
+            self.log_size -= write.size();
+        }
+    }
+
+    /// Returns the writes after a position, and the last position.
+    pub(super) fn since(&self, position: u64) -> (Vec<Write>, u64) {
+        let later = self.log.range(position.saturating_add(1)..);
+        (later.map(|(_, (write, _))| write.clone()).collect(), self.last_position)
+    }
+
+    /// Whether an address was written so lately that no other edge's response can be believed.
+    pub(super) fn is_settling(&self, now: Instant, address: &str) -> bool {
+        let hash = short_hash(address.as_bytes());
+        let mut writes = self.positions.range((hash, 0)..=(hash, u64::MAX));
+        writes.any(|(_, position)| now < self.log[position].1 + SETTLING)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cache::instant;
+
+    #[test]
+    fn a_write_replaces_only_its_authors_earlier_ones() {
+        let (mut own, mut other, now) = (Writes::default(), Writes::default(), instant());
+        let [older, newer] = [(); 2].map(|()| other.add(now, 2, "/a"));
+        let mine = own.add(now, 1, "/a");
+        assert!(own.note(now, &older) && own.note(now, &newer));
+        assert!(!own.note(now, &older) && !own.note(now, &newer) && !own.note(now, &mine));
+        assert_eq!(own.since(0), (vec![mine, newer], 3));
+        assert_eq!(own.since(1).0.len(), 1);
+        assert!(own.is_settling(now, "/a") && !own.is_settling(now + SETTLING, "/a"));
+    }
+
+    #[test]
+    fn the_log_is_bounded() {
+        let mut writes = Writes::default();
+        (0..100).for_each(|number| _ = writes.add(instant(), 1, &format!("{number:60000}")));
+        assert!((30..40).contains(&writes.since(0).0.len()) && writes.positions.len() < 40);
+    }
+}

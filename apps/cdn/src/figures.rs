@@ -1,0 +1,129 @@
+//! The counts of each site's requests and bytes.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use http::{Response, StatusCode};
+
+use crate::{body::Body, cache::CACHE_STATUS};
+
+/// The status codes that are counted: 100 to 599. Others count as the last.
+const STATUSES: usize = 500;
+
+/// What an edge has done for one site since it was opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Figures {
+    /// Requests served from stored responses.
+    pub hits: u64,
+    /// Requests that the cache forwarded, or collapsed into one that it did.
+    pub misses: u64,
+    /// Responses to clients, by status code.
+    pub statuses: BTreeMap<u16, u64>,
+    /// Bytes of bodies sent to clients.
+    pub bytes_sent: u64,
+    /// Requests to the origin.
+    pub origin_requests: u64,
+    /// Bytes of bodies received from the origin.
+    pub origin_bytes: u64,
+    /// Responses and slices that other edges gave in the origin's place.
+    pub peer_responses: u64,
+    /// Bytes of bodies received from other edges.
+    pub peer_bytes: u64,
+}
+
+/// The requests to one kind of party, and the bytes of their responses.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    requests: AtomicU64,
+    bytes: Arc<AtomicU64>,
+}
+
+impl Traffic {
+    pub(crate) fn count_request(&self) {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts the bytes of a response as they are read.
+    pub(crate) fn count_bytes(&self, response: &mut Response<Body>) {
+        let bytes = Arc::clone(&self.bytes);
+        let body = std::mem::replace(response.body_mut(), Body::empty());
+        *response.body_mut() = body.inspect(move |frame| {
+            let len = frame.data_ref().map_or(0, |data| data.len() as u64);
+            bytes.fetch_add(len, Ordering::Relaxed);
+        });
+    }
+}
+
+/// The counters behind a site's [`Figures`].
+pub(crate) struct Counters {
+    hits: AtomicU64,
+    statuses: Box<[AtomicU64]>,
+    /// Its requests are the misses.
+    clients: Traffic,
+    pub(crate) origin: Traffic,
+    pub(crate) peers: Traffic,
+}
+
+impl Counters {
+    /// Counts a response to a client.
+    pub(crate) fn count(&self, response: &mut Response<Body>) {
+        match response.headers().get_all(CACHE_STATUS).iter().next_back() {
+            Some(own) if own.as_bytes().starts_with(b"aether; hit") => {
+                self.hits.fetch_add(1, Ordering::Relaxed);
+            }
+            Some(_) => self.clients.count_request(),
+            None => {}
+        }
+        let index = usize::from(response.status().as_u16() - StatusCode::CONTINUE.as_u16());
+        self.statuses[index.min(STATUSES - 1)].fetch_add(1, Ordering::Relaxed);
+        self.clients.count_bytes(response);
+    }
+
+    pub(crate) fn read(&self) -> Figures {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let statuses = (StatusCode::CONTINUE.as_u16()..).zip(self.statuses.iter().map(read));
+        Figures {
+            hits: read(&self.hits),
+            misses: read(&self.clients.requests),
+            statuses: statuses.filter(|(_, count)| *count > 0).collect(),
+            bytes_sent: read(&self.clients.bytes),
+            origin_requests: read(&self.origin.requests),
+            origin_bytes: read(&self.origin.bytes),
+            peer_responses: read(&self.peers.requests),
+            peer_bytes: read(&self.peers.bytes),
+        }
+    }
+}
+
+/// A site's name, and the beginning of its id.
+pub(crate) type SiteLabel = (String, String);
+
+/// The counters of the sites that share a cache, for as long as their edges exist.
+#[derive(Default)]
+pub(crate) struct Sites(Mutex<BTreeMap<SiteLabel, Weak<Counters>>>);
+
+impl Sites {
+    pub(crate) fn add(&self, label: SiteLabel) -> Arc<Counters> {
+        let statuses = (0..STATUSES).map(|_| AtomicU64::default()).collect();
+        let (hits, clients, origin, peers) = Default::default();
+        let counters = Arc::new(Counters { hits, statuses, clients, origin, peers });
+        let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        sites.retain(|_, counters| counters.strong_count() > 0);
+        sites.insert(label, Arc::downgrade(&counters));
+        counters
+    }
+
+    pub(crate) fn read(&self) -> Vec<(SiteLabel, Figures)> {
+        let sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = |(label, counters): (&SiteLabel, &Weak<Counters>)| {
+            Some((label.clone(), counters.upgrade()?.read()))
+        };
+        sites.iter().filter_map(read).collect()
+    }
+}

@@ -1,0 +1,283 @@
+//! Flights: requests to the origin that other requests wait for.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use http::StatusCode;
+use tokio::sync::watch;
+
+use super::{ResponseStore, Row, Stored};
+use crate::{cache::generation, purge::KeyPurge};
+
+/// Number of recent purges retained to check in-flight responses against. Overflow is safe: a
+/// response requested before the oldest retained purge isn't stored.
+const MAX_PURGES: usize = 1024;
+
+/// A number that tells a flight from the others at its URL, also after a restart.
+pub(crate) type FlightId = u64;
+/// The id that stands for a solo flight, which waits for none and which none can wait for.
+pub(crate) const NO_FLIGHT: FlightId = 0;
+
+/// The outcome of a flight, shared with the requests that wait for it.
+#[derive(Clone)]
+pub(crate) enum FlightOutcome {
+    /// Nothing to share: waiters may find the response in the store.
+    Nothing,
+    /// The origin failed.
+    Failed(StatusCode),
+    /// A response for the waiting requests of the client at this address. Nothing says that it is
+    /// the same for others.
+    Shared(Arc<Stored>, Option<IpAddr>),
+}
+
+/// A request's role in fetching a URL.
+pub(crate) enum FlightRole {
+    /// The caller must fetch the URL.
+    Leader(Flight),
+    /// A fetch is already in flight, and the caller can wait for it.
+    Follower(Follower),
+    /// A response has been stored since the caller's lookup.
+    Changed,
+}
+
+/// A request that waits for a flight.
+pub(crate) struct Follower(watch::Receiver<FlightOutcome>);
+
+impl Follower {
+    pub(crate) async fn outcome(mut self) -> FlightOutcome {
+        // The channel closes when the flight ends.
+        while self.0.changed().await.is_ok() {}
+        self.0.borrow().clone()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct InFlight {
+    /// The flights that requests can wait for, by cache key.
+    flights: BTreeMap<Arc<str>, (FlightId, watch::Sender<FlightOutcome>)>,
+    /// Total number of purges so far.
+    generation: u64,
+    /// The most recent purges, with their sequence numbers.
+    purges: VecDeque<(u64, KeyPurge)>,
+}
+
+impl InFlight {
+    pub(super) fn note_purge(&mut self, purge: &KeyPurge) {
+        self.generation += 1;
+        self.purges.push_back((self.generation, purge.clone()));
+        if self.purges.len() > MAX_PURGES {
+            self.purges.pop_front();
+        }
+    }
+
+    fn sender(&self, key: &str, id: FlightId) -> Option<&watch::Sender<FlightOutcome>> {
+        self.flights.get(key).filter(|(current, _)| *current == id).map(|(_, sender)| sender)
+    }
+}
+
+impl ResponseStore {
+    /// Starts or joins the flight for `key`, unless its row has changed from `known`.
+    pub(crate) fn join_flight(self: &Arc<Self>, key: &Arc<str>, known: Option<&Row>) -> FlightRole {
+        let mut in_flight = self.in_flight();
+        if let Some((_, sender)) = in_flight.flights.get(key) {
+            return FlightRole::Follower(Follower(sender.subscribe()));
+        }
+        let is_same = match (known, &self.rows.peek(key)) {
+            (Some(Row::Stored(known, _)), Some(Row::Stored(now, _))) => Arc::ptr_eq(known, now),
+            (_, Some(Row::Stored(..))) => false,
+            _ => true,
+        };
+        if !is_same {
+            return FlightRole::Changed;
+        }
+        let id = generation();
+        in_flight.flights.insert(key.clone(), (id, watch::Sender::new(FlightOutcome::Nothing)));
+        let (store, generation) = (self.clone(), in_flight.generation);
+        FlightRole::Leader(Flight { store, key: key.clone(), generation, id: Some(id) })
+    }
+
+    /// Starts a flight for a single client, which other requests can't join.
+    pub(crate) fn solo_flight(self: &Arc<Self>, key: &Arc<str>) -> Flight {
+        let generation = self.in_flight().generation;
+        Flight { store: self.clone(), key: key.clone(), generation, id: None }
+    }
+
+    /// Joins one particular flight, unless it has ended.
+    #[cfg(feature = "mesh")]
+    pub(crate) fn follow(&self, key: &str, id: FlightId) -> Option<Follower> {
+        self.in_flight().sender(key, id).map(|sender| Follower(sender.subscribe()))
+    }
+
+    pub(crate) fn has_followers(&self, key: &str, id: FlightId) -> bool {
+        self.in_flight().sender(key, id).is_some_and(|sender| sender.receiver_count() > 0)
+    }
+
+    /// Wakes the requests that wait for a flight, and lets no more wait for it.
+    pub(crate) fn dismiss(&self, key: &str, id: FlightId) {
+        let mut in_flight = self.in_flight();
+        if in_flight.sender(key, id).is_some() {
+            in_flight.flights.remove(key);
+        }
+    }
+
+    /// Records a hint for a URL, unless a response is stored.
+    pub(crate) fn set_hint(&self, key: &Arc<str>, row: Row) {
+        let _guard = self.in_flight();
+        if !matches!(self.rows.peek(key), Some(Row::Stored(..))) {
+            self.rows.insert(key.clone(), row);
+        }
+    }
+}
+
+/// An origin request that other requests may wait for. Dropping it wakes them.
+pub(crate) struct Flight {
+    store: Arc<ResponseStore>,
+    key: Arc<str>,
+    /// The number of purges when the flight started.
+    generation: u64,
+    /// `None` for a solo flight.
+    id: Option<FlightId>,
+}
+
+impl Flight {
+    pub(crate) const fn key(&self) -> &Arc<str> {
+        &self.key
+    }
+
+    pub(crate) const fn id(&self) -> Option<FlightId> {
+        self.id
+    }
+
+    pub(crate) const fn is_solo(&self) -> bool {
+        self.id.is_none()
+    }
+
+    fn is_purged(&self, in_flight: &InFlight, stored: &Stored) -> bool {
+        let oldest = in_flight.purges.front().map_or(1, |(number, _)| *number);
+        let mut missed =
+            in_flight.purges.iter().skip_while(|(number, _)| *number <= self.generation);
+        self.generation + 1 < oldest
+            || missed.any(|(_, purge)| purge.matches(&self.key, &stored.tags))
+    }
+
+    /// Stores a response unless it was purged in flight, and returns whether it was stored.
+    pub(crate) fn store(&self, stored: Arc<Stored>) -> bool {
+        let in_flight = self.store.in_flight();
+        let is_purged = self.is_purged(&in_flight, &stored);
+        if !is_purged {
+            self.store.insert(&self.key, stored);
+        }
+        !is_purged
+    }
+
+    /// Sends a response to the waiters unless it was purged in flight. Returns whether it was sent.
+    pub(crate) fn share(&self, stored: &Arc<Stored>, client: Option<IpAddr>) -> bool {
+        let is_purged = self.is_purged(&self.store.in_flight(), stored);
+        if !is_purged {
+            self.notify(FlightOutcome::Shared(stored.clone(), client));
+        }
+        !is_purged
+    }
+
+    /// Returns the URL's responses, which it loads from the disk tier unless they are in memory.
+    pub(crate) async fn load(&self) -> Arc<[Arc<Stored>]> {
+        if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
+            return known;
+        }
+        let found = match self.store.disk() {
+            Some(disk) => disk.find(&self.key).await,
+            None => Vec::new(),
+        };
+        let in_flight = self.store.in_flight();
+        // A solo flight may have been overtaken by one that stored a newer response.
+        if let Some(Row::Stored(known, _)) = self.store.rows.peek(&self.key) {
+            return known;
+        }
+        let found = found.into_iter().filter(|stored| !self.is_purged(&in_flight, stored));
+        let found: Arc<[_]> = found.collect();
+        if !found.is_empty() {
+            self.store.set_row(&self.key, found.clone());
+        }
+        found
+    }
+
+    /// Sends the outcome to the waiters, so that they don't contact the origin too.
+    pub(crate) fn notify(&self, outcome: FlightOutcome) {
+        let in_flight = self.store.in_flight();
+        if let Some(sender) = self.id.and_then(|id| in_flight.sender(&self.key, id)) {
+            sender.send_replace(outcome);
+        }
+    }
+
+    /// Records a hint for the URL, unless a response is stored.
+    pub(crate) fn set_hint(&self, row: Row) {
+        self.store.set_hint(&self.key, row);
+    }
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.store.dismiss(&self.key, id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use aether_mesh::proto::blob::Eviction;
+    use http::HeaderMap;
+
+    use super::*;
+    use crate::{
+        body::SharedBody,
+        eviction::rows,
+        rules::{
+            control::Control,
+            freshness::{Defaults, Policy, Times},
+            storing::Audience,
+            vary::Selection,
+        },
+    };
+
+    #[test]
+    fn nobody_asks_for_what_has_come_since_it_was_looked_for() {
+        let (store, key) = (
+            Arc::new(ResponseStore::new(rows(Eviction::default(), 1 << 20), 4, None)),
+            Arc::<str>::from("a/"),
+        );
+        let (status, fields, now) = (StatusCode::OK, HeaderMap::new(), SystemTime::UNIX_EPOCH);
+        let times = Times { asked: now, came: now };
+        let policy = Policy::new(status, &fields, &Control::default(), times, Defaults::default());
+        let (selection, content) = (Selection::default(), SharedBody::new(true));
+        let stored = Stored {
+            status,
+            fields,
+            selection,
+            spelling: None,
+            base: None,
+            generation: 0,
+            slices: None,
+            audience: Audience::All,
+            policy,
+            content,
+            len: None,
+            tags: Arc::default(),
+            name: None,
+        };
+        let FlightRole::Leader(flight) = store.join_flight(&key, None) else {
+            panic!("nobody asks yet")
+        };
+        assert!(matches!(store.join_flight(&key, None), FlightRole::Follower(_)));
+        assert!(flight.store(Arc::new(stored)));
+        drop(flight);
+        assert!(matches!(store.join_flight(&key, None), FlightRole::Changed));
+        let known = store.get(&key);
+        assert!(matches!(store.join_flight(&key, known.as_ref()), FlightRole::Leader(_)));
+    }
+}
