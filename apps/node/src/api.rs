@@ -99,7 +99,7 @@ use self::limiter::Limiter;
 pub(crate) use self::{
     auth::Auth,
     serve::{NO_CERTIFICATE, Server, listener},
-    types::BackupFile,
+    types::{BackupFile, SiteDrain, SitePartner},
 };
 pub use self::{
     problem::Problem,
@@ -119,8 +119,9 @@ pub use self::{
         PeerState, Pmap, PmapMember, PmapMembers, PmapPage, PmapStatus, Pmaps, PresenceEvent,
         Present, Published, Queue, QueuePause, QueueSettings, Replica, ReplicaState, Replication,
         ReplicationKind, ReplicationState, Revoked, Roll, RollMember, Schedule, Services, Shardmap,
-        ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard, Shardmaps, Site, SiteEdge,
-        SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
+        ShardmapKeys, ShardmapNode, ShardmapRecovery, ShardmapShard, Shardmaps, Site,
+        SiteCertificate, SiteDetails, SiteEdge, SiteExplanation, SiteFigures, SiteMaintenance,
+        SiteMember, SitePattern, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
         SiteUncached, SiteVariant, SiteWarmed, Space, SpaceAccess, SpaceCompacted, SpaceImported,
         SpaceMember, SpaceMembers, SpaceRole, SpaceStatus, SpaceTicket, Spaces, Status,
         StreamConsumer, StreamDetails, StreamHeader, StreamLimits, StreamMessage, StreamPurged,
@@ -181,7 +182,7 @@ pub(crate) struct Components {
     /// The store and the URL of each door.
     pub(crate) doors: Vec<(String, String)>,
     pub(crate) queue: crate::queue::Member,
-    pub(crate) site: Option<crate::site::SiteHost>,
+    pub(crate) site: Option<Arc<crate::site::SiteHost>>,
 }
 
 struct Inner {
@@ -191,7 +192,7 @@ struct Inner {
     stores: crate::stores::Stores,
     doors: Vec<(String, String)>,
     queue: crate::queue::Member,
-    site: Option<crate::site::SiteHost>,
+    site: Option<Arc<crate::site::SiteHost>>,
     tokens: Arc<ApiTokens>,
     hosts: Vec<String>,
     started: Instant,
@@ -221,7 +222,7 @@ impl Api {
     }
 
     fn site(&self) -> Option<&crate::site::SiteHost> {
-        self.0.site.as_ref()
+        self.0.site.as_deref()
     }
 
     fn documents(&self) -> &documents::DocumentCache {

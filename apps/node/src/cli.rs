@@ -30,7 +30,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 
 use self::interface::Interface;
 pub(crate) use self::{
-    cdn::{Cdn, PurgeArgs, SiteArgs, SiteCommand},
+    cdn::{Cdn, PartnerCommand, PurgeArgs, RuleArgs, SiteArgs, SiteCommand},
     doctor::Doctor,
     documents::{Doc, DocArgs, DocWatchArgs, PresenceArgs},
     groups::{CasCondition, Group, GroupArgs, GroupCallArgs, NewGroupArgs, Position},

@@ -5,6 +5,7 @@
 //! unknown key is an error in every source, so that typos aren't silently ignored.
 
 mod api;
+mod edge;
 mod keys;
 mod kv;
 mod layers;
@@ -33,6 +34,7 @@ pub use self::{
     queue::Queue,
 };
 pub(crate) use self::{
+    edge::EdgeSettings,
     kv::DEFAULT_STORE,
     values::{parse_address, parse_size},
 };
@@ -351,6 +353,7 @@ pub struct Loaded {
     pub settings: Settings,
     /// The file that was read, if any.
     pub file: Option<PathBuf>,
+    pub(crate) edge: EdgeSettings,
     figment: Figment,
 }
 
@@ -361,6 +364,13 @@ impl Loaded {
             Some(metadata) => metadata.name.to_string(),
             None => "default".to_owned(),
         }
+    }
+
+    /// Returns all sections as JSON.
+    pub(crate) fn to_json(&self) -> serde_json::Result<serde_json::Value> {
+        let mut all = serde_json::to_value(&self.settings)?;
+        all[edge::SECTION] = serde_json::to_value(&self.edge)?;
+        Ok(all)
     }
 
     /// Returns the keys that `other` sets differently.
@@ -381,6 +391,7 @@ impl Loaded {
     /// Rejects settings that the node would reject, while their origin is still known.
     fn check(&self) -> Result<(), SettingsError> {
         self.check_api()?;
+        self.check_edge()?;
         self.check_kv()?;
         self.check_nats()?;
         self.check_queue()?;
@@ -413,12 +424,15 @@ pub fn load(
     for one in &given {
         layers::check_key(one)?;
     }
-    let figment = given.into_iter().fold(Figment::new(), Figment::merge);
-    let mut settings: Settings = figment.extract().map_err(SettingsError::value)?;
+    let merge = |all: &[Override]| all.iter().cloned().fold(Figment::new(), Figment::merge);
+    let figment = merge(&given);
+    let edge::WithEdge { edge } = figment.extract().map_err(SettingsError::value)?;
+    given.retain(|one| one.key.split('.').next() != Some(edge::SECTION));
+    let mut settings: Settings = merge(&given).extract().map_err(SettingsError::value)?;
     if settings.data.as_os_str().is_empty() {
         settings.data = default_data().ok_or(SettingsError::NoHome)?;
     }
-    let loaded = Loaded { settings, file, figment };
+    let loaded = Loaded { settings, file, edge, figment };
     loaded.check()?;
     Ok(loaded)
 }

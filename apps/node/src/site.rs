@@ -1,121 +1,212 @@
 //! The sites that the node serves, if configured to.
+//!
+//! - `hosting.rs`: which sites those are. `listening.rs`: the servers in front of them.
+//! - `https.rs`, `acme.rs`, `challenges.rs`, `expiry.rs`: their certificates.
 
 mod access_log;
 mod acme;
 mod challenges;
+mod expiry;
+mod hosting;
 mod https;
+mod listening;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use aether_cdn::{Edge, EdgeCache, EdgeGuard, IpNet, Options, Origin, OriginHost, Server, Source};
-use aether_crdt::{OpenError, Space, Spaces};
+use aether_cdn::{Edge, EdgeCache, NameServer, Names, Options, Receipt, VirtualHosts};
+use aether_crdt::Spaces;
 use aether_mesh::Node;
-use anyhow::{Context as _, ensure};
-use axum::http::HeaderValue;
-use tokio::{net::TcpListener, task::JoinSet};
+use futures::future::join_all;
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 use tracing_appender::non_blocking::WorkerGuard;
 
-use self::{challenges::Challenges, https::Redirect};
+pub(crate) use self::hosting::HostedSite;
+use self::{acme::Domains, expiry::Expiry, hosting::Hosting};
 use crate::{
-    config::{Cdn, Settings},
+    api::SiteCertificate,
+    config::{Cdn, EdgeSettings, Loaded},
     listeners::Listeners,
 };
 
-/// The prefix of a ticket.
-const TICKET_PREFIX: &str = "space-";
-/// Time to wait for another edge to supply the site's source, before serving clients.
-const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The default site name.
-const DEFAULT_SITE: &str = "site";
+/// The default time for requests to finish at a stop. With the lingering before it, a stop takes
+/// less than the 30 seconds that Kubernetes allows.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time until no resolver has an edge's address any more.
+pub(crate) const DNS_DELAY: Duration = NameServer::TTL.saturating_add(Duration::from_secs(1));
+
+/// The additional sites, by host name.
+type ByHost = BTreeMap<String, Arc<HostedSite>>;
 
 /// The hosted sites, of which the node is an edge until this is dropped.
 pub(crate) struct SiteHost {
     pub(crate) url: String,
-    first: HostedSite,
-    /// Additional sites, by host name.
-    pub(crate) by_host: BTreeMap<String, HostedSite>,
+    hosting: Hosting,
+    sites: Sites,
+    /// The domains for which certificates are ordered, if any were at the start.
+    domains: Option<watch::Sender<Domains>>,
+    expiry: Arc<Expiry>,
+    is_draining: watch::Sender<bool>,
+    drained_at: Mutex<Option<Instant>>,
+    linger: Duration,
+    drain_timeout: Duration,
     _tasks: JoinSet<()>,
     _access_log: Option<WorkerGuard>,
 }
 
-/// A site that the node serves.
-pub(crate) struct HostedSite {
-    pub(crate) edge: Edge,
-    pub(crate) space: Space,
-    _guard: EdgeGuard,
+/// The sites, in the forms in which the listeners follow them.
+struct Sites {
+    first: Arc<HostedSite>,
+    by_host: watch::Sender<ByHost>,
+    virtual_hosts: watch::Sender<VirtualHosts<Edge>>,
+    names: watch::Sender<Names>,
+}
+
+impl Sites {
+    fn set(&self, by_host: ByHost, loaded: &Loaded) {
+        let edges = || by_host.iter().map(|(host, site)| (host.clone(), site.edge.clone()));
+        let hosts = edges().map(|(name, edge)| (name, (edge.clone(), edge.host())));
+        self.virtual_hosts.send_replace(hosts.collect());
+        let own = loaded.edge.dns_names.iter().chain(&loaded.settings.cdn.domains);
+        let own =
+            own.map(|name| (name.trim_end_matches('.').to_lowercase(), self.first.edge.clone()));
+        self.names.send_replace(own.chain(edges()).collect());
+        self.by_host.send_replace(by_host);
+    }
+
+    fn all(&self) -> Vec<Arc<HostedSite>> {
+        [&self.first].into_iter().chain(self.by_host.borrow().values()).cloned().collect()
+    }
 }
 
 impl SiteHost {
-    /// Returns the site for a host name, or the first site for `None`.
-    pub(crate) fn site(&self, host: Option<&str>) -> Result<&HostedSite, String> {
-        let Some(host) = host else { return Ok(&self.first) };
-        let none = || format!("the node serves no site of its own for {host}: set cdn.hosts");
-        self.by_host.get(&host.to_ascii_lowercase()).ok_or_else(none)
-    }
-}
-
-/// Starts serving the configured sites.
-pub(crate) async fn start(
-    node: &Node,
-    spaces: &Spaces,
-    settings: &Settings,
-    listeners: &mut Listeners,
-) -> anyhow::Result<Option<SiteHost>> {
-    let cdn = &settings.cdn;
-    let Some(listen) = cdn.listen else { return Ok(None) };
-    let listener = bind(listen, "--http").await?;
-    let cache = EdgeCache::on(node, options(cdn))?;
-    let (first, by_host) = host_all(node, spaces, &cache, cdn).await?;
-    let cache = if cdn.compress.unwrap_or(true) { cache.compressing() } else { cache };
-    let server = Server::new(cache, first.edge.clone(), first.edge.host());
-    let mut server = limit(server, cdn)?.forward_host(cdn.origin_host);
-    for (host, site) in &by_host {
-        server = server.site(host, site.edge.clone(), site.edge.host());
-    }
-    if let Some(max_age) = cdn.hsts {
-        server = server.hsts(max_age);
-    }
-    let mut access_log = None;
-    if let Some(path) = &cdn.access_log {
-        let reopen = listeners.reopen_logs.subscribe();
-        let (log, guard) = access_log::open(path, cdn.access_log_format, reopen)?;
-        (server, access_log) = (server.access_log(log), Some(guard));
-    }
-    let (address, mut tasks) = (listener.local_addr()?, JoinSet::new());
-    let challenges = Challenges::new(&first, &by_host);
-    if let Some(plain) = cdn.redirect {
-        let redirect = Redirect { https_port: address.port(), challenges: challenges.clone() };
-        let cache = EdgeCache::new(Options { memory: 1 << 20, ..Options::default() });
-        let server = Server::new(cache, redirect, HeaderValue::from_static("redirect"));
-        let server = limit(server, cdn)?.forward_host(OriginHost::Client);
-        listeners.spawn(server.run_until(bind(plain, "--redirect").await?, listeners.stop()));
-    }
-    let mut url = format!("http://{address}");
-    if let Some(tls) = https::start(settings, &challenges, &listeners.certificates, &mut tasks)? {
-        server = server.tls(tls);
-        url = match (cdn.domains.first(), address.port()) {
-            (None, _) => format!("https://{address}"),
-            (Some(domain), 443) => format!("https://{domain}"),
-            (Some(domain), port) => format!("https://{domain}:{port}"),
+    /// Starts serving the configured sites.
+    pub(crate) async fn start(
+        node: &Node,
+        spaces: &Spaces,
+        loaded: &Loaded,
+        listeners: &mut Listeners,
+    ) -> anyhow::Result<Option<Arc<Self>>> {
+        let (cdn, edge) = (&loaded.settings.cdn, &loaded.edge);
+        let Some(listen) = cdn.listen else { return Ok(None) };
+        let socket = listening::bind(listen, "--http").await?;
+        let cache = EdgeCache::on(node, options(cdn))?;
+        let hosting = Hosting::new(node, spaces, cache.clone())?;
+        let (by_host, virtual_hosts, names) = Default::default();
+        let sites = Sites { first: hosting.first(cdn).await?, by_host, virtual_hosts, names };
+        sites.set(hosting.others(cdn, &ByHost::new()).await?, loaded);
+        join_all(sites.all().iter().map(|site| site.catch_up())).await;
+        let (is_draining, drain_timeout) =
+            (watch::Sender::new(false), edge.drain_timeout.unwrap_or(DRAIN_TIMEOUT));
+        let expiry = Expiry::new(node, listeners.certificates.clone());
+        let front =
+            listening::Front { loaded, sites: &sites, is_draining: &is_draining, drain_timeout };
+        let started = front.start(socket, cache, &expiry, listeners).await?;
+        let usual = if edge.addresses.is_empty() { Duration::ZERO } else { DNS_DELAY };
+        let host = Self {
+            url: started.url,
+            hosting,
+            sites,
+            domains: started.domains,
+            expiry,
+            is_draining,
+            drained_at: Mutex::default(),
+            linger: edge.linger.unwrap_or(usual),
+            drain_timeout,
+            _tasks: started.tasks,
+            _access_log: started.access_log,
         };
+        host.announce(edge).await;
+        Ok(Some(Arc::new(host)))
     }
-    listeners.spawn(server.run_until(listener, listeners.stop()));
-    Ok(Some(SiteHost { url, first, by_host, _tasks: tasks, _access_log: access_log }))
-}
 
-async fn bind(address: SocketAddr, flag: &str) -> anyhow::Result<TcpListener> {
-    let bound = TcpListener::bind(address).await;
-    let hint = match bound.as_ref().map_err(std::io::Error::kind) {
-        Err(std::io::ErrorKind::PermissionDenied) => "give the program CAP_NET_BIND_SERVICE, or ",
-        _ => "",
-    };
-    bound.with_context(|| {
-        format!("can't serve the site on {address}; {hint}choose another address with {flag}")
-    })
+    /// Returns the site for a host name, or the first site for `None`.
+    pub(crate) fn site(&self, host: Option<&str>) -> Result<Arc<HostedSite>, String> {
+        let Some(host) = host else { return Ok(Arc::clone(&self.sites.first)) };
+        let none = || format!("the node serves no site of its own for {host}: set cdn.hosts");
+        self.sites.by_host.borrow().get(&host.to_ascii_lowercase()).cloned().ok_or_else(none)
+    }
+
+    /// Returns the host names of the additional sites.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        self.sites.by_host.borrow().keys().cloned().collect()
+    }
+
+    pub(crate) fn certificates(&self) -> Vec<SiteCertificate> {
+        self.expiry.list()
+    }
+
+    /// Tells the other edges of each site where this one is, and whether it takes clients.
+    async fn announce(&self, settings: &EdgeSettings) {
+        let tell = async |site: Arc<HostedSite>| {
+            if self.is_draining() {
+                site.edge.set_draining(true).await;
+            }
+            site.edge.set_location(settings.location()).await;
+        };
+        join_all(self.sites.all().into_iter().map(tell)).await;
+    }
+
+    /// Whether a key takes effect at a [reload](Self::reload).
+    pub(crate) fn reloads(&self, key: &str) -> bool {
+        let always = ["cdn.origin", "cdn.health", "cdn.hosts", "edge.dns_names"];
+        let location = ["edge.addresses", "edge.networks", "edge.place"];
+        always.contains(&key)
+            || location.contains(&key)
+            || key == "cdn.domains" && self.domains.is_some()
+    }
+
+    /// Takes new sites, origins, domains and addresses. Requests under way go on as they began.
+    pub(crate) async fn reload(&self, loaded: &Loaded) -> anyhow::Result<()> {
+        let cdn = &loaded.settings.cdn;
+        let domains = Domains::of(cdn)?;
+        let known = self.sites.by_host.borrow().clone();
+        let by_host = self.hosting.others(cdn, &known).await?;
+        self.hosting.configure_first(&self.sites.first, cdn).await?;
+        self.sites.set(by_host, loaded);
+        self.domains.iter().for_each(|sender| drop(sender.send_replace(domains.clone())));
+        self.announce(&loaded.edge).await;
+        Ok(())
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        *self.is_draining.borrow()
+    }
+
+    /// Makes the node unready and takes it out of DNS, or undoes that. Reports on the site in which
+    /// the most edges didn't confirm.
+    pub(crate) async fn set_draining(&self, is_draining: bool) -> Receipt {
+        self.is_draining.send_replace(is_draining);
+        let sites = self.sites.all();
+        let receipts = join_all(sites.iter().map(|site| site.edge.set_draining(is_draining))).await;
+        let mut since = self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
+        #[expect(clippy::disallowed_methods, reason = "it times a stop")]
+        let now = Instant::now();
+        *since = is_draining.then(|| since.unwrap_or(now));
+        let worst = receipts.into_iter().rev().max_by_key(|receipt| receipt.edges - receipt.done);
+        worst.expect("there is a first site")
+    }
+
+    /// Drains, and serves on until clients have had the time to go elsewhere.
+    pub(crate) async fn leave(&self) {
+        self.set_draining(true).await;
+        let since = *self.drained_at.lock().unwrap_or_else(PoisonError::into_inner);
+        sleep(self.linger.saturating_sub(since.map_or(Duration::ZERO, |since| since.elapsed())))
+            .await;
+    }
+
+    /// Finishes the bodies that other edges are reading, for as long as requests get to finish.
+    pub(crate) async fn stop(&self) {
+        let sites = self.sites.all();
+        let _ = timeout(self.drain_timeout, join_all(sites.iter().map(|site| site.stop()))).await;
+    }
 }
 
 fn options(settings: &Cdn) -> Options {
@@ -126,93 +217,4 @@ fn options(settings: &Cdn) -> Options {
     // What is missing now may be uploaded in a moment.
     options.defaults.errors = Duration::ZERO;
     options
-}
-
-/// Tells a server who its clients are, and how much each may ask.
-fn limit<O: Origin>(mut server: Server<O>, cdn: &Cdn) -> anyhow::Result<Server<O>> {
-    for text in &cdn.trusted_proxies {
-        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        server = server.trusted_proxies([network.with_context(|| {
-            format!("{text} in cdn.trusted_proxies is no address or network, such as 10.0.0.0/8")
-        })?]);
-    }
-    if cdn.proxy_protocol {
-        let nobody = "cdn.proxy_protocol is for the addresses in cdn.trusted_proxies: set both";
-        ensure!(!cdn.trusted_proxies.is_empty(), nobody);
-        server = server.proxy_protocol();
-    }
-    if let Some(rate) = cdn.rate {
-        server = server.rate(rate);
-    }
-    if let Some(connections) = cdn.connections {
-        server = server.connections(connections);
-    }
-    Ok(server)
-}
-
-/// Becomes an edge of the first site, and of the others by host.
-async fn host_all(
-    node: &Node,
-    spaces: &Spaces,
-    cache: &EdgeCache,
-    cdn: &Cdn,
-) -> anyhow::Result<(HostedSite, BTreeMap<String, HostedSite>)> {
-    let wanted = cdn.site.as_deref().unwrap_or(DEFAULT_SITE);
-    let first = host_site(node, spaces, cache, (wanted, wanted == DEFAULT_SITE)).await?;
-    if cdn.origin.is_empty() {
-        ensure!(cdn.health.is_none(), "cdn.health is for the servers of cdn.origin: set both");
-    } else {
-        let (urls, health) = (cdn.origin.clone(), cdn.health.clone());
-        set_source(&first, Source::Servers { urls, health }).await?;
-    }
-    let mut by_host = BTreeMap::new();
-    for host in &cdn.hosts {
-        let (host, wanted) = host.split_once('=').with_context(|| {
-            format!("{host} in cdn.hosts is no site: say a host, =, and a URL, ticket or name")
-        })?;
-        let (host, is_url) = (host.to_ascii_lowercase(), wanted.contains("://"));
-        let site =
-            host_site(node, spaces, cache, (if is_url { &host } else { wanted }, is_url)).await?;
-        if is_url {
-            set_source(&site, Source::server(wanted)).await?;
-        }
-        by_host.insert(host, site);
-    }
-    Ok((first, by_host))
-}
-
-/// Sets a site's source unless it is that already, which would purge it.
-async fn set_source(site: &HostedSite, source: Source) -> anyhow::Result<()> {
-    if site.edge.source().as_ref() != Some(&source) {
-        site.edge.set_source(source).await.context("the site can't be from there")?;
-    }
-    Ok(())
-}
-
-/// Becomes an edge of a site, given by ticket or by local name.
-async fn host_site(
-    node: &Node,
-    spaces: &Spaces,
-    cache: &EdgeCache,
-    (wanted, may_create): (&str, bool),
-) -> anyhow::Result<HostedSite> {
-    let space = open(spaces, wanted, may_create).await;
-    let space = space.with_context(|| format!("there is no site {wanted}"))?;
-    let (edge, guard) = Edge::open(node, &space, cache.clone()).await?;
-    if !may_create && wanted.starts_with(TICKET_PREFIX) {
-        edge.wait_for_source(SOURCE_TIMEOUT).await;
-    }
-    Ok(HostedSite { edge, space, _guard: guard })
-}
-
-/// Opens a site's space by ticket or name.
-async fn open(spaces: &Spaces, wanted: &str, may_create: bool) -> Result<Space, OpenError> {
-    if !may_create && wanted.starts_with(TICKET_PREFIX) {
-        return spaces.join(wanted).await;
-    }
-    match spaces.find(wanted).await {
-        Ok(found) => spaces.open_again(found).await,
-        Err(OpenError::NotFound { .. }) if may_create => spaces.create(wanted).await,
-        Err(error) => Err(error),
-    }
 }

@@ -2,7 +2,8 @@
 # Has edges order certificates from Pebble, the test authority of Let's Encrypt, on loopback: by
 # HTTP-01, by TLS-ALPN-01, and with a challenge that comes to another edge. One is renewed while
 # its edge runs, and one is kept over a restart. A domain that leads nowhere holds up no other,
-# and an account that the authority has lost is made anew.
+# an account that the authority has lost is made anew, and a certificate that can't be written is
+# shown.
 #
 # Needs pebble, curl, openssl and python3; exits with 77 without them. AETHER_BUILT names a folder
 # with an `aether` that is built already.
@@ -97,3 +98,13 @@ stop "$authority" || true
 start_pebble
 until_ok "a new account" get "https://aether.test:$secure/page"
 echo "renewed after the authority lost its accounts"
+
+# A folder in the file's place makes the write fail, also for root.
+stop "$edge"
+rm second/acme/aether.test.pem && mkdir second/acme/aether.test.pem
+edge second "$other" --site "$ticket"
+until_ok "a certificate that can't be written" get "https://aether.test:$other/page"
+"$aether" --data second cdn status | grep -q "aether.test: valid until .*can't write"
+rmdir second/acme/aether.test.pem && kill -HUP "$edge"
+until_ok "the second try at writing" test -f second/acme/aether.test.pem
+echo "shown although it can't be written, and written later"

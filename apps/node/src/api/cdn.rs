@@ -1,5 +1,9 @@
 //! Routes for the sites that the node serves.
 
+pub(super) mod edges;
+
+use std::sync::Arc;
+
 use aether_cdn::{EdgeError, Explanation, Purge};
 use axum::{
     Json,
@@ -27,7 +31,8 @@ pub(super) async fn show(
     State(api): State<Api>,
     Query(query): Query<SiteMeant>,
 ) -> Result<Json<Site>, Problem> {
-    let (serving, HostedSite { edge, space, .. }) = (site_host(&api)?, find_site(&api, &query)?);
+    let (serving, site) = (site_host(&api)?, find_site(&api, &query)?);
+    let edge = &site.edge;
     let stats = edge.cache().stats();
     let uncached = edge.cache().uncached(edge.host().to_str().unwrap_or_default());
     Ok(Json(Site {
@@ -36,14 +41,14 @@ pub(super) async fn show(
         servers: edge.servers().into_iter().map(SiteServer::from).collect(),
         rules: edge.rules().into_iter().map(SiteRule::from).collect(),
         edges: edge.edges().await,
-        hosts: serving.by_host.keys().cloned().collect(),
+        hosts: serving.hosts(),
         hits: stats.hits,
         misses: stats.misses,
         addresses: stats.addresses,
         bytes: stats.bytes,
         uncached: uncached.into_iter().map(Into::into).collect(),
         in_maintenance: edge.is_in_maintenance(),
-        ticket: space.ticket().await.map_err(open_problem)?.to_string(),
+        ticket: site.ticket().await.map_err(open_problem)?,
     }))
 }
 
@@ -57,8 +62,8 @@ pub(super) async fn explain(
     State(api): State<Api>,
     Query(SiteAddress { host, path }): Query<SiteAddress>,
 ) -> Result<Json<SiteExplanation>, Problem> {
-    let (edge, path) =
-        (&find_site(&api, &SiteMeant { host })?.edge, path.as_deref().unwrap_or("/"));
+    let site = find_site(&api, &SiteMeant { host })?;
+    let (edge, path) = (&site.edge, path.as_deref().unwrap_or("/"));
     let edges = edge.explain(path).await.map_err(problem)?.into_iter().map(|(peer, known)| {
         let answered = known.is_some();
         let Explanation { stored, uncached, .. } = known.unwrap_or_default();
@@ -193,7 +198,7 @@ fn site_host(api: &Api) -> Result<&SiteHost, Problem> {
     api.site().ok_or_else(|| not_found(none))
 }
 
-fn find_site<'a>(api: &'a Api, query: &SiteMeant) -> Result<&'a HostedSite, Problem> {
+fn find_site(api: &Api, query: &SiteMeant) -> Result<Arc<HostedSite>, Problem> {
     site_host(api)?.site(query.host.as_deref()).map_err(not_found)
 }
 
@@ -203,7 +208,10 @@ fn problem(error: EdgeError) -> Problem {
         | EdgeError::Files { .. }
         | EdgeError::Page
         | EdgeError::Path { .. }
+        | EdgeError::Partner(_)
+        | EdgeError::PathRule { .. }
         | EdgeError::Rule { .. } => StatusCode::UNPROCESSABLE_ENTITY,
+        EdgeError::OnlyServes => StatusCode::FORBIDDEN,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     Problem::new(status, error)

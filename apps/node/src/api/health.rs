@@ -64,9 +64,10 @@ pub(super) async fn live(State(api): State<Api>) -> HealthResponse {
     respond(check_liveness(&api).await.1)
 }
 
-/// Readiness probe: succeeds if the node is live, isn't stopping, has free disk space, is listening
-/// (if configured to) and is connected to a peer (if it has seeds), and if it has caught up with a
-/// majority in each of its stores, sharded maps, groups and ledgers, and in its broker.
+/// Readiness probe: succeeds if the node is live, isn't stopping or draining, has free disk space,
+/// is listening (if configured to) and is connected to a peer (if it has seeds), and if it has
+/// caught up with a majority in each of its stores, sharded maps, groups and ledgers, and in its
+/// broker.
 #[utoipa::path(get, path = "/health/ready", params(Scope), responses(
     (status = 200, body = Health),
     (status = 503, description = "The node isn't ready.", body = Health),
@@ -75,6 +76,9 @@ pub(super) async fn ready(State(api): State<Api>, Query(scope): Query<Scope>) ->
     let (network, mut reasons) = check_liveness(&api).await;
     if api.0.shutdown.is_set() {
         reasons.push("the node is stopping".to_owned());
+    }
+    if api.site().is_some_and(crate::site::SiteHost::is_draining) {
+        reasons.push("the edge is draining".to_owned());
     }
     let config = api.node().config();
     if let Err(full @ CommitError::DiskFull { .. }) = api.node().store().check_room(MIN_FREE_SPACE)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aether_mesh::{Connection, Member, MemberEvent, NetworkStatus, PeerId};
+use aether_mesh::{Connection, Member, MemberEvent, NetworkStatus, PeerId, access::wall_now};
 use axum::{
     Json,
     extract::State,
@@ -57,6 +57,8 @@ pub(super) async fn doctor(State(api): State<Api>) -> Result<Json<Diagnosis>, Pr
     let mut diagnosis = doctor::diagnose(&facts);
     let replicated = replication::describe(&api, &Selection::default()).await?;
     diagnosis.findings.extend(replicated.iter().map(crate::replication::finding));
+    let certificates = api.site().map(crate::site::SiteHost::certificates).unwrap_or_default();
+    diagnosis.findings.extend(certificates.iter().map(|it| it.finding(wall_now())));
     diagnosis.ok = !diagnosis.findings.iter().any(|finding| finding.hinders);
     Ok(Json(diagnosis))
 }

@@ -5,6 +5,7 @@ mod access;
 mod cdn;
 mod doctor;
 mod documents;
+mod edges;
 mod groups;
 mod ledgers;
 mod pmaps;
@@ -23,7 +24,6 @@ use utoipa::{
     openapi::schema::{Array, KnownFormat, ObjectBuilder, SchemaFormat, Type},
 };
 
-pub(crate) use self::replication::BackupFile;
 pub use self::{
     access::{Revoked, Roll, RollMember},
     cdn::{
@@ -35,6 +35,7 @@ pub use self::{
         Document, DocumentAction, DocumentChange, DocumentCopy, DocumentEvent, DocumentOrigin,
         DocumentPatch, DocumentSplice, DocumentTurn, DocumentVersion,
     },
+    edges::{SiteCertificate, SiteDetails, SiteFigures, SiteMember, SitePattern},
     groups::{
         Group, GroupAgreed, GroupChange, GroupEntry, GroupEvent, GroupExpected, GroupLiar,
         GroupMember, GroupMembers, GroupMotion, GroupPage, GroupStatus, GroupSum, GroupSupport,
@@ -67,6 +68,10 @@ pub use self::{
 pub(super) use self::{
     cdn::{SiteAddress, SiteMeant},
     ledgers::LedgerQuery,
+};
+pub(crate) use self::{
+    edges::{SiteDrain, SitePartner},
+    replication::BackupFile,
 };
 
 /// The node's current status.

@@ -16,7 +16,8 @@ pub(crate) struct Serve {
     /// Path to request from the origin servers as a health check (cdn.health)
     #[arg(long, value_name = "PATH")]
     health: Option<String>,
-    /// Join a site, using the ticket that `aether cdn status` prints on another edge (cdn.site)
+    /// Join a site, using the ticket that `aether cdn status` or `aether cdn partner add`
+    /// prints on another edge (cdn.site)
     #[arg(long, value_name = "TICKET")]
     site: Option<String>,
     /// Serve HTTPS for this domain, with a certificate from Let's Encrypt; may be repeated
@@ -39,6 +40,21 @@ pub(crate) struct Serve {
     /// Memory for the site's cache, such as 256MiB (cdn.memory)
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
+    /// Answer DNS for the site's names on this address, with near edges that are ready (edge.dns)
+    #[arg(long, value_name = "ADDR")]
+    dns: Option<String>,
+    /// Name to answer DNS for, besides those of --domain; may be repeated (edge.dns_names)
+    #[arg(long, value_name = "NAME")]
+    dns_name: Vec<String>,
+    /// Public IP address of this edge, for DNS answers; may be repeated (edge.addresses)
+    #[arg(long, value_name = "IP")]
+    address: Vec<String>,
+    /// Network whose clients DNS sends to this edge; may be repeated (edge.networks)
+    #[arg(long, value_name = "NETWORK")]
+    near: Vec<String>,
+    /// Latitude and longitude of this edge, such as 52.52,13.40 (edge.place)
+    #[arg(long, value_name = "LAT,LON", allow_hyphen_values = true)]
+    place: Option<String>,
     #[command(flatten)]
     node: Run,
 }
@@ -53,12 +69,19 @@ impl Serve {
             ("--origin-host", "cdn.origin_host", self.origin_host.as_ref()),
             ("--access-log", "cdn.access_log", self.access_log.as_ref()),
             ("--memory", "cdn.memory", self.memory.as_ref()),
+            ("--dns", "edge.dns", self.dns.as_ref()),
+            ("--place", "edge.place", self.place.as_ref()),
         ];
         let texts = texts.into_iter().filter_map(|(flag, key, text)| {
             text.map(|text| Override::flag(flag, key, text.clone()))
         });
-        let lists =
-            [("--origin", "cdn.origin", &self.origin), ("--domain", "cdn.domains", &self.domain)];
+        let lists = [
+            ("--origin", "cdn.origin", &self.origin),
+            ("--domain", "cdn.domains", &self.domain),
+            ("--dns-name", "edge.dns_names", &self.dns_name),
+            ("--address", "edge.addresses", &self.address),
+            ("--near", "edge.networks", &self.near),
+        ];
         let lists = lists.into_iter().filter(|(_, _, list)| !list.is_empty());
         let lists = lists.map(|(flag, key, list)| Override::flag(flag, key, list.clone()));
         self.node.overrides().into_iter().chain(texts).chain(lists).collect()
@@ -77,7 +100,7 @@ pub(crate) enum Cdn {
 /// Commands of `aether cdn` that are sent to a running edge.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteCommand {
-    /// Show the site that the node serves, its cache statistics, and the ticket for other edges
+    /// Show the site that the node serves, its edges, rules and figures, and the ticket for others
     Status(SiteArgs),
     /// Show what each edge has stored of an address and for how long, or why it has nothing
     Explain {
@@ -114,17 +137,29 @@ pub(crate) enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Set how long a part of the site may be cached, overriding the origin's headers
+    /// Set the rule for a part of the site: how long it is cached, its headers, where it leads
     ///
-    /// The rule with the longest matching prefix applies.
+    /// It replaces the pattern's earlier rule; a pattern alone removes that. All rules that match a
+    /// path apply. Where they differ, the pattern with more fixed characters wins.
     Rule {
-        /// Path prefix, such as /static/
-        prefix: String,
-        /// Cache-Control value, such as max-age=86400 or no-store; omit it to remove the rule
-        control: Option<String>,
+        #[command(flatten)]
+        rule: RuleArgs,
         #[command(flatten)]
         place: SiteArgs,
     },
+    /// Make this edge unready and take it out of DNS, and wait until resolvers have forgotten it
+    ///
+    /// It goes on serving whoever comes. A restart makes it ready again.
+    Drain {
+        /// Take clients again
+        #[arg(long)]
+        off: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Let others run edges that serve the site, but can't change it
+    #[command(subcommand)]
+    Partner(PartnerCommand),
     /// Prefetch pages on all edges
     Warm {
         /// Paths to fetch, including queries, such as /a?b
@@ -145,6 +180,52 @@ pub(crate) enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
+}
+
+/// Commands of `aether cdn partner`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum PartnerCommand {
+    /// Print a partner's ticket for `aether cdn run --site`, and invite it if it is new
+    Add {
+        /// A name of your choice
+        name: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+    /// Revoke a partner's ticket
+    Remove {
+        /// The partner's name
+        name: String,
+        #[command(flatten)]
+        place: SiteArgs,
+    },
+}
+
+/// Arguments that make a rule.
+#[derive(Debug, Args)]
+pub(crate) struct RuleArgs {
+    /// Path prefix such as /static/, or a path in which * is any text, such as '*.m3u8'
+    pub(crate) pattern: String,
+    /// Cache-Control value that replaces the origin's, such as max-age=86400 or no-store
+    pub(crate) control: Option<String>,
+    /// Take this query parameter off, such as 'utm_*'; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) ignore_query: Vec<String>,
+    /// Give responses this header; may be repeated
+    #[arg(long, value_name = "NAME: VALUE")]
+    pub(crate) set_header: Vec<String>,
+    /// Take this header off responses; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) remove_header: Vec<String>,
+    /// Redirect to this path or URL; $1 is what the first * matched, or the rest after a prefix
+    #[arg(long, value_name = "TO")]
+    pub(crate) redirect: Option<String>,
+    /// Redirect with status 307, not 308
+    #[arg(long, requires = "redirect")]
+    pub(crate) temporary: bool,
+    /// Send these requests to this server instead of the site's source
+    #[arg(long, value_name = "URL", conflicts_with = "redirect")]
+    pub(crate) origin: Option<String>,
 }
 
 /// Arguments that select a node and one of its sites.

@@ -4,8 +4,8 @@ use reqwest::Url;
 
 use super::{Client, ClientError, TIMEOUT};
 use crate::api::{
-    Site, SiteExplanation, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteSource,
-    SiteWarmed,
+    Site, SiteDetails, SiteDrain, SiteExplanation, SiteMaintenance, SitePartner, SitePattern,
+    SitePurge, SiteReceipt, SiteRule, SiteSource, SiteWarmed,
 };
 
 impl Client {
@@ -76,7 +76,52 @@ impl Client {
         self.json(self.http.post(url).json(paths)).await
     }
 
-    fn site_url(&self, suffix: Option<&str>, host: Option<&str>) -> Result<Url, ClientError> {
+    /// Returns a site's edges, this edge's figures, all rules, the partners and the certificates.
+    pub async fn site_details(&self, host: Option<&str>) -> Result<SiteDetails, ClientError> {
+        let url = self.site_url(Some("details"), host)?;
+        self.json(self.http.get(url).timeout(TIMEOUT)).await
+    }
+
+    /// Sets or removes the rule for a pattern.
+    pub async fn set_pattern(
+        &self,
+        host: Option<&str>,
+        rule: &SitePattern,
+    ) -> Result<SiteReceipt, ClientError> {
+        let url = self.site_url(Some("patterns"), host)?;
+        self.json(self.http.put(url).json(rule).timeout(TIMEOUT)).await
+    }
+
+    /// Makes the node's edge unready and takes it out of all DNS answers, or undoes that.
+    pub async fn drain_edge(&self, draining: bool) -> Result<SiteReceipt, ClientError> {
+        let url = self.site_url(Some("drain"), None)?;
+        self.json(self.http.put(url).json(&SiteDrain { draining }).timeout(TIMEOUT)).await
+    }
+
+    /// Returns the ticket of a partner, which is invited unless it is already.
+    pub async fn invite_partner(
+        &self,
+        host: Option<&str>,
+        name: &str,
+    ) -> Result<String, ClientError> {
+        let request = self.http.put(self.partner_url(host, name)?);
+        Ok(self.json::<SitePartner>(request.timeout(TIMEOUT)).await?.ticket)
+    }
+
+    /// Revokes the ticket of a partner.
+    pub async fn revoke_partner(&self, host: Option<&str>, name: &str) -> Result<(), ClientError> {
+        self.done(self.http.delete(self.partner_url(host, name)?)).await
+    }
+
+    fn partner_url(&self, host: Option<&str>, name: &str) -> Result<Url, ClientError> {
+        self.site_url(["partners", name], host)
+    }
+
+    fn site_url<'a>(
+        &self,
+        suffix: impl IntoIterator<Item = &'a str>,
+        host: Option<&str>,
+    ) -> Result<Url, ClientError> {
         let mut url = self.path(["v1", "cdn"].into_iter().chain(suffix))?;
         if let Some(host) = host {
             url.query_pairs_mut().append_pair("host", host);

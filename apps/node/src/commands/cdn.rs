@@ -1,5 +1,7 @@
 //! `aether cdn`, except for `run`.
 
+mod status;
+
 use std::{
     collections::BTreeSet,
     io::{self, IsTerminal as _},
@@ -12,11 +14,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::{Connected, blob::follow};
 use crate::{
     api::{
-        Site, SiteEdge, SiteMaintenance, SitePurge, SiteReceipt, SiteRule, SiteServer, SiteSource,
-        SiteUncached, SiteVariant, SiteWarmed,
+        SiteEdge, SiteMaintenance, SitePartner, SitePattern, SitePurge, SiteReceipt, SiteRule,
+        SiteSource, SiteVariant, SiteWarmed,
     },
-    cli::{Common, Output, PurgeArgs, SiteArgs, SiteCommand},
+    cli::{Common, Output, PartnerCommand, PurgeArgs, Remote, RuleArgs, SiteArgs, SiteCommand},
     output,
+    site::DNS_DELAY,
 };
 
 /// The name of the pin on the currently published files.
@@ -29,7 +32,7 @@ const MAINTENANCE_PAGE: &str = "<!doctype html><meta name=viewport content='widt
 
 pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result<()> {
     match command {
-        SiteCommand::Status(place) => status(common, &place).await,
+        SiteCommand::Status(place) => status::show(common, &place).await,
         SiteCommand::Explain { url, place } => explain(common, &place, &url).await,
         SiteCommand::Maintenance { page, off, place: SiteArgs { host, remote } } => {
             let page = page.as_deref().map_or(Ok(MAINTENANCE_PAGE.to_owned()), read_page)?;
@@ -45,11 +48,9 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
             let receipt = node.client.set_source(host.as_deref(), &source).await;
             print_receipt(common.output, &node.explain(receipt)?)
         }
-        SiteCommand::Rule { prefix, control, place: SiteArgs { host, remote } } => {
-            let (node, rule) = (Connected::new(common, &remote)?, SiteRule { prefix, control });
-            let receipt = node.client.set_rule(host.as_deref(), &rule).await;
-            print_receipt(common.output, &node.explain(receipt)?)
-        }
+        SiteCommand::Rule { rule, place } => set_rule(common, &place, rule).await,
+        SiteCommand::Drain { off, remote } => drain(common, &remote, !off).await,
+        SiteCommand::Partner(command) => partner(common, command).await,
         SiteCommand::Warm { paths, from, place } => {
             warm(common, &place, paths, from.as_deref()).await
         }
@@ -71,50 +72,60 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
     }
 }
 
-async fn status(common: &Common, place: &SiteArgs) -> anyhow::Result<()> {
-    let node = Connected::new(common, &place.remote)?;
-    let site = node.explain(node.client.site(place.host.as_deref()).await)?;
-    if common.output == Output::Json {
-        return Ok(output::json(&site)?);
-    }
-    let Site { url, source, servers, rules, edges, hosts, .. } = site;
-    let Site { hits, misses, addresses, bytes, ticket, uncached, in_maintenance, .. } = site;
-    let source = match source {
-        Some(SiteSource::Servers { .. }) => servers.iter().map(server).collect(),
-        Some(SiteSource::Files(id)) => vec![format!("the folder {id}")],
-        None => vec!["nothing yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
+async fn set_rule(common: &Common, place: &SiteArgs, args: RuleArgs) -> anyhow::Result<()> {
+    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    let rule = SitePattern {
+        pattern: args.pattern,
+        control: args.control,
+        ignore_query: args.ignore_query,
+        set_headers: args.set_header,
+        remove_headers: args.remove_header,
+        redirect: args.redirect,
+        temporary: args.temporary,
+        origin: args.origin,
     };
-    let source = source.into_iter().map(|source| ("from", source));
-    let share = match hits + misses {
-        0 => "no requests yet".to_owned(),
-        all => format!("{hits} of {all} requests, {:.1} %", hits as f64 * 100.0 / all as f64),
+    let (prefix, control) = (rule.pattern.clone(), rule.control.clone());
+    let plain =
+        SitePattern { pattern: prefix.clone(), control: control.clone(), ..Default::default() };
+    // Nodes of earlier releases take such a rule too.
+    let receipt = match rule == plain && !prefix.contains('*') {
+        true => node.client.set_rule(host, &SiteRule { prefix, control }).await,
+        false => node.client.set_pattern(host, &rule).await,
     };
-    let stored = format!("{addresses} addresses, {:.1} MiB", bytes as f64 / f64::from(1 << 20));
-    let rules = rules.into_iter().map(|SiteRule { prefix, control }| {
-        ("rule", output::sanitize(&format!("{prefix} {}", control.unwrap_or_default())))
-    });
-    let hosts = hosts.into_iter().map(|host| ("also", output::sanitize(&host)));
-    let closed = "for maintenance: see `aether cdn maintenance --off`";
-    let closed = in_maintenance.then(|| ("closed", closed.to_owned()));
-    let uncached =
-        uncached.into_iter().map(|SiteUncached { addresses, example, advice, .. }| {
-            let others =
-                if addresses > 1 { format!(" and {} more", addresses - 1) } else { String::new() };
-            ("uncached", output::sanitize(&format!("{example}{others}: {advice}")))
-        });
-    let lines = [("served at", url)].into_iter().chain(closed).chain(source).chain(rules);
-    let counts = [("edges", edges.to_string()), ("hits", share), ("stored", stored)];
-    let lines = lines.chain(hosts).chain(counts).chain(uncached).chain([("ticket", ticket)]);
-    let lines: Vec<String> = lines.map(|(name, text)| format!("{name:<10} {text}")).collect();
-    Ok(output::line(&lines.join("\n"))?)
+    print_receipt(common.output, &node.explain(receipt)?)
 }
 
-fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
-    let url = output::sanitize(url);
-    match (asked, latency_ms) {
-        (false, _) => format!("{url}, which fails, and is left alone"),
-        (true, Some(millis)) => format!("{url}, {millis} ms"),
-        (true, None) => url,
+async fn drain(common: &Common, remote: &Remote, is_draining: bool) -> anyhow::Result<()> {
+    let node = Connected::new(common, remote)?;
+    let receipt = node.explain(node.client.drain_edge(is_draining).await)?;
+    let roster = node.explain(node.client.site_details(None).await)?.roster;
+    if is_draining && roster.iter().all(|edge| edge.state != "ready") {
+        output::note("warning: no edge is ready, so DNS goes on naming those that drain");
+    } else if is_draining && roster.first().is_some_and(|own| !own.addresses.is_empty()) {
+        tokio::time::sleep(DNS_DELAY).await;
+        let roster = node.explain(node.client.site_details(None).await)?.roster;
+        let drains = roster.first().is_some_and(|own| own.state == "draining");
+        ensure!(drains, "the edge takes clients again: it was restarted, or told `drain --off`");
+    }
+    if common.output == Output::Json {
+        return Ok(output::json(&receipt)?);
+    }
+    let state = if is_draining { "draining" } else { "taking clients" };
+    Ok(output::line(&format!("{state}; {} of {} edges know it", receipt.done, receipt.edges))?)
+}
+
+async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()> {
+    let (PartnerCommand::Add { name, place } | PartnerCommand::Remove { name, place }) = &command;
+    let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
+    if matches!(command, PartnerCommand::Remove { .. }) {
+        node.explain(node.client.revoke_partner(host, name).await)?;
+        output::note("revoked: if a name is delegated to one of its edges, remove that too");
+        return Ok(());
+    }
+    let ticket = node.explain(node.client.invite_partner(host, name).await)?;
+    match common.output {
+        Output::Json => Ok(output::json(&SitePartner { ticket })?),
+        Output::Table => Ok(output::line(&ticket)?),
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) fn config(common: &Common, command: &Config) -> anyhow::Result<()> {
 }
 
 fn show(common: &Common, loaded: &Loaded) -> anyhow::Result<()> {
-    let settings = serde_json::to_value(&loaded.settings)?;
+    let settings = loaded.to_json()?;
     let row = |name: &'static str| {
         let pointer = format!("/{}", name.replace('.', "/"));
         let value = settings.pointer(&pointer).cloned().unwrap_or(Value::Null);

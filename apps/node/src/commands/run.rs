@@ -18,6 +18,7 @@ use aether_listener::budget;
 use aether_mesh::{Config, Node, access::wall_now, identity};
 use aether_store::{CloseWaiter, files};
 use anyhow::Context as _;
+use futures::future::OptionFuture;
 use tokio::runtime::Runtime;
 
 use self::{
@@ -31,10 +32,11 @@ use crate::{
     api_tokens::ApiTokens,
     client::ApiFile,
     commands::{ledger::dev::Chain, repair},
-    config::{Auth, LogFormat, Settings, default_data},
+    config::{Auth, Loaded, LogFormat, Settings, default_data},
     groups::Groups,
     listeners::Listeners,
-    output, queue, site,
+    output, queue,
+    site::SiteHost,
     stores::{self, Stores},
     system::{self, Caught, Signals},
 };
@@ -85,9 +87,9 @@ async fn run_node(reloader: &Reloader<'_>, dev: Option<&Chain>) -> anyhow::Resul
     let node = spawn(settings, limit_handshakes).await.map_err(hint)?;
     let (stop, stopping) = Shutdown::new();
     let mut listeners = Listeners::new(stopping.clone());
-    let shared = open_components(&node, settings, &mut listeners).await?;
+    let shared = open_components(&node, reloader.started_with, &mut listeners).await?;
     let urls = (shared.doors.clone(), shared.queue.doors.clone());
-    let (groups, served) = (shared.groups.clone(), shared.site.as_ref().map(|it| it.url.clone()));
+    let (groups, site) = (shared.groups.clone(), shared.site.clone());
     let raft_handles = (shared.stores.clone(), shared.queue.clone());
     let key = identity::load(&settings.data.join(KEY))?;
     let tokens = ApiTokens::open(&settings.data, key.public(), wall_now())
@@ -106,21 +108,23 @@ async fn run_node(reloader: &Reloader<'_>, dev: Option<&Chain>) -> anyhow::Resul
     match dev {
         Some(dev) => dev.start(&node, &groups, api_file.file()).await?,
         None => {
-            print_banner(&node, settings, api_file.file(), served.as_deref(), &urls.0, &urls.1)
-                .await?
+            let served = site.as_ref().map(|site| &site.url[..]);
+            print_banner(&node, settings, api_file.file(), served, &urls.0, &urls.1).await?
         }
     }
 
     system::notify_supervisor("READY=1");
-    reloader.run(&mut signals, &listeners, &mut api_file).await;
+    reloader.run(&mut signals, (&listeners, site.as_deref()), &mut api_file).await;
     system::notify_supervisor("STOPPING=1");
     tracing::info!("stopping");
-    let _ = stop.send(true);
     let ending = node.store().ending();
     let stopped = async {
-        let _ = tokio::join!(listeners.drained(), founding);
+        OptionFuture::from(site.as_deref().map(SiteHost::leave)).await;
+        let _ = stop.send(true);
+        let sharing = OptionFuture::from(site.as_deref().map(SiteHost::stop));
+        let _ = tokio::join!(listeners.drained(), founding, sharing);
         // It holds the components, which requests at any listener need to finish.
-        drop(router);
+        drop((router, site));
         groups.shutdown().await;
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown()).await.is_err() {
             tracing::warn!("the node did not stop in time");
@@ -175,9 +179,10 @@ fn limit_handshakes(config: &mut Config) {
 /// Opens what runs on the node besides the mesh.
 async fn open_components(
     node: &Node,
-    settings: &Settings,
+    loaded: &Loaded,
     listeners: &mut Listeners,
 ) -> anyhow::Result<Components> {
+    let settings = &loaded.settings;
     let spaces = Spaces::open(node).await.context("can't open the spaces").map_err(hint)?;
     let options = Options { archives: settings.groups.archive, ..Options::default() };
     let groups =
@@ -185,7 +190,7 @@ async fn open_components(
     let stores = Stores::open(node).await.context("can't open the stores").map_err(hint)?;
     let doors = stores::open_doors(&stores, &settings.kv, listeners).await?;
     let queue = queue::Member::open(node, settings, listeners).await?;
-    let site = site::start(node, &spaces, settings, listeners).await?;
+    let site = Box::pin(SiteHost::start(node, &spaces, loaded, listeners)).await?;
     Ok(Components { node: node.clone(), spaces, groups, stores, doors, queue, site })
 }
 

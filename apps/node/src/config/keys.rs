@@ -194,14 +194,14 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "cdn.site",
-        "The site to serve: a ticket from `aether cdn status` on another edge, or its local name. \
-         Default: site, which is created if missing.",
+        "The site to serve: a ticket from `aether cdn status` or `aether cdn partner add` on \
+         another edge, or its local name. Default: site, which is created if missing.",
         "\"space-...\"",
     ),
     key(
         "cdn.origin",
-        "The site's origin server, or several with the same content. The latest setting applies \
-         to all edges.",
+        "The site's origin server, or several with the same content. It applies to all edges \
+         when it changes, or if the site has no source yet.",
         "[\"https://example.org\"]",
     ),
     key(
@@ -283,11 +283,46 @@ pub const KEYS: &[Key] = &[
     ),
     key("cdn.memory", "Memory cache size for all sites together, such as 256MiB.", "268435456"),
     key("cdn.eviction", "Memory eviction policy: s3fifo or lru.", "\"s3fifo\""),
+    key("cdn.disk", "Disk cache size for all sites together, such as 20GiB.", "1073741824"),
     key(
-        "cdn.disk",
-        "Disk cache size, without responses above 64 KiB, which are blobs (blobs.quota).",
-        "1073741824",
+        "edge.addresses",
+        "The public addresses of this edge. Without any it is in no DNS answer.",
+        "[\"203.0.113.5\", \"2001:db8::5\"]",
     ),
+    key(
+        "edge.networks",
+        "Networks whose clients are sent to this edge; the narrowest of all edges' counts.",
+        "[\"198.51.100.0/24\"]",
+    ),
+    key("edge.place", "This edge's latitude and longitude, for edge.geoip.", "\"52.52,13.40\""),
+    key(
+        "edge.dns",
+        "Address on which to answer DNS for the sites' names, by UDP and TCP. Default: none.",
+        "\"203.0.113.5:53\"",
+    ),
+    key(
+        "edge.dns_names",
+        "Names to answer for, besides those in cdn.domains and cdn.hosts.",
+        "[\"www.example.org\"]",
+    ),
+    key(
+        "edge.dns_servers",
+        "The name servers to which those names are delegated, for their NS records.",
+        "[\"ns1.example.org\", \"ns2.example.org\"]",
+    ),
+    key("edge.dns_rate", "Maximum queries per second by UDP from one /24 or /56.", "200"),
+    key(
+        "edge.geoip",
+        "File in MaxMind's format with the places of clients. Default: none.",
+        "\"/var/lib/GeoIP/GeoLite2-City.mmdb\"",
+    ),
+    key(
+        "edge.linger",
+        "How long a stopping edge is not ready, but still takes clients. Default: 6s if it has \
+         addresses, else 0s.",
+        "\"6s\"",
+    ),
+    key("edge.drain_timeout", "How long requests then get to finish.", "\"20s\""),
     key(
         "api.listen",
         "The HTTP API's address; port 0 picks a free port. Non-loopback addresses require \

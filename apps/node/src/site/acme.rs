@@ -1,70 +1,45 @@
 //! Certificates from an ACME authority (RFC 8555), ordered and renewed while the node runs.
 //!
-//! Each domain has its own, so that one which no longer leads here holds up no other. The folder
-//! `acme` in the data folder holds `account.json`, and `DOMAIN.pem` with the certificate and key.
-//! The first line of each names the authority; if that changes, the file is made anew.
+//! Each domain has its own, so that one which no longer leads here holds up no other.
+
+mod authority;
+mod folder;
+mod schedule;
 
 use std::{
-    collections::BTreeSet,
-    path::PathBuf,
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use aether_store::files::{Readers, replace};
-use anyhow::{Context as _, bail, ensure};
-use axum::http::{Request, Response};
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient,
-    Identifier, LetsEncrypt, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
-};
-use rustls::pki_types::CertificateDer;
+use anyhow::{Context as _, ensure};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use tokio::{sync::watch, time::timeout};
 
-use super::{challenges::Challenges, https::Shown};
+pub(super) use self::schedule::{Validity, seconds};
+use self::{authority::Authority, folder::Folder, schedule::Failures};
+use super::{challenges::Challenges, expiry::Expiry, https::Shown};
 use crate::{
-    config::Settings,
+    api::SiteCertificate,
+    config::{Cdn, Settings},
     tls::{self, Identity},
 };
 
-/// The wait after a failed order. It grows fourfold, as authorities limit failures by the hour.
-const FIRST_RETRY: Duration = Duration::from_secs(15);
-/// The longest sleep: the machine may be suspended, or its clock corrected.
-const MAX_SLEEP: Duration = Duration::from_secs(3600);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const POLLING: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
+/// The longest sleep: the machine may be suspended, its clock corrected, or its disk repaired.
+const MAX_SLEEP: Duration = Duration::from_secs(60);
+/// The least age of a certificate that is renewed early: a wrong clock makes each one due at once.
+const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
+/// The shortest and the longest interval at which the authority is asked when to renew.
+const MIN_ADVICE_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_ADVICE_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
-const ACCOUNT: &str = "account.json";
+/// The domains that are to have certificates, in lower case.
+#[derive(Clone)]
+pub(super) struct Domains(BTreeSet<String>);
 
-struct Domain {
-    name: String,
-    /// The time of the next order, and the wait after it if it fails.
-    due: SystemTime,
-    retry: Duration,
-    /// Whether that order uses HTTP-01. Failures make it alternate with TLS-ALPN-01.
-    by_http: bool,
-}
-
-/// The task that keeps the certificates valid.
-pub(super) struct Acme {
-    http: reqwest::Client,
-    directory: String,
-    email: Option<String>,
-    domains: BTreeSet<String>,
-    has_http: bool,
-    folder: PathBuf,
-    challenges: Challenges,
-    shown: Shown,
-}
-
-impl Acme {
-    /// Checks the settings.
-    pub(super) fn new(
-        settings: &Settings,
-        challenges: Challenges,
-        shown: Shown,
-    ) -> anyhow::Result<Self> {
-        let cdn = &settings.cdn;
+impl Domains {
+    pub(super) fn of(cdn: &Cdn) -> anyhow::Result<Self> {
         let domains: BTreeSet<String> = cdn.domains.iter().map(|it| it.to_lowercase()).collect();
         for domain in &domains {
             ensure!(
@@ -73,184 +48,225 @@ impl Acme {
                  scheme, port or *, and in Punycode if it isn't ASCII"
             );
         }
-        let agent = concat!("aether/", env!("CARGO_PKG_VERSION"));
-        let mut http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).user_agent(agent);
-        if let Some(file) = &cdn.acme_ca {
-            let roots = tls::certificates(file)?;
-            let roots = roots.iter().map(|root| reqwest::Certificate::from_der(root));
-            http = http.tls_certs_only(roots.collect::<Result<Vec<_>, _>>()?);
-        }
-        let usual = LetsEncrypt::Production.url();
-        Ok(Self {
-            http: http.build().context("can't reach any authority: install ca-certificates")?,
-            directory: cdn.acme_directory.as_deref().unwrap_or(usual).to_owned(),
-            email: cdn.acme_email.clone(),
-            domains,
-            has_http: cdn.redirect.is_some(),
-            folder: settings.data.join("acme"),
-            challenges,
-            shown,
-        })
+        Ok(Self(domains))
+    }
+}
+
+struct Domain {
+    name: String,
+    /// The certificate that is shown.
+    validity: Option<Validity>,
+    /// The authority's window for renewing that, and when to ask for it next.
+    window: Option<Range<SystemTime>>,
+    next_advice: SystemTime,
+    /// The time before which that isn't renewed, whatever its dates say.
+    not_before: SystemTime,
+    failures: Failures,
+}
+
+impl Domain {
+    fn next_order(&self) -> SystemTime {
+        let due = self.validity.as_ref().map(|validity| validity.renewal(self.window.as_ref()));
+        self.failures.earliest_order().max(self.not_before).max(due.unwrap_or(self.not_before))
+    }
+
+    fn next_step(&self) -> SystemTime {
+        self.next_order().min(self.next_advice)
+    }
+
+    fn certificate_file(&self) -> String {
+        format!("{}.pem", self.name)
+    }
+
+    fn failures_file(&self) -> String {
+        format!("{}.failures", self.name)
+    }
+}
+
+/// The task that keeps the certificates valid.
+pub(super) struct Acme {
+    authority: Authority,
+    folder: Folder,
+    /// Whether HTTP-01 can be answered. Failures then make it alternate with TLS-ALPN-01.
+    has_http: bool,
+    shown: Shown,
+    expiry: Arc<Expiry>,
+}
+
+impl Acme {
+    pub(super) fn new(
+        settings: &Settings,
+        challenges: Challenges,
+        shown: Shown,
+        expiry: Arc<Expiry>,
+    ) -> anyhow::Result<Self> {
+        let cdn = &settings.cdn;
+        let authority = Authority::new(cdn, challenges)?;
+        let (path, directory) = (settings.data.join("acme"), authority.directory.clone());
+        let folder = Folder::new(path, directory, cdn.acme_email.clone());
+        Ok(Self { authority, folder, has_http: cdn.redirect.is_some(), shown, expiry })
     }
 
     /// Shows the stored certificates, and returns the task that orders new ones when they are due.
-    pub(super) fn start(mut self) -> impl Future<Output = ()> {
-        let mut domains = Vec::new();
-        for name in self.domains.clone() {
-            let stored = self.read(&format!("{name}.pem")).and_then(|_| self.show(&name).ok());
-            let due = stored.unwrap_or(SystemTime::UNIX_EPOCH);
-            domains.push(Domain { name, due, retry: FIRST_RETRY, by_http: self.has_http });
-        }
+    /// Each message of `wanted` also ends the waits after failures.
+    pub(super) fn start(
+        mut self,
+        mut wanted: watch::Receiver<Domains>,
+    ) -> impl Future<Output = ()> {
+        let mut domains = BTreeMap::new();
+        self.follow(&mut domains, &wanted.borrow_and_update());
         async move {
-            while let Some(domain) = domains.iter_mut().min_by_key(|domain| domain.due) {
-                while let Ok(left) = domain.due.duration_since(now()) {
-                    tokio::time::sleep(left.min(MAX_SLEEP)).await;
+            loop {
+                let next = domains.values_mut().min_by_key(|domain| domain.next_step());
+                let wait = next.as_ref().map(|domain| domain.next_step().duration_since(now()));
+                let wait = wait.map_or(MAX_SLEEP, Result::unwrap_or_default).min(MAX_SLEEP);
+                match (timeout(wait, wanted.changed()).await, next) {
+                    (Ok(Err(_)), _) => return,
+                    (Ok(Ok(())), _) => {
+                        domains.values_mut().for_each(|domain| domain.failures.retry_now());
+                        self.follow(&mut domains, &wanted.borrow_and_update());
+                    }
+                    (Err(_), Some(domain)) => Box::pin(self.step(domain)).await,
+                    (Err(_), None) => {}
                 }
-                Box::pin(self.renew(domain)).await;
+                self.folder.save();
+                self.report(&domains);
+            }
+        }
+    }
+
+    /// Drops the domains that are no longer wanted, and loads the new ones.
+    fn follow(&mut self, domains: &mut BTreeMap<String, Domain>, Domains(wanted): &Domains) {
+        for name in domains.keys().filter(|name| !wanted.contains(*name)) {
+            // It fails only as the first configuration would have.
+            let _ = self.shown.remove(name);
+        }
+        domains.retain(|name, _| wanted.contains(name));
+        for name in wanted {
+            domains.entry(name.clone()).or_insert_with(|| self.load(name));
+        }
+        self.report(domains);
+    }
+
+    fn load(&mut self, name: &str) -> Domain {
+        let mut domain = Domain {
+            name: name.to_owned(),
+            validity: None,
+            window: None,
+            next_advice: SystemTime::UNIX_EPOCH,
+            not_before: SystemTime::UNIX_EPOCH,
+            failures: Failures::default(),
+        };
+        let stored = self.folder.read(&domain.certificate_file());
+        domain.validity = stored.and_then(|pem| self.show(name, &pem).ok());
+        let failures = self.folder.read(&domain.failures_file());
+        domain.failures =
+            failures.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+        domain.failures.clamp(now());
+        if domain.failures.count > 0 {
+            warn_of_failure(&domain);
+        }
+        domain
+    }
+
+    async fn step(&mut self, domain: &mut Domain) {
+        if domain.next_advice <= now() {
+            self.ask_advice(domain).await;
+        } else if domain.next_order() <= now() {
+            self.renew(domain).await;
+        }
+    }
+
+    async fn ask_advice(&self, domain: &mut Domain) {
+        domain.next_advice = now() + MAX_ADVICE_INTERVAL;
+        let Some(id) = domain.validity.as_ref().and_then(|validity| validity.id.as_ref()) else {
+            return;
+        };
+        match self.authority.advice(id).await {
+            Ok(Some(advice)) => {
+                let again = advice.again.unwrap_or(MAX_ADVICE_INTERVAL);
+                domain.next_advice = now() + again.clamp(MIN_ADVICE_INTERVAL, MAX_ADVICE_INTERVAL);
+                domain.window = Some(advice.window);
+            }
+            Ok(None) => {}
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::info!(
+                    domain = domain.name,
+                    error,
+                    "can't ask the authority when to renew"
+                );
             }
         }
     }
 
     async fn renew(&mut self, domain: &mut Domain) {
-        let Domain { name, due, retry, by_http } = domain;
-        match self.order(name, *by_http).await.and_then(|()| self.show(name)) {
-            Ok(next) => {
-                tracing::info!(domain = name, "the site has a new certificate");
-                // A wrong clock must not order without end.
-                let least = if next > now() { Duration::ZERO } else { MAX_SLEEP };
-                (*due, *retry) = (next.max(now() + least), FIRST_RETRY);
-            }
-            Err(error) => {
-                let (error, authority) = (format!("{error:#}"), &self.directory);
-                tracing::warn!(error, authority, ?retry, "no certificate for {name}");
-                (*due, *retry) = (now() + *retry, MAX_SLEEP.min(4 * *retry));
-                *by_http = self.has_http && !*by_http;
-            }
-        }
-    }
-
-    async fn order(&self, domain: &str, by_http: bool) -> anyhow::Result<()> {
-        let names = [Identifier::Dns(domain.to_owned())];
-        let order = self.account().await?.new_order(&NewOrder::new(&names)).await;
-        if let Err(instant_acme::Error::Api(Problem { r#type: Some(kind), .. })) = &order
-            && (kind.ends_with(":accountDoesNotExist") || kind.ends_with(":unauthorized"))
-        {
-            // The authority has lost or closed the account. The next order makes another.
-            self.write(ACCOUNT, "")?;
-        }
-        let mut order = order?;
-        let published = self.answer_challenge(&mut order, domain, by_http).await?;
-        let status = order.poll_ready(&POLLING).await;
-        if let Some(key) = published {
-            self.challenges.withdraw(domain, &key).await;
-        }
-        if !matches!(status, Ok(OrderStatus::Ready)) {
-            if let Some(Ok(mut authorization)) = order.authorizations().next().await {
-                let challenges = &authorization.refresh().await?.challenges;
-                if let Some(problem) = challenges.iter().find_map(|it| it.error.as_ref()) {
-                    let port = if by_http { 80 } else { 443 };
-                    bail!("does {domain}:{port} lead to this node? {problem}");
+        // Every other try does without what the last one may have failed on.
+        let is_usual = domain.failures.count.is_multiple_of(2);
+        let has_advice = domain.window.is_some() && is_usual;
+        let replaces = domain.validity.as_ref().and_then(|it| it.id.clone()).filter(|_| has_advice);
+        let by_http = self.has_http && is_usual;
+        let ordered =
+            self.authority.order(&mut self.folder, (&domain.name, by_http), replaces).await;
+        let imposed = self.authority.take_imposed_wait();
+        match ordered.and_then(|pem| Ok((self.show(&domain.name, &pem)?, pem))) {
+            Ok((validity, pem)) => {
+                tracing::info!(domain = domain.name, "the site has a new certificate");
+                self.folder.write(&domain.certificate_file(), pem);
+                // Nothing may make it order without end.
+                let is_due = validity.renewal(None) <= now();
+                let usual = (now() + MIN_AGE).min(validity.renewal(None));
+                domain.not_before = if is_due { now() + MIN_AGE } else { usual };
+                (domain.validity, domain.window, domain.next_advice) =
+                    (Some(validity), None, now());
+                if std::mem::take(&mut domain.failures).count == 0 {
+                    return;
                 }
             }
-            bail!("the order is {:?}", status?);
+            Err(error) => {
+                let expires = domain.validity.as_ref().map(|validity| validity.end);
+                domain.failures.add(now(), format!("{error:#}"), (imposed, expires));
+                warn_of_failure(domain);
+            }
         }
-        let key = order.finalize().await?;
-        let chain = order.poll_certificate(&POLLING).await?;
-        self.write(&format!("{domain}.pem"), &format!("{}\n{key}", chain.trim_end()))
+        let json = serde_json::to_string(&domain.failures).expect("it is numbers and text");
+        self.folder.write(&domain.failures_file(), json);
     }
 
-    /// Publishes the answer to an order's challenge if one is needed, and returns its key.
-    async fn answer_challenge(
-        &self,
-        order: &mut Order,
-        domain: &str,
-        by_http: bool,
-    ) -> anyhow::Result<Option<String>> {
-        let mut authorizations = order.authorizations();
-        let authorization = authorizations.next().await.transpose()?;
-        let Some(mut authorization) =
-            authorization.filter(|it| it.status != AuthorizationStatus::Valid)
-        else {
-            return Ok(None);
+    /// Shows a certificate with its key to new connections.
+    fn show(&mut self, domain: &str, pem: &str) -> anyhow::Result<Validity> {
+        let chain: Vec<_> =
+            CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
+        let validity = Validity::of(chain.first().context("it holds no certificate")?)?;
+        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
+        self.shown.replace(domain, Identity { chain, key })?;
+        Ok(validity)
+    }
+
+    fn report(&self, domains: &BTreeMap<String, Domain>) {
+        let describe = |domain: &Domain| SiteCertificate {
+            domain: domain.name.clone(),
+            expires: domain.validity.as_ref().map(|validity| seconds(validity.end)),
+            next_order: Some(seconds(domain.next_order().max(now()))),
+            problem: (domain.failures.last_error.clone())
+                .or_else(|| self.folder.problem(&domain.certificate_file())),
         };
-        let kind = if by_http { ChallengeType::Http01 } else { ChallengeType::TlsAlpn01 };
-        let challenge = authorization.challenge(kind.clone());
-        let mut challenge = challenge.with_context(|| format!("it doesn't offer {kind:?}"))?;
-        let key = if by_http { challenge.token.clone() } else { domain.to_owned() };
-        self.challenges.publish(domain, &key, challenge.key_authorization().as_str()).await?;
-        challenge.set_ready().await?;
-        Ok(Some(key))
+        let all = domains.iter().map(|(name, domain)| (name.clone(), describe(domain)));
+        *self.expiry.ordered() = all.collect();
     }
+}
 
-    async fn account(&self) -> anyhow::Result<Account> {
-        let builder = Account::builder_with_http(Box::new(Http(self.http.clone())));
-        if let Some(Ok(credentials)) = self.read(ACCOUNT).map(|json| serde_json::from_str(&json)) {
-            return Ok(builder.from_credentials(credentials).await?);
-        }
-        let contact = self.email.as_ref().map(|email| format!("mailto:{email}"));
-        let contact = contact.as_deref();
-        let account = NewAccount {
-            contact: contact.as_slice(),
-            terms_of_service_agreed: true,
-            only_return_existing: false,
-        };
-        let (account, credentials) = builder.create(&account, self.directory.clone(), None).await?;
-        self.write(ACCOUNT, &serde_json::to_string(&credentials)?)?;
-        Ok(account)
-    }
-
-    /// Shows a domain's stored certificate, and returns when to renew it.
-    fn show(&mut self, domain: &str) -> anyhow::Result<SystemTime> {
-        let file = self.folder.join(format!("{domain}.pem"));
-        let identity = Identity::read(&file, &file)?;
-        let due = renewal_time(&identity.chain[0])?;
-        self.shown.replace(domain, identity)?;
-        Ok(due)
-    }
-
-    fn title(&self, file: &str) -> String {
-        let email = self.email.as_deref().filter(|_| file == ACCOUNT);
-        format!("# {} {}\n", self.directory, email.unwrap_or_default())
-    }
-
-    fn read(&self, file: &str) -> Option<String> {
-        let text = std::fs::read_to_string(self.folder.join(file)).ok()?;
-        text.strip_prefix(&self.title(file)).map(str::to_owned)
-    }
-
-    fn write(&self, file: &str, text: &str) -> anyhow::Result<()> {
-        let (path, text) = (self.folder.join(file), self.title(file) + text);
-        std::fs::create_dir_all(&self.folder)
-            .and_then(|()| replace(&path, text.as_bytes(), Readers::Owner))
-            .with_context(|| format!("can't write {}", path.display()))
-    }
+fn warn_of_failure(domain: &Domain) {
+    let next = humantime::format_rfc3339_seconds(domain.next_order().max(now()));
+    tracing::warn!(
+        error = domain.failures.last_error,
+        "no new certificate for {}: the next order is at {next}, or at SIGHUP if the authority \
+         allows",
+        domain.name
+    );
 }
 
 #[expect(clippy::disallowed_methods, reason = "certificates expire by the wall clock")]
 fn now() -> SystemTime {
     SystemTime::now()
-}
-
-/// Returns the time at which two thirds of a certificate's life are over.
-fn renewal_time(certificate: &CertificateDer<'_>) -> anyhow::Result<SystemTime> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate)?;
-    let validity = certificate.validity();
-    let (from, to) = (validity.not_before.timestamp(), validity.not_after.timestamp());
-    Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(to - (to - from) / 3)?))
-}
-
-struct Http(reqwest::Client);
-
-impl HttpClient for Http {
-    fn request(
-        &self,
-        request: Request<BodyWrapper<Bytes>>,
-    ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
-        let (http, request) = (self.0.clone(), request.map(reqwest::Body::wrap));
-        Box::pin(async move {
-            let response = async { http.execute(request.try_into()?).await }.await;
-            let response = response.map_err(|error| instant_acme::Error::Other(error.into()))?;
-            Ok(Response::<reqwest::Body>::from(response).into())
-        })
-    }
 }

@@ -1,15 +1,16 @@
 //! The answers to an authority's challenges: HTTP-01 (RFC 8555, section 8.3) and TLS-ALPN-01 (RFC
 //! 8737). They are kept in the site's space, since the authority may come to any of its edges.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{fmt, time::Duration};
 
 use aether_cdn::Edge;
 use aether_crdt::{Map, WriteError};
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::{pki_types::PrivateKeyDer, sign::CertifiedKey};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
 
-use super::HostedSite;
+use super::{ByHost, HostedSite};
 use crate::tls;
 
 /// The protocol that an authority asks for in TLS-ALPN-01.
@@ -23,7 +24,10 @@ type Answers = (Map<String, String>, Edge);
 
 /// The answers of the first site, and of the others by host. A site answers for its own hosts only.
 #[derive(Clone)]
-pub(super) struct Challenges(Arc<(Answers, BTreeMap<String, Answers>)>);
+pub(super) struct Challenges {
+    first: Answers,
+    by_host: watch::Receiver<ByHost>,
+}
 
 impl fmt::Debug for Challenges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,15 +35,17 @@ impl fmt::Debug for Challenges {
     }
 }
 
+fn answers(site: &HostedSite) -> Answers {
+    (site.space.map("acme"), site.edge.clone())
+}
+
 impl Challenges {
-    pub(super) fn new(first: &HostedSite, by_host: &BTreeMap<String, HostedSite>) -> Self {
-        let answers = |site: &HostedSite| (site.space.map("acme"), site.edge.clone());
-        let others = by_host.iter().map(|(host, site)| (host.clone(), answers(site)));
-        Self(Arc::new((answers(first), others.collect())))
+    pub(super) fn new(first: &HostedSite, by_host: watch::Receiver<ByHost>) -> Self {
+        Self { first: answers(first), by_host }
     }
 
-    fn of(&self, domain: &str) -> &Answers {
-        self.0.1.get(domain).unwrap_or(&self.0.0)
+    fn of(&self, domain: &str) -> Answers {
+        self.by_host.borrow().get(domain).map_or_else(|| self.first.clone(), |site| answers(site))
     }
 
     /// Has all edges of a domain give an answer.

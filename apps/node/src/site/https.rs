@@ -10,11 +10,13 @@ use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use tokio::{sync::watch, task::JoinSet};
+use tokio::sync::watch;
 
 use super::{
-    acme::Acme,
+    acme::{Acme, Domains},
     challenges::{ACME_ALPN, Challenges},
+    expiry::{Expiry, LISTENER},
+    listening::Started,
 };
 use crate::{
     config::Settings,
@@ -25,8 +27,8 @@ use crate::{
 pub(super) fn start(
     settings: &Settings,
     challenges: &Challenges,
-    certificates: &Certificates,
-    tasks: &mut JoinSet<()>,
+    (certificates, expiry): (&Certificates, &Arc<Expiry>),
+    started: &mut Started,
 ) -> anyhow::Result<Option<Tls>> {
     let cdn = &settings.cdn;
     match (&cdn.certificate, &cdn.key, &cdn.domains[..]) {
@@ -39,14 +41,17 @@ pub(super) fn start(
         (None, None, _) => {
             let (sender, tls) = watch::channel(config(BTreeMap::new(), challenges)?);
             let shown = Shown { sender, keys: BTreeMap::new(), challenges: challenges.clone() };
-            tasks.spawn(Acme::new(settings, challenges.clone(), shown)?.start());
+            let (sender, domains) = watch::channel(Domains::of(cdn)?);
+            let acme = Acme::new(settings, challenges.clone(), shown, Arc::clone(expiry))?;
+            started.tasks.spawn(acme.start(domains));
+            started.domains = Some(sender);
             Ok(Some(tls))
         }
         (Some(certificate), Some(key), []) => {
             let source = Source::Files { certificate: certificate.clone(), key: key.clone() };
             let challenges = challenges.clone();
             let adapt = move |config: &mut ServerConfig| answer_challenges(config, &challenges);
-            certificates.add("edge", source, None, adapt).map(Some)
+            certificates.add(LISTENER, source, None, adapt).map(Some)
         }
         (_, _, []) => bail!("cdn.certificate and cdn.key go together: set both, or neither"),
         _ => bail!("cdn.domains orders a certificate: leave out either it or cdn.certificate"),
@@ -71,6 +76,15 @@ impl Shown {
     ) -> Result<(), rustls::Error> {
         let key = CertifiedKey::from_der(chain, key, &tls::provider())?;
         self.keys.insert(domain.to_owned(), Arc::new(key));
+        self.publish()
+    }
+
+    pub(super) fn remove(&mut self, domain: &str) -> Result<(), rustls::Error> {
+        self.keys.remove(domain);
+        self.publish()
+    }
+
+    fn publish(&self) -> Result<(), rustls::Error> {
         self.sender.send_replace(config(self.keys.clone(), &self.challenges)?);
         Ok(())
     }

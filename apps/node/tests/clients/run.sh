@@ -65,10 +65,11 @@ if grep -A 3 'Unable to' "$scratch/python.log"; then
     echo "a generator of clients doesn't understand these schemas" >&2
     exit 1
 fi
-ruff check --quiet use.py parts.py
-ruff format --check --quiet use.py parts.py
+typed=(use.py parts.py ../../../../testnet/lab/src/hosts/delay.py)
+ruff check --quiet --no-cache "${typed[@]}"
+ruff format --check --quiet --no-cache "${typed[@]}"
 touch "$scratch/python/aether_client/py.typed"
-MYPYPATH=$scratch/python mypy --strict --no-error-summary --cache-dir "$scratch/mypy" use.py parts.py
+MYPYPATH=$scratch/python mypy --strict --no-error-summary --cache-dir "$scratch/mypy" "${typed[@]}"
 PYTHONPATH=$scratch/python python3 -B use.py "$alice" "$bob"
 
 echo "a client in TypeScript"

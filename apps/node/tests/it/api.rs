@@ -23,7 +23,7 @@ fn messages(node: &Node, topic: &str) -> String {
 }
 
 /// All paths in the OpenAPI document.
-const PATHS: [&str; 151] = [
+const PATHS: [&str; 155] = [
     "/health",
     "/health/live",
     "/health/ready",
@@ -47,8 +47,12 @@ const PATHS: [&str; 151] = [
     "/v1/broker/restore",
     "/v1/broker/ticket",
     "/v1/cdn",
+    "/v1/cdn/details",
+    "/v1/cdn/drain",
     "/v1/cdn/explanation",
     "/v1/cdn/maintenance",
+    "/v1/cdn/partners/{partner}",
+    "/v1/cdn/patterns",
     "/v1/cdn/purge",
     "/v1/cdn/rules",
     "/v1/cdn/source",

@@ -1,5 +1,8 @@
 //! `aether cdn`: serving a site while its node is repeatedly killed.
 
+mod certificates;
+mod running;
+
 use std::{
     fs,
     sync::{

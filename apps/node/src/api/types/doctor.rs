@@ -28,7 +28,7 @@ pub struct Diagnosis {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
     /// The subject: `peers`, `ports`, `reach`, `firewall`, `udp`, `ipv6`, `dns`, `clock`, `access`,
-    /// `spaces`, `store`, `map`, `broker`, `group` or `ledger`.
+    /// `spaces`, `store`, `map`, `broker`, `group`, `ledger` or `certificate`.
     pub about: String,
     /// Whether the finding impairs the node.
     pub hinders: bool,

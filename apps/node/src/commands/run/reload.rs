@@ -10,13 +10,14 @@ use crate::{
     config::{Loaded, SettingsError},
     listeners::Listeners,
     output::error_chain,
+    site::SiteHost,
     system::{Caught, Signals},
 };
 
 /// The interval for checking for new certificates, and whether the token in `api.json` is due.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// The one setting that takes effect without a restart.
+/// The setting that takes effect without a restart, besides those of sites.
 const LOG_FILTER: &str = "log.filter";
 
 /// Reads the settings from their sources.
@@ -34,7 +35,7 @@ impl Reloader<'_> {
     pub(super) async fn run(
         &self,
         signals: &mut Signals,
-        listeners: &Listeners,
+        (listeners, site): (&Listeners, Option<&SiteHost>),
         api_file: &mut ApiFileWriter,
     ) {
         let hangup = Notify::new();
@@ -50,7 +51,7 @@ impl Reloader<'_> {
                 api_file.refresh(wall_now());
                 if is_asked {
                     listeners.reopen_logs.send_replace(());
-                    self.reload_settings();
+                    self.reload_settings(site).await;
                 }
             }
         };
@@ -60,7 +61,7 @@ impl Reloader<'_> {
         }
     }
 
-    fn reload_settings(&self) {
+    async fn reload_settings(&self, site: Option<&SiteHost>) {
         let loaded = match (self.load)() {
             Ok(loaded) => loaded,
             Err(error) => {
@@ -73,13 +74,19 @@ impl Reloader<'_> {
         let filter = &loaded.settings.log.filter;
         self.log.set_filter(filter);
         let mut keys = self.started_with.changed_keys(&loaded);
-        keys.retain(|key| *key != LOG_FILTER);
+        keys.retain(|key| *key != LOG_FILTER && !site.is_some_and(|site| site.reloads(key)));
+        if let Some(site) = site
+            && let Err(error) = Box::pin(site.reload(&loaded)).await
+        {
+            let error = format!("{error:#}");
+            tracing::warn!(error, "can't reload the sites' settings: the old ones stay");
+        }
         if !keys.is_empty() {
             tracing::warn!(keys = keys.join(", "), "changed settings need a restart");
         }
         tracing::info!(
             filter,
-            "SIGHUP: reread certificates and the log filter, and reopened the access log"
+            "SIGHUP: reread certificates and settings, and reopened the access log"
         );
     }
 }

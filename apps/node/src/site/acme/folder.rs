@@ -1,0 +1,66 @@
+//! The folder `acme` in the data folder.
+//!
+//! It holds `account.json`, and for each domain `DOMAIN.pem` with the certificate and key, and
+//! `DOMAIN.failures`. The first line of each names the authority; if that changes, the file is made
+//! anew.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use aether_store::files::{Readers, replace};
+
+pub(super) const ACCOUNT: &str = "account.json";
+
+pub(super) struct Folder {
+    path: PathBuf,
+    authority: String,
+    email: Option<String>,
+    /// The files that could not be written, with their texts and why not. Authorities issue few
+    /// certificates and accounts, so none is thrown away.
+    unsaved: BTreeMap<String, (String, String)>,
+}
+
+impl Folder {
+    pub(super) const fn new(path: PathBuf, authority: String, email: Option<String>) -> Self {
+        Self { path, authority, email, unsaved: BTreeMap::new() }
+    }
+
+    fn title(&self, file: &str) -> String {
+        let email = self.email.as_deref().filter(|_| file == ACCOUNT);
+        format!("# {} {}\n", self.authority, email.unwrap_or_default())
+    }
+
+    pub(super) fn read(&self, file: &str) -> Option<String> {
+        if let Some((text, _)) = self.unsaved.get(file) {
+            return Some(text.clone());
+        }
+        let text = std::fs::read_to_string(self.path.join(file)).ok()?;
+        text.strip_prefix(&self.title(file)).map(str::to_owned)
+    }
+
+    /// Writes a file, or keeps it in memory until [`save`](Self::save) can.
+    pub(super) fn write(&mut self, file: &str, text: String) {
+        let (path, whole) = (self.path.join(file), self.title(file) + &text);
+        let written = std::fs::create_dir_all(&self.path)
+            .and_then(|()| replace(&path, whole.as_bytes(), Readers::Owner));
+        let was_unsaved = self.unsaved.remove(file).is_some();
+        if let Err(error) = written {
+            let why = format!("can't write {}, so a restart loses it: {error}", path.display());
+            if !was_unsaved {
+                tracing::warn!("{why}");
+            }
+            self.unsaved.insert(file.to_owned(), (text, why));
+        }
+    }
+
+    /// Tries again to write what is only in memory.
+    pub(super) fn save(&mut self) {
+        for (file, (text, _)) in self.unsaved.clone() {
+            self.write(&file, text);
+        }
+    }
+
+    /// Returns why a file is only in memory, if it is.
+    pub(super) fn problem(&self, file: &str) -> Option<String> {
+        self.unsaved.get(file).map(|(_, why)| why.clone())
+    }
+}
