@@ -18,7 +18,7 @@
 #             the test suites of etcd's clients; and the same histories on openraft
 #   queue     200 histories of a broker under faults; the test suites of NATS's clients;
 #             and ten million messages that wait
-#   web       real web applications, bare and behind edges
+#   web       10,000 histories through three edges; real web applications, bare and behind edges
 #   tour      the testnet with 25 nodes, and with 50
 #   networks  homes, offices and sites of hosts with addresses of their own, with 50 nodes at most
 #   systems   whether all compiles for macOS and Windows
@@ -88,7 +88,8 @@ queue() {
 }
 
 web() {
-    ./apps/cdn/tests/applications/run.sh all
+    AETHER_HISTORIES=10000 cargo test --locked -p aether-cdn --all-features --test it histories:: &&
+        ./apps/cdn/tests/applications/run.sh all
 }
 
 tour() {

@@ -31,7 +31,7 @@
 
 mod shell;
 
-use std::{ffi::OsStr, fmt::Write as _, io, process::Command};
+use std::{ffi::OsStr, fmt::Write as _, io, process::Command, time::Duration};
 
 use self::shell::NamespaceShell;
 
@@ -242,6 +242,26 @@ impl World {
             number + 2
         ))?;
         Ok(format!("203.0.113.{}", 100 + site))
+    }
+
+    /// Moves public hosts to a region of their own: packets between it and the rest of the world
+    /// take `delay` each way. Needs Python 3 and `/dev/net/tun`.
+    ///
+    /// # Errors
+    /// Fails if there is no host, or the OS rejects the change.
+    pub fn region(&mut self, hosts: &[&Host], delay: Duration) -> io::Result<()> {
+        let name = &hosts.first().ok_or(io::ErrorKind::InvalidInput)?.name;
+        let (program, millis) = (include_str!("hosts/delay.py"), delay.as_millis());
+        let mut script = format!(
+            "python3 - {name}-in {name}-out {millis} <<'PROGRAM'\n{program}PROGRAM
+             ip link add {name}-region type bridge; ip link set {name}-region up
+             ip link set {name}-in master {name}-region up
+             ip link set {name}-out master internet up\n"
+        );
+        for host in hosts {
+            let _ = writeln!(script, "ip link set {}-eth0 master {name}-region", host.name);
+        }
+        self.shell.run(&script)
     }
 
     /// Disconnects a host from its network.

@@ -8,6 +8,7 @@
 
 mod changes;
 mod doctor;
+mod edges;
 mod homes;
 mod offices;
 mod restricted;
