@@ -7,6 +7,7 @@ mod closed;
 mod doctor;
 mod documents;
 mod failures;
+mod golden;
 mod groups;
 mod http_compat;
 mod ledgers;
