@@ -2,10 +2,12 @@
 
 mod backup;
 mod batcher;
+pub(crate) mod dead_letters;
+mod demands;
 mod maintenance;
 mod metrics;
-pub(crate) mod signals;
 mod usage;
+mod waiting;
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -19,16 +21,15 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 pub use self::backup::{Backup, RestoreError};
 pub(crate) use self::batcher::{Pending, max_fetches};
-use self::{batcher::Batcher, signals::Signals, usage::Usage};
+use self::{batcher::Batcher, demands::Demands, usage::Usage};
 use crate::{
     error::Error,
     machine::{
         Machine,
         op::Op,
         rows::{Key, Rows},
+        signals::Signals,
     },
-    streams::dead_letters,
-    tasks::Demands,
 };
 
 /// The prefix of the names of Raft groups that are brokers.
@@ -133,7 +134,8 @@ impl Broker {
         options: Options,
     ) -> Result<Self, OpenError> {
         let name = group_name(name)?;
-        Self::start(node, |it| RaftGroup::found(node, &name, voters, it, options.group)).await
+        Self::start(node, |machine| RaftGroup::found(node, &name, voters, machine, options.group))
+            .await
     }
 
     /// Joins the broker of a ticket, or opens it again. Calls wait until the member has caught up.
@@ -209,9 +211,11 @@ impl Broker {
     where
         F: Future<Output = Result<RaftGroup<Machine>, OpenError>>,
     {
-        let (signals, batcher) = (Arc::<Signals>::default(), Arc::<Batcher>::default());
+        let signals = Arc::<Signals>::default();
+        let batcher = Arc::<Batcher>::default();
         let group = open(Machine(Arc::clone(&signals))).await?;
-        let (mut _tasks, runtime) = (JoinSet::new(), node.runtime().clone());
+        let mut _tasks = JoinSet::new();
+        let runtime = node.runtime().clone();
         _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()), &runtime);
         let chores = maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
         _tasks.spawn_on(chores, &runtime);

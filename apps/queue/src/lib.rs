@@ -33,16 +33,38 @@
 //! - [`streams`]: messages that are kept, and their consumers.
 //! - [`nats`], [`faktory`] and [`beanstalkd`]: the servers for the clients of those.
 //!
-//! The state machine and its row layout are in `machine`.
+//! # Source layout
+//!
+//! A module imports only from the rows above its own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `limits` | the maximum payload size |
+//! | `error` | errors of using a broker |
+//! | `subjects` | matching subjects against patterns |
+//! | `model` | data types: messages, tasks, schedules, and the settings of streams and queues |
+//! | `machine` | the state machine, its operations and its row layout |
+//! | `status` | the status of streams, consumers and queues, computed from the rows |
+//! | `broker` | the broker handle: membership, batching, the leader's maintenance, backups |
+//! | `streams` | handles to streams and consumers |
+//! | `tasks` | the task handle, workers, the gateway and operator calls |
+//! | `no_broker` | how listeners behave while their node has no broker |
+//! | `door` | code shared by the listeners |
+//! | `nats` | the NATS listener, with JetStream |
+//! | `faktory` | the Faktory listener |
+//! | `beanstalkd` | the beanstalkd listener |
 
 pub mod beanstalkd;
 mod broker;
 mod door;
 mod error;
 pub mod faktory;
+mod limits;
 mod machine;
+mod model;
 pub mod nats;
 mod no_broker;
+mod status;
 pub mod streams;
 mod subjects;
 pub mod tasks;
@@ -52,7 +74,5 @@ pub use aether_consensus::raft::{OpenError, Ticket};
 pub use self::{
     broker::{Backup, Broker, BrokerSlot, Options, RestoreError, Status},
     error::{Error, Kind, Rule},
+    limits::MAX_PAYLOAD,
 };
-
-/// The maximum size of a message with its headers, of a task's payload, and of its result.
-pub const MAX_PAYLOAD: usize = 1 << 20;

@@ -25,6 +25,7 @@ pub(crate) mod op;
 pub(crate) mod queues;
 pub(crate) mod rows;
 pub(crate) mod schedules;
+pub(crate) mod signals;
 pub(crate) mod streams;
 pub(crate) mod tasks;
 #[cfg(test)]
@@ -41,9 +42,10 @@ use bytes::Bytes;
 use self::{
     op::{Op, Reply},
     rows::RowsMut,
+    signals::Signals,
     tx::Tx,
 };
-use crate::{broker::signals::Signals, error::Error};
+use crate::error::Error;
 
 /// The key that is raised when the leader may have a chore sooner than it knew.
 pub(crate) const CHORES: &[u8] = b"T";
@@ -59,7 +61,8 @@ impl StateMachine for Machine {
     type Reply = Vec<Result<Reply, Error>>;
 
     fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
-        let (mut decoder, mut ops) = (minicbor::Decoder::new(&command), Vec::new());
+        let mut decoder = minicbor::Decoder::new(&command);
+        let mut ops = Vec::new();
         while decoder.position() < command.len() {
             // Skipping one would make this member's state differ from the others'.
             ops.push(decoder.decode().expect("the log is of a later release: upgrade this node"));

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use aether_mesh::Clock;
 
-use crate::{Broker, BrokerSlot};
+use crate::broker::{Broker, BrokerSlot};
 
 pub(crate) const REASON: &str =
     "this node is in no broker: see `aether queue create` and `aether queue join`";

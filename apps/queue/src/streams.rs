@@ -23,45 +23,40 @@
 //!
 //! Every call can fail because the request is invalid, or the broker doesn't answer.
 
-mod config;
 mod consumer;
-pub(crate) mod dead_letters;
-mod message;
+mod dead_letters;
 mod page;
 mod reader;
-mod status;
 
-pub use self::{
-    config::{AckPolicy, ConsumerConfig, Discard, Retention, Start, StreamConfig},
-    consumer::Consumer,
-    message::{Delivery, Message, NewMessage, Published, Rollup},
-    reader::Reader,
-    status::{ConsumerStall, ConsumerStatus, StreamStatus},
-};
-pub(crate) use self::{
-    config::{check_name, passes},
-    message::headers,
-};
+pub use self::{consumer::Consumer, reader::Reader};
 use crate::{
-    Broker,
-    broker::Pending,
-    error::{Error, Kind, missing, require},
+    broker::{self, Broker, Pending},
+    error::{Error, require},
     machine::{
         log::Log,
         op::{Mode, Op, Reply, StreamOp},
         rows::Rows,
         streams::StreamRow,
     },
+    model::stream::DEAD_SUBJECTS,
     subjects::{is_literal, is_storable},
 };
-
-/// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
-/// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
-/// is created with its first message. It keeps letters for 30 days and within a quarter of the
-/// broker's quota, and drops the oldest beyond that. An [update](Stream::update) can set another
-/// age, and a size of up to half the quota; one that names no size keeps the limits as they are.
-pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
-pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
+pub(crate) use crate::{
+    machine::streams::find,
+    model::{
+        message::headers,
+        stream::{check_name, passes},
+    },
+};
+pub use crate::{
+    model::{
+        message::{Delivery, Message, NewMessage, Published, Rollup},
+        stream::{
+            AckPolicy, ConsumerConfig, DEAD_LETTERS, Discard, Retention, Start, StreamConfig,
+        },
+    },
+    status::{ConsumerStall, ConsumerStatus, StreamStatus},
+};
 
 /// The matching messages that a purge spares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,13 +100,6 @@ impl Broker {
     }
 }
 
-/// Returns the rows of a stream.
-pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
-    let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
-    let log = rows.load(&stream.id).unwrap_or_default();
-    Ok((stream, log))
-}
-
 impl Stream {
     /// Returns its name.
     pub fn name(&self) -> &str {
@@ -124,7 +112,7 @@ impl Stream {
 
     pub(crate) async fn put(&self, mut config: StreamConfig, mode: Mode) -> Result<(), Error> {
         if self.name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS] {
-            config = self.broker.read(|rows| dead_letters::complete(rows, config)).await?;
+            config = self.broker.read(|rows| broker::dead_letters::complete(rows, config)).await?;
         }
         self.submit(StreamOp::Put(Box::new(config), mode)).await.map(drop)
     }
@@ -135,7 +123,9 @@ impl Stream {
         ask: impl FnOnce(&dyn Rows, StreamRow, Log) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let name = self.name.clone();
-        self.broker.scan(move |rows| find(rows, &name).and_then(|it| ask(rows, it.0, it.1))).await
+        self.broker
+            .scan(move |rows| find(rows, &name).and_then(|found| ask(rows, found.0, found.1)))
+            .await
     }
 
     /// Publishes a message. It is on its way when this returns, behind those of earlier calls, so
@@ -174,7 +164,7 @@ impl Stream {
     /// Returns the last message whose subject matches a pattern.
     pub async fn last(&self, pattern: &str) -> Result<Option<Message>, Error> {
         let last = |rows: &dyn Rows, log: Log, pattern: &str| {
-            Ok(log.last_matching(rows, pattern).and_then(|it| log.message(rows, it)))
+            Ok(log.last_matching(rows, pattern).and_then(|sequence| log.message(rows, sequence)))
         };
         if !is_storable(pattern) {
             return self.status().await.map(|_| None);
@@ -195,24 +185,30 @@ impl Stream {
     pub async fn purge(&self, pattern: &str, keep: Keep) -> Result<u64, Error> {
         require(is_storable(pattern), "the pattern is no subject: write > for all")?;
         let filters = Vec::from_iter((pattern != ">").then(|| pattern.to_owned()));
-        let (pattern, own) = (pattern.to_owned(), filters.clone());
+        let pattern = pattern.to_owned();
+        let own = filters.clone();
         let end = move |rows: &dyn Rows, _, log: Log| {
             let Keep::Last(kept) = keep else { return Ok(log.last + 1) };
-            let count: u64 = log.subjects(rows, &pattern).map(|(_, it)| it.count).sum();
-            let mut all =
-                log.scan(rows, &own, (0, u64::MAX)).filter(|it| passes(&own, &it.subject));
-            Ok(all.nth(count.saturating_sub(kept) as usize).map_or(log.last + 1, |it| it.sequence))
+            let count: u64 = log.subjects(rows, &pattern).map(|(_, row)| row.count).sum();
+            let mut all = log
+                .scan(rows, &own, (0, u64::MAX))
+                .filter(|message| passes(&own, &message.subject));
+            Ok(all
+                .nth(count.saturating_sub(kept) as usize)
+                .map_or(log.last + 1, |message| message.sequence))
         };
         let below = match keep {
             Keep::From(sequence) => sequence,
             Keep::Nothing if filters.is_empty() => u64::MAX,
             _ => self.scan(end).await?,
         };
-        let (mut total, mut rest) = (0, Some(0));
+        let mut total = 0;
+        let mut rest = Some(0);
         while let Some(from) = rest {
             let purge = self.submit(StreamOp::Purge { filters: filters.clone(), from, below });
             let Reply::Purged(count, next) = purge.await? else { unreachable!("a purge") };
-            (total, rest) = (total + count, next);
+            total = total + count;
+            rest = next;
         }
         Ok(total)
     }

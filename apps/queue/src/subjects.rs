@@ -47,7 +47,8 @@ pub(crate) fn matches(pattern: &str, subject: &str) -> bool {
 }
 
 fn compare(pattern: &str, other: &str, is_pattern: bool) -> bool {
-    let (mut one, mut other) = (tokens(pattern.as_bytes()), tokens(other.as_bytes()));
+    let mut one = tokens(pattern.as_bytes());
+    let mut other = tokens(other.as_bytes());
     loop {
         match (one.next(), other.next()) {
             (None, None) | (Some(b">"), Some(_)) => return true,
@@ -60,7 +61,7 @@ fn compare(pattern: &str, other: &str, is_pattern: bool) -> bool {
 
 /// Whether any two of some patterns overlap.
 pub(crate) fn any_overlap(patterns: &[String]) -> bool {
-    (1..patterns.len()).any(|at| patterns[..at].iter().any(|it| overlaps(it, &patterns[at])))
+    (1..patterns.len()).any(|at| patterns[..at].iter().any(|other| overlaps(other, &patterns[at])))
 }
 
 /// Returns what precedes a pattern's first wildcard, and so begins each subject that matches.
@@ -112,7 +113,7 @@ impl<T> Tree<T> {
     fn descend<'a>(&'a self, subject: &[u8], visit: &mut impl FnMut(&'a T)) {
         let (token, rest) = split(subject);
         let child = |token: &[u8]| self.children.get(token);
-        child(b">").into_iter().flat_map(|it| it.values.values()).for_each(&mut *visit);
+        child(b">").into_iter().flat_map(|node| node.values.values()).for_each(&mut *visit);
         let exact = child(token).filter(|_| !matches!(token, b"*" | b">"));
         for child in exact.into_iter().chain(child(b"*")) {
             match rest {
@@ -141,37 +142,38 @@ mod tests {
 
     #[test]
     fn wildcards_count_only_as_whole_tokens() {
-        assert!(["a", "a.*.>", ">", "a>.b"].iter().all(|it| is_pattern(it.as_bytes())));
+        assert!(["a", "a.*.>", ">", "a>.b"].iter().all(|pattern| is_pattern(pattern.as_bytes())));
         assert!(
             !["a..b", "a.", ">.a", &["a"; 256].join(".")]
                 .iter()
-                .any(|it| is_pattern(it.as_bytes()))
+                .any(|pattern| is_pattern(pattern.as_bytes()))
         );
         assert!(is_literal(b"a*b.>c") && !is_literal(b"a.*"));
     }
 
     proptest! {
-        #[test]
-        fn the_tree_finds_each_match_once_and_leaves_nothing_behind(
-            patterns in vec("([ab*]\\.){0,3}[ab*>]", 0..30),
-            subject in "([ab*>]\\.){0,3}[ab*>]",
-        ) {
-            let (mut tree, mut found) = (Tree::default(), Vec::new());
-            (0..).zip(&patterns).for_each(|(n, it)| tree.insert(it.as_bytes(), n, n));
-            tree.visit(subject.as_bytes(), |n| found.push(*n));
-            found.sort_unstable();
-            let subject: Vec<_> = subject.split('.').collect();
-            let is_match = |it: &String| matches(&it.split('.').collect::<Vec<_>>(), &subject);
-            let expected = (0..).zip(&patterns).filter(|(_, it)| is_match(it)).map(|(n, _)| n);
-            prop_assert_eq!(found, expected.collect::<Vec<u64>>());
-            let literal = subject.join(".").replace(['*', '>'], "c");
-            for pattern in &patterns {
-                prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
-                prop_assert_eq!(super::matches(pattern, &subject.join(".")), is_match(pattern));
-                prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
+            #[test]
+            fn the_tree_finds_each_match_once_and_leaves_nothing_behind(
+                patterns in vec("([ab*]\\.){0,3}[ab*>]", 0..30),
+                subject in "([ab*>]\\.){0,3}[ab*>]",
+            ) {
+    let mut tree = Tree::default();
+    let mut found = Vec::new();
+                (0..).zip(&patterns).for_each(|(n, pattern)| tree.insert(pattern.as_bytes(), n, n));
+                tree.visit(subject.as_bytes(), |n| found.push(*n));
+                found.sort_unstable();
+                let subject: Vec<_> = subject.split('.').collect();
+                let is_match = |pattern: &String| matches(&pattern.split('.').collect::<Vec<_>>(), &subject);
+                let expected = (0..).zip(&patterns).filter(|(_, pattern)| is_match(pattern)).map(|(n, _)| n);
+                prop_assert_eq!(found, expected.collect::<Vec<u64>>());
+                let literal = subject.join(".").replace(['*', '>'], "c");
+                for pattern in &patterns {
+                    prop_assert_eq!(overlaps(pattern, &literal), is_match(pattern));
+                    prop_assert_eq!(super::matches(pattern, &subject.join(".")), is_match(pattern));
+                    prop_assert!(!is_match(pattern) || literal.starts_with(stem(pattern)));
+                }
+                (0..).zip(&patterns).for_each(|(n, pattern)| tree.remove(pattern.as_bytes(), n));
+                prop_assert!(tree.children.is_empty());
             }
-            (0..).zip(&patterns).for_each(|(n, it)| tree.remove(it.as_bytes(), n));
-            prop_assert!(tree.children.is_empty());
         }
-    }
 }

@@ -29,9 +29,6 @@
 mod admin;
 mod gateway;
 mod leasing;
-mod queue;
-mod schedule;
-mod task;
 mod worker;
 
 use std::{ops::ControlFlow, time::Duration};
@@ -40,21 +37,20 @@ use aether_mesh::Client;
 use futures::future::Either;
 use tokio::time::timeout;
 
+pub(crate) use self::admin::listed;
 use self::gateway::Request;
-pub(crate) use self::{
-    admin::listed,
-    leasing::Demands,
-    task::{brief, check_name},
-};
 pub use self::{
     gateway::Gateway,
+    worker::{Failure, Worker},
+};
+pub(crate) use crate::model::task::brief;
+pub use crate::model::{
     queue::{Limits, QueueConfig, QueueStatus, Signal, Stall, WorkerStatus},
     schedule::{Preview, Schedule, ScheduleStatus},
     task::{History, Lease, Pushed, Retry, Task, TaskSpec, TaskState, Unique},
-    worker::{Failure, Worker},
 };
 use crate::{
-    Broker,
+    broker::Broker,
     error::{Error, Kind, missing},
     machine::{
         op::{Action, Demand, Op, Order, Reply, Report, TaskOp, TaskReply},
@@ -186,7 +182,8 @@ impl Tasks {
         most: u32,
         wait: Duration,
     ) -> Result<Vec<Task>, Error> {
-        let (worker, queues) = (worker.to_owned(), queues.to_vec());
+        let worker = worker.to_owned();
+        let queues = queues.to_vec();
         self.ask(Request::Lease(Demand { worker, queues, most, order: Order::Listed }, wait)).await
     }
 
@@ -223,7 +220,9 @@ impl Tasks {
         queues: &[String],
         about: &str,
     ) -> Result<Signal, Error> {
-        let (worker, queues, about) = (worker.to_owned(), queues.to_vec(), about.to_owned());
+        let worker = worker.to_owned();
+        let queues = queues.to_vec();
+        let about = about.to_owned();
         self.run(TaskOp::Beat { worker, queues, about }).await?.signal()
     }
 }

@@ -93,7 +93,8 @@ impl Batcher {
 
     /// Adds an operation, or a barrier.
     pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
-        let ((answer, reply), bytes) = (oneshot::channel(), op.map(encode).unwrap_or_default());
+        let (answer, reply) = oneshot::channel();
+        let bytes = op.map(encode).unwrap_or_default();
         let max_bytes = MAX_WAITING.1.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
         if op.is_none() && !queue.is_busy {
@@ -115,7 +116,8 @@ impl Batcher {
     /// Returns the next command, its answers with whether each is for an operation, and the number
     /// of items that are left.
     fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
-        let (mut queue, mut answers) = (self.lock(), Vec::new());
+        let mut queue = self.lock();
+        let mut answers = Vec::new();
         let mut command = Vec::with_capacity(queue.bytes.min(FULL.1));
         let mut fetches = 0;
         while answers.len() < FULL.0
@@ -127,7 +129,8 @@ impl Batcher {
             command.extend_from_slice(&bytes);
             answers.push((!bytes.is_empty(), answer));
         }
-        (queue.bytes, queue.is_busy) = (queue.bytes - command.len(), !answers.is_empty());
+        queue.bytes = queue.bytes - command.len();
+        queue.is_busy = !answers.is_empty();
         (command, answers, queue.items.len())
     }
 
@@ -170,7 +173,7 @@ impl Batcher {
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
         let older = queue.items.drain(..older).inspect(|(bytes, ..)| queue.bytes -= bytes.len());
-        let all = answers.into_iter().map(|it| it.1).chain(older.map(|it| it.1));
+        let all = answers.into_iter().map(|item| item.1).chain(older.map(|item| item.1));
         all.for_each(|answer| _ = answer.send(Err(error.clone())));
     }
 }

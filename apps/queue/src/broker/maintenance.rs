@@ -8,16 +8,16 @@ use aether_mesh::Clock;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::{batcher::Batcher, signals::Signals};
+use super::{batcher::Batcher, dead_letters};
 use crate::{
     machine::{
         CHORES, Machine,
         op::Op,
         rows::{Key, Rows},
+        signals::Signals,
         streams::CATALOG,
     },
-    streams::dead_letters,
-    tasks::ScheduleStatus,
+    model::schedule::ScheduleStatus,
 };
 
 /// The pause after a chore, so that timers which are close together share an entry.
@@ -36,7 +36,8 @@ async fn round(
     batcher: &Batcher,
 ) -> Result<(), SubmitError> {
     group.wait_for(|status| status.is_leader()).await?;
-    let (snapshot, now) = (group.local_snapshot()?, Clock::wall_millis());
+    let snapshot = group.local_snapshot()?;
+    let now = Clock::wall_millis();
     let (meta, mut ops) = snapshot.read(|view| ((view as &dyn Rows).meta(), plans(view)))?;
     ops.extend(snapshot.read(|view| dead_letters::bound(view))?);
     let index = snapshot.index();

@@ -15,8 +15,8 @@ use prometheus_client::{
 use super::{Broker, Inner};
 use crate::{
     machine::{queues::QueueRow, rows::Rows, streams::StreamRow},
-    streams::{ConsumerStatus, StreamStatus},
-    tasks::QueueStatus,
+    model::queue::QueueStatus,
+    status::{ConsumerStatus, StreamStatus},
 };
 
 /// The maximum queues, streams and consumers of a broker that are shown.
@@ -48,7 +48,7 @@ pub(super) fn register(node: &Node, broker: &Broker) {
         all
     });
     let mut all = all.0.lock().unwrap_or_else(PoisonError::into_inner);
-    all.retain(|it| it.strong_count() > 0);
+    all.retain(|inner| inner.strong_count() > 0);
     all.push(Arc::downgrade(&broker.0));
 }
 
@@ -57,13 +57,15 @@ fn sample(broker: &str, rows: &dyn Rows, samples: &mut Vec<(&'static str, Labels
         let labels = [("broker", broker)].into_iter().chain(labels.iter().copied());
         samples.push((family, labels.map(|(name, text)| (name, text.to_owned())).collect(), value));
     };
-    let (meta, mut room) = (rows.meta(), MAX_SHOWN);
+    let meta = rows.meta();
+    let mut room = MAX_SHOWN;
     add("bytes", &[], meta.size);
     add("quota_bytes", &[], meta.quota);
     add("workers", &[], meta.workers);
     for row in rows.all::<QueueRow>(b'q').take(MAX_SHOWN) {
         let it = QueueStatus::of(rows, row, |_| true);
-        let (queue, states) = (("queue", &*it.name), "ready waiting delayed leased dead");
+        let queue = ("queue", &*it.name);
+        let states = "ready waiting delayed leased dead";
         let counts = [it.ready, it.waiting, it.delayed, it.leased, it.dead];
         for (state, count) in states.split(' ').zip(counts) {
             add("tasks", &[queue, ("state", state)], count);
@@ -97,7 +99,7 @@ impl Collector for Brokers {
         for (family, help, kind) in FAMILIES {
             let name = format!("aether_queue_{family}");
             let mut metric = encoder.encode_descriptor(&name, help, None, kind)?;
-            for (_, labels, value) in samples.iter().filter(|it| it.0 == family) {
+            for (_, labels, value) in samples.iter().filter(|sample| sample.0 == family) {
                 let mut series = metric.encode_family(labels)?;
                 match kind {
                     Counter => series.encode_counter::<Labels, _, u64>(value, None)?,

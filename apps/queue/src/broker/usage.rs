@@ -7,8 +7,9 @@ use std::{
 
 use aether_mesh::Clock;
 
+use super::Broker;
 use crate::{
-    Broker, Error,
+    error::Error,
     machine::{log::Log, queues::QueueRow, rows::Rows, streams::StreamRow},
 };
 

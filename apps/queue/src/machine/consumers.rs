@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, Rule, missing, require},
-    streams::{AckPolicy, ConsumerConfig, Retention, Start, check_name},
+    model::stream::{AckPolicy, ConsumerConfig, Retention, Start, check_name},
     subjects::overlaps,
 };
 
@@ -95,7 +95,7 @@ impl Progress {
 fn check_work_queue(stream: &StreamRow, name: &str, config: &ConsumerConfig) -> Result<(), Rule> {
     let own = &config.filters;
     let clashes = |theirs: &Vec<String>| {
-        let is_shared = |it: &String| own.iter().any(|filter| overlaps(filter, it));
+        let is_shared = |other: &String| own.iter().any(|filter| overlaps(filter, other));
         own.is_empty() || theirs.is_empty() || theirs.iter().any(is_shared)
     };
     match stream.consumers.iter().any(|(other, (_, theirs))| other != name && clashes(theirs)) {
@@ -170,19 +170,22 @@ impl Tx<'_> {
         } else if stream.consumers.len() as u64 >= max {
             return Err(Rule::MaxConsumers.into());
         }
-        let others = stream.consumers.iter().filter(|it| *it.0 != name).flat_map(|it| &it.1.1);
+        let others =
+            stream.consumers.iter().filter(|entry| *entry.0 != name).flat_map(|entry| &entry.1.1);
         let fits = others.chain(&config.filters).map(String::len).sum::<usize>() <= MAX_FILTERS;
         require(fits, "the filters of a stream's consumers have at most 1 MiB together")?;
-        let (log, now) = (self.log(stream).clone(), self.now());
+        let log = self.log(stream).clone();
+        let now = self.now();
         let is_refiltered = old.as_ref().is_none_or(|old| old.config.filters != config.filters);
         if is_refiltered {
             let source = Source { rows: self.view(), log: &log, filters: &config.filters };
             cursor.catch_up(source, u64::MAX);
         }
         let (id, created) =
-            old.as_ref().map_or((self.next_serial(), now), |it| (it.id, it.created));
+            old.as_ref().map_or((self.next_serial(), now), |old| (old.id, old.created));
         if old.is_none() {
-            let (table, last) = (self.next_serial(), cursor.next.saturating_sub(1).min(log.last));
+            let table = self.next_serial();
+            let last = cursor.next.saturating_sub(1).min(log.last);
             let progress = Progress { cursor, table, last, active: now, ..Progress::default() };
             self.progress.set(id, Some(progress));
         } else if is_refiltered {
@@ -225,11 +228,14 @@ impl Tx<'_> {
 
     /// Pauses or resumes a consumer, and sets its alarm for the next time that matters.
     fn review(&mut self, consumer: &ConsumerRow) {
-        let (config, now) = (&consumer.config, self.now());
-        let (resumes, progress) =
-            (config.paused_until.filter(|it| *it > now), self.progress(consumer.id));
+        let config = &consumer.config;
+        let now = self.now();
+        let resumes = config.paused_until.filter(|until| *until > now);
+        let progress = self.progress(consumer.id);
         progress.is_paused = resumes.is_some();
-        let ends = config.inactive_threshold.map(|it| progress.active.saturating_add(millis(it)));
+        let ends = config
+            .inactive_threshold
+            .map(|threshold| progress.active.saturating_add(millis(threshold)));
         if let Some(due) = resumes.or(ends).filter(|due| progress.alarm.set(*due)) {
             self.set_timer(due, Timer::Consumer(consumer.id));
         }
@@ -237,7 +243,8 @@ impl Tx<'_> {
 
     pub(super) fn on_consumer_timer(&mut self, id: u64) {
         let Some(consumer) = self.consumer(id) else { return };
-        let (now, progress) = (self.now(), self.progress(id));
+        let now = self.now();
+        let progress = self.progress(id);
         let is_late = is_late(progress.alarm.time(), now);
         if !progress.alarm.rings(now) {
             return;

@@ -7,7 +7,10 @@ use super::{
     rows::Rows,
     tx::work,
 };
-use crate::streams::{Message, Start, passes};
+use crate::model::{
+    message::Message,
+    stream::{Start, passes},
+};
 
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[rustfmt::skip]
@@ -42,8 +45,8 @@ impl Cursor {
     /// Returns a cursor with all messages counted. That may read a row for each of them.
     pub(crate) fn start(source: Source<'_>, start: Start) -> Self {
         let Source { rows, log, filters } = source;
-        let (end, last) =
-            (log.last + 1, || source.patterns().map(|it| log.last_matching(rows, it)));
+        let end = log.last + 1;
+        let last = || source.patterns().map(|pattern| log.last_matching(rows, pattern));
         let next = match start {
             Start::All | Start::LastPerSubject => log.first,
             Start::New => end,
@@ -53,7 +56,7 @@ impl Cursor {
         };
         let horizon = if start == Start::LastPerSubject { log.last } else { 0 };
         let mut cursor = Self { next, end, counted: log.last, pending: 0, horizon };
-        let is_all = horizon == 0 && filters.iter().all(|it| it == ">");
+        let is_all = horizon == 0 && filters.iter().all(|filter| filter == ">");
         match next {
             _ if next >= end => {}
             _ if is_all && next == log.first => cursor.pending = log.messages,
@@ -64,17 +67,21 @@ impl Cursor {
     }
 
     fn count_by_subject(&mut self, source: Source<'_>) {
-        let (Source { rows, log, .. }, mut first, mut end) = (source, self.end, 0);
+        let Source { rows, log, .. } = source;
+        let mut first = self.end;
+        let mut end = 0;
         let subjects = source.patterns().flat_map(|pattern| log.subjects(rows, pattern));
         for (subject, row) in subjects.filter(|(_, row)| row.last >= self.next) {
-            (first, end) = (first.min(row.first), end.max(row.last + 1));
+            first = first.min(row.first);
+            end = end.max(row.last + 1);
             self.pending += match row.first.max(log.first) < self.next {
                 _ if self.horizon > 0 => 1,
                 true => log.index(rows, &subject, (self.next, row.last + 1)).count() as u64,
                 false => row.count,
             };
         }
-        (self.next, self.end) = (self.next.max(first), end);
+        self.next = self.next.max(first);
+        self.end = end;
     }
 
     pub(crate) const fn has_more(&self) -> bool {
@@ -87,7 +94,8 @@ impl Cursor {
             if !self.has_more() {
                 self.next = sequence;
             }
-            (self.end, self.pending) = (sequence + 1, self.pending + 1);
+            self.end = sequence + 1;
+            self.pending = self.pending + 1;
         }
         self.counted = sequence;
     }
@@ -128,9 +136,9 @@ impl Cursor {
     ) {
         let mut messages = source.log.scan(source.rows, source.filters, (self.next, self.end));
         let mut look_ahead = |budget: &mut u64| {
-            messages.find(|it| {
-                let is_found = *budget == 0 || passes(source.filters, &it.subject);
-                *budget = budget.saturating_sub(if is_found { 0 } else { work(it.size()) });
+            messages.find(|message| {
+                let is_found = *budget == 0 || passes(source.filters, &message.subject);
+                *budget = budget.saturating_sub(if is_found { 0 } else { work(message.size()) });
                 is_found
             })
         };
@@ -151,6 +159,7 @@ impl Cursor {
             }
             self.next += 1;
         }
-        (self.next, self.pending) = (self.next.max(self.end), 0);
+        self.next = self.next.max(self.end);
+        self.pending = 0;
     }
 }

@@ -13,7 +13,10 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing},
-    streams::{AckPolicy, DEAD_LETTERS, DEAD_SUBJECTS, Delivery, Message, Retention, StreamConfig},
+    model::{
+        message::{Delivery, Message},
+        stream::{AckPolicy, DEAD_LETTERS, DEAD_SUBJECTS, Retention, StreamConfig},
+    },
 };
 
 /// A message that was delivered, and is not acknowledged.
@@ -110,16 +113,17 @@ impl Tx<'_> {
             *count -= u64::from(old.filter(is).is_some());
         };
         recount(&mut progress.unacked, |_| true);
-        recount(&mut progress.delayed, |it| matches!(it.phase, Phase::Delayed(_)));
-        recount(&mut progress.due, |it| matches!(it.phase, Phase::Due(_)));
-        recount(&mut progress.redelivered, |it| it.deliveries > 1);
-        let (table, key) = (progress.table, progress.unacked_key(sequence));
+        recount(&mut progress.delayed, |entry| matches!(entry.phase, Phase::Delayed(_)));
+        recount(&mut progress.due, |entry| matches!(entry.phase, Phase::Due(_)));
+        recount(&mut progress.redelivered, |entry| entry.deliveries > 1);
+        let table = progress.table;
+        let key = progress.unacked_key(sequence);
         let due_key = |position| Key::table(table, b'r').number(position);
-        if let Some(Phase::Due(position)) = old.map(|it| it.phase) {
+        if let Some(Phase::Due(position)) = old.map(|old| old.phase) {
             self.rows.set(&due_key(position), None);
         }
         self.rows.set(&key, new.as_ref().map(super::rows::encode));
-        match new.map(|it| it.phase) {
+        match new.map(|new| new.phase) {
             Some(Phase::Due(position)) => {
                 if progress.due == 1 {
                     progress.first_due = position;
@@ -155,8 +159,10 @@ impl Tx<'_> {
             return Reply::Fetched(Vec::new(), false);
         }
         self.redeliver(stream, consumer, &mut batch);
-        let (mut progress, log) = (*self.progress(id), self.log(stream).clone());
-        let (repeated, mut budget) = (batch.deliveries.len(), self.work_left());
+        let mut progress = *self.progress(id);
+        let log = self.log(stream).clone();
+        let repeated = batch.deliveries.len();
+        let mut budget = self.work_left();
         batch.most = most.min(repeated as u64 + progress.room(config));
         if batch.room() > 0 {
             if progress.cursor.next <= progress.cursor.horizon {
@@ -164,10 +170,12 @@ impl Tx<'_> {
             }
             let source = Source { rows: self.view(), log: &log, filters: &config.filters };
             progress.cursor.advance(source, &mut budget, |message, pending| {
-                let (number, sequence) = (progress.delivered + 1, message.sequence);
+                let number = progress.delivered + 1;
+                let sequence = message.sequence;
                 let fits = batch.add(Delivery { message, deliveries: 1, number, pending });
                 if fits {
-                    (progress.delivered, progress.last) = (number, sequence);
+                    progress.delivered = number;
+                    progress.last = sequence;
                 }
                 fits
             });
@@ -186,7 +194,8 @@ impl Tx<'_> {
     }
 
     fn redeliver(&mut self, stream: &StreamRow, consumer: &ConsumerRow, batch: &mut Batch) {
-        let (id, progress) = (consumer.id, *self.progress(consumer.id));
+        let id = consumer.id;
+        let progress = *self.progress(consumer.id);
         let most = batch.room().min(progress.due).min(self.work_left()) as usize;
         if most == 0 {
             return;
@@ -204,7 +213,8 @@ impl Tx<'_> {
                 continue;
             };
             self.spend(work(message.size()));
-            let (deliveries, number) = (old.deliveries + 1, self.progress(id).delivered + 1);
+            let deliveries = old.deliveries + 1;
+            let number = self.progress(id).delivered + 1;
             let delivery =
                 Delivery { message, deliveries, number, pending: progress.cursor.pending };
             if !batch.add(delivery) {
@@ -226,9 +236,10 @@ impl Tx<'_> {
         receipt @ Receipt { sequence, deliveries, time }: Receipt,
         ack: Ack,
     ) -> Result<(), Error> {
-        let (id, progress) = (consumer.id, *self.progress(consumer.id));
-        let found = progress.find(self.view(), sequence).filter(|it| it.time == time);
-        let is_superseded = found.is_some_and(|it| it.deliveries != deliveries);
+        let id = consumer.id;
+        let progress = *self.progress(consumer.id);
+        let found = progress.find(self.view(), sequence).filter(|entry| entry.time == time);
+        let is_superseded = found.is_some_and(|entry| entry.deliveries != deliveries);
         if is_superseded && !matches!(ack, Ack::Done | Ack::Term) {
             return Err(Error::Stale(format!("message {sequence} has been delivered again")));
         } else if sequence > progress.last {
@@ -255,9 +266,12 @@ impl Tx<'_> {
     }
 
     pub(super) fn ack_all(&mut self, stream: &StreamRow, id: u64, receipt: Receipt) {
-        let (progress, most) = (*self.progress(id), self.work_left() as usize + 1);
+        let progress = *self.progress(id);
+        let most = self.work_left() as usize + 1;
         let all = progress.unacked(self.view(), receipt.sequence).take(most);
-        for (sequence, old) in all.take_while(|it| it.1.time <= receipt.time).collect::<Vec<_>>() {
+        for (sequence, old) in
+            all.take_while(|entry| entry.1.time <= receipt.time).collect::<Vec<_>>()
+        {
             self.progress(id).floor = sequence;
             self.finish_delivery(stream, id, sequence, old);
             self.spend(1);
@@ -341,7 +355,9 @@ impl Tx<'_> {
 
     pub(super) fn on_delivery_timer(&mut self, id: u64, sequence: u64) {
         let progress = self.progress.get(self.rows, &id).copied();
-        let Some(old) = progress.and_then(|it| it.find(self.view(), sequence)) else { return };
+        let Some(old) = progress.and_then(|progress| progress.find(self.view(), sequence)) else {
+            return;
+        };
         if let Phase::Out(due) | Phase::Delayed(due) = old.phase
             && due <= self.now()
             && let Some(consumer) = self.consumer(id)
@@ -375,10 +391,17 @@ impl Tx<'_> {
 
     /// Tells a consumer that all messages are removed, of which this was the last.
     pub(super) fn on_cleared(&mut self, id: u64, last: u64) {
-        let (table, progress) = (self.next_serial(), self.progress(id));
-        let (old, cursor) = (std::mem::replace(&mut progress.table, table), &mut progress.cursor);
-        (cursor.next, cursor.pending, progress.last) = (cursor.next.max(last + 1), 0, last);
-        (progress.unacked, progress.delayed, progress.due, progress.redelivered) = (0, 0, 0, 0);
+        let table = self.next_serial();
+        let progress = self.progress(id);
+        let old = std::mem::replace(&mut progress.table, table);
+        let cursor = &mut progress.cursor;
+        cursor.next = cursor.next.max(last + 1);
+        cursor.pending = 0;
+        progress.last = last;
+        progress.unacked = 0;
+        progress.delayed = 0;
+        progress.due = 0;
+        progress.redelivered = 0;
         self.drop_table(old);
     }
 }

@@ -10,9 +10,12 @@ use super::{
     tx::{Tx, work},
 };
 use crate::{
-    MAX_PAYLOAD,
     error::{Error, Kind, missing, require},
-    tasks::{QueueConfig, Retry, Task, TaskState, check_name},
+    limits::MAX_PAYLOAD,
+    model::{
+        queue::QueueConfig,
+        task::{Retry, Task, TaskState, check_name},
+    },
 };
 
 /// The maximum queues that a worker asks at once.
@@ -38,7 +41,8 @@ impl Demand {
 impl Tx<'_> {
     pub(super) fn lease(&mut self, demand: &Demand) -> Result<Vec<Task>, Error> {
         demand.check()?;
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let mut tasks = Vec::new();
+        let mut bytes = 0;
         while tasks.len() < demand.most as usize && bytes < FULL && self.work_left() > 0 {
             let next = demand.queues.iter().filter_map(|name| {
                 let lane = self.queues.get(self.rows, name)?.startable()?;
@@ -63,7 +67,8 @@ impl Tx<'_> {
     }
 
     fn start_in_time(&mut self, queue: &mut QueueRow, id: u64, demand: &Demand) -> Option<Task> {
-        let (now, row) = (self.now(), self.task(id));
+        let now = self.now();
+        let row = self.task(id);
         if row.task.spec.deadline.is_none_or(|deadline| deadline > now) {
             return Some(self.start(queue, id, &demand.worker));
         }
@@ -76,12 +81,15 @@ impl Tx<'_> {
         queue.note_start(id, self.now());
         self.transition(queue, id, TaskState::Leased, End::Back);
         self.extend_lease(&queue.config, id, Duration::MAX);
-        let (token, row) = (self.next_serial(), self.task(id));
+        let token = self.next_serial();
+        let row = self.task(id);
         let task = &mut row.task;
-        (task.token, task.worker, row.is_awaited) = (token, Some(worker.to_owned()), true);
+        task.token = token;
+        task.worker = Some(worker.to_owned());
+        row.is_awaited = true;
         task.attempts = task.attempts.saturating_add(1);
         task.history.leases += 1;
-        if task.spec.unique.as_ref().is_some_and(|it| it.until_start) {
+        if task.spec.unique.as_ref().is_some_and(|unique| unique.until_start) {
             self.free_claim(id, 1);
         }
         self.task(id).clone().whole(self.view())
@@ -96,7 +104,8 @@ impl Tx<'_> {
 
     pub(super) fn report(&mut self, id: u64, token: u64, report: Report) -> Result<(), Error> {
         let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
-        let (state, is_latest) = (row.task.state, row.task.token == token);
+        let state = row.task.state;
+        let is_latest = row.task.token == token;
         match (&report, state) {
             _ if !is_latest => return Err(Error::Stale(format!("task {id} has another lease"))),
             (Report::Complete(_), TaskState::Completed) => return Ok(()),
@@ -118,8 +127,10 @@ impl Tx<'_> {
                     tx.fail(queue, id, error, retry);
                 }
                 Report::Release(delay) => {
-                    let (due, row) = (tx.after(delay), tx.task(id));
-                    (row.is_awaited, row.task.attempts) = (false, row.task.attempts - 1);
+                    let due = tx.after(delay);
+                    let row = tx.task(id);
+                    row.is_awaited = false;
+                    row.task.attempts = row.task.attempts - 1;
                     row.task.history.releases += 1;
                     tx.enqueue(queue, id, due, End::Front);
                 }

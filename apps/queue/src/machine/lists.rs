@@ -13,7 +13,7 @@ use super::{
     timers::{Alarm, Timer},
     tx::Tx,
 };
-use crate::tasks::TaskState;
+use crate::model::task::TaskState;
 
 /// The keys that one timer looks at.
 const STEP: usize = 1024;
@@ -64,7 +64,8 @@ impl Row for KeyRow {
 
 /// Returns the list for a task as it is, unless it belongs in none.
 fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Option<&'a mut List> {
-    let (priority, is_keyed) = (row.task.spec.priority, row.task.spec.key.is_some());
+    let priority = row.task.spec.priority;
+    let is_keyed = row.task.spec.key.is_some();
     Some(match row.task.state {
         TaskState::Completed | TaskState::Cancelled => return None,
         TaskState::Delayed => &mut queue.delayed,
@@ -74,7 +75,8 @@ fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Opti
         TaskState::Ready => {
             let is_its = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
             let at = queue.lanes.iter().position(is_its).unwrap_or_else(|| {
-                let (list, served) = (List::default(), queue.started);
+                let list = List::default();
+                let served = queue.started;
                 queue.lanes.push(Lane { priority, is_keyed, list, served });
                 queue.lanes.len() - 1
             });
@@ -86,7 +88,8 @@ fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Opti
 impl Tx<'_> {
     fn unlink(&mut self, queue: &mut QueueRow, key: &mut KeyRow, id: u64) {
         let row = self.task(id);
-        let (previous, next) = (std::mem::take(&mut row.previous), std::mem::take(&mut row.next));
+        let previous = std::mem::take(&mut row.previous);
+        let next = std::mem::take(&mut row.next);
         queue.waiting -= u64::from(row.task.state == TaskState::Waiting);
         let Some(list) = list(queue, key, row) else { return };
         list.len -= 1;
@@ -124,7 +127,8 @@ impl Tx<'_> {
 
     /// Moves a task into a state. One that is to be ready may have to wait for its key instead.
     pub(super) fn transition(&mut self, queue: &mut QueueRow, id: u64, to: TaskState, end: End) {
-        let (now, limits) = (self.now(), queue.config.key_limits);
+        let now = self.now();
+        let limits = queue.config.key_limits;
         let name = self.task(id).task.spec.key.clone().map(|key| (queue.name.clone(), key));
         let key = name.as_ref().and_then(|name| self.keys.get(self.rows, name));
         let mut key = key.copied().unwrap_or_default();
@@ -139,7 +143,8 @@ impl Tx<'_> {
         key.slots = key.slots + u64::from(needs_slot) - u64::from(row.has_slot);
         let must_wait = to == TaskState::Ready && name.is_some() && !needs_slot;
         row.task.state = if must_wait { TaskState::Waiting } else { to };
-        (row.has_slot, row.task.since) = (needs_slot, now);
+        row.has_slot = needs_slot;
+        row.task.since = now;
         self.link(queue, &mut key, id, end);
         let Some(name) = name else { return };
         if key.first == id {
@@ -153,15 +158,21 @@ impl Tx<'_> {
 
     /// Lets a key's next task into a lane if its limits allow, and stores the key.
     fn admit(&mut self, queue: &mut QueueRow, name: (String, String), mut key: KeyRow) {
-        let (now, limits, id) = (self.now(), queue.config.key_limits, key.waiting.head);
+        let now = self.now();
+        let limits = queue.config.key_limits;
+        let id = key.waiting.head;
         key.pace.cap(limits, now);
         let has_room = limits.concurrency.is_none_or(|max| key.slots < max.into());
-        let (is_next, allowed) = (id > 0 && key.first == 0 && has_room, key.pace.next(limits));
+        let is_next = id > 0 && key.first == 0 && has_room;
+        let allowed = key.pace.next(limits);
         if is_next && allowed <= now {
             self.unlink(queue, &mut key, id);
             let row = self.task(id);
-            (row.task.state, row.task.since, row.has_slot) = (TaskState::Ready, now, true);
-            (key.first, key.slots) = (id, key.slots + 1);
+            row.task.state = TaskState::Ready;
+            row.task.since = now;
+            row.has_slot = true;
+            key.first = id;
+            key.slots = key.slots + 1;
             self.link(queue, &mut key, id, End::Back);
         }
         let is_unused = key.waiting.len + key.slots == 0;
@@ -180,8 +191,8 @@ impl Tx<'_> {
     pub(super) fn review_keys(&mut self, queue: &String, from: &str) {
         self.keys.flush(self.rows, |_, _| {});
         let prefix = Key::new(b'k').name(queue);
-        let (start, end) =
-            (prefix.clone().bytes(from.as_bytes()), prefix.clone().bytes(&[u8::MAX]));
+        let start = prefix.clone().bytes(from.as_bytes());
+        let end = prefix.clone().bytes(&[u8::MAX]);
         let some: Vec<_> = self.view().range(&start, &end).take(STEP + 1).collect();
         for (at, (name, bytes)) in some.into_iter().enumerate() {
             let name = String::from_utf8_lossy(&name[prefix.len()..]).into_owned();
@@ -189,7 +200,7 @@ impl Tx<'_> {
                 return self.set_timer(0, Timer::Keys(queue.clone(), name));
             }
             self.spend(2);
-            self.with_queue(queue, |tx, it| tx.admit(it, (queue.clone(), name), decode(&bytes)));
+            self.with_queue(queue, |tx, row| tx.admit(row, (queue.clone(), name), decode(&bytes)));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     timers::Alarm,
 };
 use crate::{
-    streams::Message,
+    model::message::Message,
     subjects::{is_literal, matches, stem},
 };
 
@@ -98,7 +98,8 @@ impl Log {
         filters: &[String],
         (from, below): (u64, u64),
     ) -> Box<dyn Iterator<Item = Message> + 'a> {
-        let (from, below) = (from.max(self.first), below.min(self.last + 1));
+        let from = from.max(self.first);
+        let below = below.min(self.last + 1);
         match filters {
             _ if from >= below => Box::new(std::iter::empty()),
             [subject] if is_literal(subject.as_bytes()) => {
@@ -133,8 +134,9 @@ impl Log {
 
     /// Returns the lowest number from which no message is older than a time.
     pub(crate) fn first_since(&self, rows: &dyn Rows, time: u64) -> u64 {
-        let older =
-            |from, below| self.next(rows, from).filter(|it| it.sequence < below && it.time < time);
+        let older = |from, below| {
+            self.next(rows, from).filter(|message| message.sequence < below && message.time < time)
+        };
         let last = last_by(self.first, self.last + 1, |a, b| Some(older(a, b)?.sequence));
         last.map_or(self.first, |last| last + 1)
     }
@@ -145,7 +147,8 @@ impl Log {
         rows: &'a dyn Rows,
         pattern: &'a str,
     ) -> impl Iterator<Item = (String, SubjectRow, bool)> + use<'a> {
-        let (start, skipped) = (Key::table(self.table, b's'), Key::table(0, 0).len());
+        let start = Key::table(self.table, b's');
+        let skipped = Key::table(0, 0).len();
         let start = start.bytes(stem(pattern).as_bytes());
         let end = start.clone().bytes(if is_literal(pattern.as_bytes()) { &[0] } else { &[255] });
         rows.range(&start, &end).map(move |(key, row)| {
@@ -170,6 +173,8 @@ impl Log {
         if pattern == ">" {
             return self.last_left(rows);
         }
-        self.subjects(rows, pattern).filter_map(|(it, row)| self.last_of(rows, &it, row)).max()
+        self.subjects(rows, pattern)
+            .filter_map(|(subject, row)| self.last_of(rows, &subject, row))
+            .max()
     }
 }

@@ -13,9 +13,12 @@ use super::{
     tx::{Tx, millis, work},
 };
 use crate::{
-    MAX_PAYLOAD,
     error::{Error, Kind, Rule, missing, require},
-    streams::{Discard, Message, NewMessage, Published, Retention, Rollup, passes},
+    limits::MAX_PAYLOAD,
+    model::{
+        message::{Message, NewMessage, Published, Rollup},
+        stream::{Discard, Retention, passes},
+    },
     subjects::{is_literal, is_storable},
 };
 
@@ -50,7 +53,8 @@ impl Sweep {
 }
 
 fn check(stream: &StreamRow, new: &NewMessage) -> Result<(), Error> {
-    let (config, len) = (&stream.config, new.headers.len() + new.payload.len());
+    let config = &stream.config;
+    let len = new.headers.len() + new.payload.len();
     require(is_storable(&new.subject), "a subject is up to 2 KiB of words between dots")?;
     require(passes(&config.subjects, &new.subject), "the stream doesn't have this subject")?;
     require(new.id.as_ref().is_none_or(|id| id.len() <= 1024), "an id has at most 1 KiB")?;
@@ -78,7 +82,8 @@ impl Tx<'_> {
         }
         self.check_expected(stream, &new)?;
         let NewMessage { subject, headers, payload, id, rollup, ttl, .. } = new;
-        let (sequence, time) = (self.log(stream).last + 1, self.now());
+        let sequence = self.log(stream).last + 1;
+        let time = self.now();
         let message = Message { sequence, time, subject, headers, payload };
         self.check_limits(stream, &message, rollup)?;
         if rollup == Some(Rollup::All) {
@@ -141,7 +146,8 @@ impl Tx<'_> {
         message: &Message,
         rollup: Option<Rollup>,
     ) -> Result<(), Error> {
-        let (config, size) = (&stream.config, message.size());
+        let config = &stream.config;
+        let size = message.size();
         if config.max_bytes.is_some_and(|max| size > max) {
             return Err(Rule::MaxBytes.into());
         }
@@ -156,7 +162,8 @@ impl Tx<'_> {
         }
         let replaces = is_at_limit || rollup.is_some();
         let replaced = replaces.then(|| self.first_of(stream, &message.subject)).flatten();
-        let (log, freed) = (self.log(stream).clone(), replaced.as_ref().map(Message::size));
+        let log = self.log(stream).clone();
+        let freed = replaced.as_ref().map(Message::size);
         let messages = log.messages + u64::from(freed.is_none());
         let bytes = log.bytes + size - freed.unwrap_or(0);
         let is_too_many = config.max_messages.is_some_and(|max| messages > max);
@@ -169,9 +176,10 @@ impl Tx<'_> {
             _ => {}
         }
         // A full broker still takes what replaces as much, such as the marker that deletes a key.
-        let freed =
-            freed.or_else(|| log.next(self.view(), 0).filter(|_| is_too_many).map(|it| it.size()));
-        room.or_else(|full| freed.filter(|it| size <= MARKER.max(*it)).map(drop).ok_or(full))
+        let freed = freed.or_else(|| {
+            log.next(self.view(), 0).filter(|_| is_too_many).map(|oldest| oldest.size())
+        });
+        room.or_else(|full| freed.filter(|freed| size <= MARKER.max(*freed)).map(drop).ok_or(full))
     }
 
     /// Adds a message that has the next sequence number, and removes what then exceeds the limits.
@@ -183,21 +191,24 @@ impl Tx<'_> {
             is_kept = true;
         }
         let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log");
-        (log.last, log.last_time) = (sequence, time);
+        log.last = sequence;
+        log.last_time = time;
         if log.messages == 0 {
             log.first = sequence + u64::from(!is_kept);
         }
         if !is_kept {
             return;
         }
-        (log.messages, log.bytes) = (log.messages + 1, log.bytes + message.size());
+        log.messages = log.messages + 1;
+        log.bytes = log.bytes + message.size();
         self.meta.size += message.size();
         self.rows.write(&log.message_key(sequence), message);
         self.rows.set(&log.index_key(subject).number(sequence), Some(Vec::new()));
         let row = self.subjects.edit(self.rows, &(log.table, subject.clone()));
         log.subjects += u64::from(row.is_none());
         let row = row.get_or_insert(SubjectRow { count: 0, first: sequence, last: 0 });
-        (row.count, row.last) = (row.count + 1, sequence);
+        row.count = row.count + 1;
+        row.last = sequence;
         let is_excess = stream.config.max_per_subject.is_some_and(|max| row.count > max);
         if is_excess && let Some(oldest) = self.first_of(stream, subject) {
             self.remove(stream, &oldest);
@@ -207,7 +218,8 @@ impl Tx<'_> {
     }
 
     fn first_of(&mut self, stream: &StreamRow, subject: &str) -> Option<Message> {
-        let (row, log) = (self.subject(stream, subject), self.log(stream).clone());
+        let row = self.subject(stream, subject);
+        let log = self.log(stream).clone();
         let scan = || log.index(self.view(), subject, (row.first, row.last + 1)).next();
         let exact = log.message(self.view(), row.first);
         let first = exact.or_else(|| log.message(self.view(), scan()?))?;
@@ -222,12 +234,14 @@ impl Tx<'_> {
         self.spend(work(message.size()));
         stream.interested(subject).for_each(|id| self.on_removed(id, sequence));
         let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log");
-        (log.messages, log.bytes) = (log.messages - 1, log.bytes - message.size());
+        log.messages = log.messages - 1;
+        log.bytes = log.bytes - message.size();
         self.meta.size -= message.size();
         self.rows.set(&log.message_key(sequence), None);
         self.rows.set(&log.index_key(subject).number(sequence), None);
         let place = self.subjects.edit(self.rows, &(log.table, subject.clone()));
-        *place = place.filter(|it| it.count > 1).map(|it| SubjectRow { count: it.count - 1, ..it });
+        *place =
+            place.filter(|row| row.count > 1).map(|row| SubjectRow { count: row.count - 1, ..row });
         log.subjects -= u64::from(place.is_none());
         if log.messages == 0 {
             log.first = log.last + 1;
@@ -240,13 +254,14 @@ impl Tx<'_> {
     /// Makes a log's `first` exact.
     pub(super) fn settle_log(&mut self, stream: u64) {
         if let Some(log) = self.logs.edit(self.rows, &stream) {
-            log.first = log.next(self.rows, log.first).map_or(log.last + 1, |it| it.sequence);
+            log.first = log.next(self.rows, log.first).map_or(log.last + 1, |first| first.sequence);
         }
     }
 
     /// Removes the oldest messages while there are too many or, if asked, while they are too old.
     pub(super) fn trim(&mut self, stream: &StreamRow, checks_age: bool) {
-        let (config, now) = (&stream.config, self.now());
+        let config = &stream.config;
+        let now = self.now();
         let max_age = config.max_age.filter(|_| checks_age && !config.is_sealed).map(millis);
         for removed in 0.. {
             let is_spent = removed >= MIN_REMOVALS && self.work_left() == 0;
@@ -256,7 +271,8 @@ impl Tx<'_> {
             let may_go = is_over || max_age.is_some();
             let Some(first) = may_go.then(|| log.next(self.rows, 0)).flatten() else { return };
             log.first = first.sequence;
-            let due = max_age.filter(|_| !is_over).map_or(now, |it| first.time.saturating_add(it));
+            let due =
+                max_age.filter(|_| !is_over).map_or(now, |age| first.time.saturating_add(age));
             if due <= now && !is_spent {
                 self.remove(stream, &first);
                 continue;
@@ -299,9 +315,14 @@ impl Tx<'_> {
 
     /// Removes all messages at once, and returns how many there were.
     fn clear(&mut self, stream: &StreamRow) -> u64 {
-        let (table, log) = (self.next_serial(), self.log(stream));
+        let table = self.next_serial();
+        let log = self.log(stream);
         let Log { table: old, messages, bytes, last, .. } = *log;
-        (log.table, log.first, log.messages, log.bytes, log.subjects) = (table, last + 1, 0, 0, 0);
+        log.table = table;
+        log.first = last + 1;
+        log.messages = 0;
+        log.bytes = 0;
+        log.subjects = 0;
         self.meta.size -= bytes;
         self.drop_table(old);
         stream.consumers.values().for_each(|(id, _)| self.on_cleared(*id, last));
@@ -338,8 +359,11 @@ impl Tx<'_> {
 
     /// Returns the number of messages removed, and where to go on.
     fn sweep_some(&mut self, stream: &StreamRow, sweep: &Sweep) -> (u64, Option<u64>) {
-        let (log, mut left) = (self.log(stream).clone(), self.work_left().max(MIN_REMOVALS));
-        let (mut found, mut rest, mut count) = (Vec::new(), None, 0);
+        let log = self.log(stream).clone();
+        let mut left = self.work_left().max(MIN_REMOVALS);
+        let mut found = Vec::new();
+        let mut rest = None;
+        let mut count = 0;
         for message in log.scan(self.view(), &sweep.filters, (sweep.from, sweep.below)) {
             if left == 0 {
                 rest = Some(message.sequence);

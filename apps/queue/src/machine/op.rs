@@ -7,8 +7,13 @@ use minicbor::{Decode, Encode};
 use super::{cursor::Cursor, tx::Tx};
 use crate::{
     error::Error,
-    streams::{ConsumerConfig, Delivery, NewMessage, Published, StreamConfig},
-    tasks::{Pushed, QueueConfig, Retry, Schedule, Signal, Task, TaskSpec, TaskState},
+    model::{
+        message::{Delivery, Message, NewMessage, Published},
+        queue::{QueueConfig, Signal},
+        schedule::Schedule,
+        stream::{ConsumerConfig, StreamConfig},
+        task::{Pushed, Retry, Task, TaskSpec, TaskState},
+    },
 };
 
 #[derive(Clone, Debug, Encode, Decode)]
@@ -68,6 +73,13 @@ pub(crate) struct Receipt {
     #[n(0)] pub(crate) sequence: u64,
     #[n(1)] pub(crate) deliveries: u64,
     #[n(2)] pub(crate) time: u64,
+}
+
+impl Delivery {
+    pub(crate) const fn receipt(&self) -> Receipt {
+        let Message { sequence, time, .. } = self.message;
+        Receipt { sequence, deliveries: self.deliveries, time }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{
     error::{Error, require},
-    tasks::{Limits, QueueConfig, check_name},
+    model::{
+        queue::{Limits, QueueConfig},
+        task::check_name,
+    },
 };
 
 const MAX_QUEUES: u64 = 50_000;
@@ -41,8 +44,10 @@ pub(crate) struct Pace(u64);
 
 impl Pace {
     pub(super) fn charge(&mut self, limits: Limits, now: u64) {
-        let micros = limits.interval.map(|it| it.as_micros().try_into().unwrap_or(u64::MAX));
-        self.0 = micros.map_or(0, |it| self.0.max(now.saturating_mul(1000)).saturating_add(it));
+        let micros =
+            limits.interval.map(|interval| interval.as_micros().try_into().unwrap_or(u64::MAX));
+        self.0 =
+            micros.map_or(0, |micros| self.0.max(now.saturating_mul(1000)).saturating_add(micros));
     }
 
     /// Forgives what was charged under a lower rate.
@@ -130,7 +135,8 @@ impl QueueRow {
     /// Notes the start of a task, before that leaves its lane.
     pub(super) fn note_start(&mut self, id: u64, now: u64) {
         let top = self.lanes.iter().map(|lane| lane.priority).max();
-        (self.started, self.last_start) = (self.started + 1, now);
+        self.started = self.started + 1;
+        self.last_start = now;
         if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.list.head == id) {
             lane.served = self.started;
             if Some(lane.priority) < top {
@@ -173,7 +179,8 @@ impl Tx<'_> {
 
     /// Updates what depends on the time, and sets the queue's alarm for the next such change.
     fn review_queue(&mut self, queue: &mut QueueRow) {
-        let (now, allowed) = (self.now(), queue.pace.next(queue.config.limits));
+        let now = self.now();
+        let allowed = queue.pace.next(queue.config.limits);
         queue.paused_until = queue.paused_until.filter(|until| *until > now);
         queue.is_throttled = allowed > now;
         let is_unused = queue.depth() + queue.dead.len == 0;

@@ -236,7 +236,7 @@ impl<R: Row> Cache<R> {
         rows: &mut dyn RowsMut,
         mut written: impl FnMut(&[u8], Option<&R>),
     ) {
-        for (id, (row, _)) in std::mem::take(&mut self.0).into_iter().filter(|(_, it)| it.1) {
+        for (id, (row, _)) in std::mem::take(&mut self.0).into_iter().filter(|(_, slot)| slot.1) {
             let key = R::key(&id);
             rows.set(&key, row.as_ref().map(encode));
             written(&key, row.as_ref());

@@ -10,7 +10,10 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing, require},
-    tasks::{Schedule, ScheduleStatus, TaskSpec, check_name},
+    model::{
+        schedule::{Schedule, ScheduleStatus},
+        task::{TaskSpec, check_name},
+    },
 };
 
 const MAX_SCHEDULES: u64 = 4096;
@@ -30,10 +33,10 @@ impl Tx<'_> {
         schedule: Option<Box<Schedule>>,
     ) -> Result<(), Error> {
         let old = self.view().load::<ScheduleStatus>(name);
-        let Some(schedule) = schedule.map(|it| *it) else {
+        let Some(schedule) = schedule.map(|boxed| *boxed) else {
             old.ok_or_else(|| missing(Kind::Schedule, name))?;
             self.meta.schedules -= 1;
-            self.meta.unplanned.retain(|it| it != name);
+            self.meta.unplanned.retain(|other| other != name);
             self.rows.set(&ScheduleStatus::key(name), None);
             return Ok(());
         };
@@ -57,7 +60,9 @@ impl Tx<'_> {
                     "a broker has 4,096 schedules at most",
                 )?;
                 self.meta.schedules += 1;
-                let (name, next, last) = (name.clone(), None, None);
+                let name = name.clone();
+                let next = None;
+                let last = None;
                 ScheduleStatus { name, schedule, next, last, fired: 0, skipped: 0, plan: (0, 0) }
             }
         };
@@ -66,7 +71,8 @@ impl Tx<'_> {
     }
 
     fn ask_for_plan(&mut self, mut row: ScheduleStatus, after: u64) {
-        (row.next, row.plan) = (None, (after, self.next_serial()));
+        row.next = None;
+        row.plan = (after, self.next_serial());
         self.rows.write(&ScheduleStatus::key(&row.name), &row);
         if !self.meta.unplanned.contains(&row.name) {
             self.meta.unplanned.push(row.name);
@@ -75,8 +81,8 @@ impl Tx<'_> {
 
     pub(super) fn plan(&mut self, name: &String, number: u64, next: Option<u64>) {
         let row = self.view().load::<ScheduleStatus>(name);
-        let Some(row) = row.filter(|it| it.plan.1 == number) else { return };
-        self.meta.unplanned.retain(|it| it != name);
+        let Some(row) = row.filter(|row| row.plan.1 == number) else { return };
+        self.meta.unplanned.retain(|other| other != name);
         let next = next.filter(|next| *next > row.plan.0);
         self.rows.write(&ScheduleStatus::key(name), &ScheduleStatus { next, plan: (0, 0), ..row });
         self.set_timer(next.unwrap_or(u64::MAX), Timer::Schedule(name.clone()));

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, Rule, missing, require},
-    streams::{DEAD_LETTERS, DEAD_SUBJECTS, Discard, StreamConfig, check_name},
+    model::stream::{DEAD_LETTERS, DEAD_SUBJECTS, Discard, StreamConfig, check_name},
     subjects::{overlaps, stem},
 };
 
@@ -44,6 +44,13 @@ impl Row for StreamRow {
     }
 }
 
+/// Returns the rows of a stream.
+pub(crate) fn find(rows: &dyn Rows, name: &String) -> Result<(StreamRow, Log), Error> {
+    let stream: StreamRow = rows.load(name).ok_or_else(|| missing(Kind::Stream, name))?;
+    let log = rows.load(&stream.id).unwrap_or_default();
+    Ok((stream, log))
+}
+
 fn pattern_key(pattern: &str) -> Key {
     Key::new(b'j').bytes(pattern.as_bytes())
 }
@@ -57,7 +64,8 @@ pub(crate) fn overlapping<'a>(
     let stem = stem(pattern);
     let tokens = [0].into_iter().chain(stem.match_indices('.').map(|(dot, _)| dot + 1));
     let wildcards = tokens.filter(|at| *at < stem.len());
-    let wildcards = wildcards.flat_map(|at| ["*", ">"].map(|it| [&stem[..at], it].concat()));
+    let wildcards =
+        wildcards.flat_map(|at| ["*", ">"].map(|wildcard| [&stem[..at], wildcard].concat()));
     let prefixes = wildcards.chain([stem.to_owned()]);
     let rows = prefixes.flat_map(|prefix| rows.under(pattern_key(&prefix)));
     rows.map(|(key, name)| {
@@ -115,7 +123,7 @@ impl Tx<'_> {
     ) -> Result<(), Error> {
         check_name(&name)?;
         config.check()?;
-        let is_reserved = config.subjects.iter().any(|it| it.starts_with("$DEAD."));
+        let is_reserved = config.subjects.iter().any(|subject| subject.starts_with("$DEAD."));
         let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
         let reason = "the name DEAD_LETTERS and the subjects $DEAD.> are reserved for the broker's \
                       dead letters: choose another name and other subjects";
@@ -132,7 +140,7 @@ impl Tx<'_> {
         if !is_right {
             self.check_overlap(&name, &config.subjects)?;
         }
-        let before = old.as_ref().map_or(0, |it| it.config.subjects.len());
+        let before = old.as_ref().map_or(0, |old| old.config.subjects.len());
         let more = config.subjects.len().saturating_sub(before) as u64;
         let fits = more == 0 || self.meta.patterns + more <= MAX_PATTERNS;
         require(fits, "a broker's streams have at most 50,000 subjects: delete some")?;
@@ -148,8 +156,9 @@ impl Tx<'_> {
 
     fn check_overlap(&mut self, name: &str, subjects: &[String]) -> Result<(), Error> {
         self.check_work()?;
-        let (mut compared, most) = (0, 2 * MAX_PATTERNS);
-        let all = subjects.iter().flat_map(|it| overlapping(self.view(), it));
+        let mut compared = 0;
+        let most = 2 * MAX_PATTERNS;
+        let all = subjects.iter().flat_map(|subject| overlapping(self.view(), subject));
         let all = all.take(most as usize).inspect(|_| compared += 1);
         let is_taken = all.flatten().any(|other| other != name && other != DEAD_LETTERS);
         self.spend(compared);
@@ -158,11 +167,14 @@ impl Tx<'_> {
     }
 
     pub(super) fn create_stream(&mut self, name: String, config: StreamConfig) -> Rc<StreamRow> {
-        let (id, table, first) = (self.next_serial(), self.next_serial(), config.first_sequence);
+        let id = self.next_serial();
+        let table = self.next_serial();
+        let first = config.first_sequence;
         let log = Log { table, first: first.max(1), last: first.max(1) - 1, ..Log::default() };
         self.logs.set(id, Some(log));
         self.list(&name, &[], &config.subjects);
-        let (created, consumers) = (self.now(), BTreeMap::new());
+        let created = self.now();
+        let consumers = BTreeMap::new();
         self.save_stream(StreamRow { id, name, config, created, consumers })
     }
 

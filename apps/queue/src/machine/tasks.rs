@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing},
-    tasks::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
+    model::task::{Pushed, Task, TaskSpec, TaskState, brief, check_name},
 };
 
 /// The maximum payload in a task's own row, which is written again whenever a neighbour leaves.
@@ -56,7 +56,10 @@ pub(crate) fn id_key(queue: &str, id: &str) -> Key {
 fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
     let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
     let unique = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
-    [spec.id.as_ref().map(|id| id_key(scope, id)), spec.unique.as_ref().map(|it| unique(&it.key))]
+    [
+        spec.id.as_ref().map(|id| id_key(scope, id)),
+        spec.unique.as_ref().map(|unique| unique(&unique.key)),
+    ]
 }
 
 impl TaskRow {
@@ -92,8 +95,9 @@ impl Tx<'_> {
 
     pub(super) fn push(&mut self, spec: TaskSpec) -> Result<Pushed, Error> {
         spec.check()?;
-        let (claims, now) = (claims(&spec), self.now());
-        let holder = |key: &Key| self.view().read::<(u64, u64)>(key).filter(|it| it.1 > now);
+        let claims = claims(&spec);
+        let now = self.now();
+        let holder = |key: &Key| self.view().read::<(u64, u64)>(key).filter(|claim| claim.1 > now);
         if let Some((id, _)) = claims.iter().flatten().find_map(holder) {
             return Ok(Pushed { id, is_duplicate: true });
         }
@@ -103,15 +107,19 @@ impl Tx<'_> {
             if queue.config.max_depth.is_some_and(|max| queue.depth() >= max) {
                 return Err(Error::Full(spec.queue));
             }
-            (queue.pushed, queue.last_push) = (queue.pushed + 1, now);
-            (tx.meta.last_task, tx.meta.size) = (tx.meta.last_task + 1, tx.meta.size + size);
-            let (id, ttl) = (tx.meta.last_task, spec.unique.as_ref().and_then(|it| it.ttl));
+            queue.pushed = queue.pushed + 1;
+            queue.last_push = now;
+            tx.meta.last_task = tx.meta.last_task + 1;
+            tx.meta.size = tx.meta.size + size;
+            let id = tx.meta.last_task;
+            let ttl = spec.unique.as_ref().and_then(|unique| unique.ttl);
             for (key, until) in claims.iter().zip([None, ttl.map(|ttl| tx.after(ttl))]) {
                 key.iter().for_each(|key| tx.rows.write(key, &(id, until.unwrap_or(u64::MAX))));
             }
             let due = tx.after(spec.delay.unwrap_or_default()).max(spec.at.unwrap_or(0));
             // In this state it belongs in no list, which is where it is.
-            let (state, is_large) = (TaskState::Cancelled, spec.payload.len() > MAX_INLINE);
+            let state = TaskState::Cancelled;
+            let is_large = spec.payload.len() > MAX_INLINE;
             let mut task = Task { id, spec, state, pushed: now, ..Task::default() };
             if is_large {
                 tx.rows.set(&payload_key(id), Some(std::mem::take(&mut task.spec.payload)));
@@ -158,10 +166,13 @@ impl Tx<'_> {
         if std::mem::take(&mut row.is_large) {
             self.rows.set(&payload_key(id), None);
         }
-        (row.task.spec.payload, row.task.spec.notes) = (Vec::new(), None);
+        row.task.spec.payload = Vec::new();
+        row.task.spec.notes = None;
         let size = OVERHEAD + (row.task.spec.len() + result.as_ref().map_or(0, Vec::len)) as u64;
         self.meta.size = self.meta.size + size - std::mem::replace(&mut row.size, size);
-        (row.task.result, row.task.due, row.is_awaited) = (result, due, false);
+        row.task.result = result;
+        row.task.due = due;
+        row.is_awaited = false;
         match queue.config.retention.is_zero() {
             true => self.forget(id),
             false => self.set_task_timer(id, due),
@@ -187,7 +198,8 @@ impl Tx<'_> {
     ) -> Result<TaskReply, Error> {
         use TaskState::{Cancelled, Completed, Dead, Delayed, Leased};
         let row = self.tasks.get(self.rows, &id).ok_or_else(|| missing(Kind::Task, &id))?;
-        let (state, now) = (row.task.state, self.now());
+        let state = row.task.state;
+        let now = self.now();
         let wrong = || Err(Error::Stale(format!("task {id} is {state}")));
         match (action, state) {
             _ if only_if.is_some_and(|expected| expected != state) => return wrong(),
@@ -196,9 +208,9 @@ impl Tx<'_> {
             (_, Completed | Cancelled) | (Action::Kill, Dead) | (Action::Claim(_), Leased) => {
                 return wrong();
             }
-            (Action::Cancel, _) => self.with_queue_of(id, |tx, it| tx.conclude(it, id, None)),
+            (Action::Cancel, _) => self.with_queue_of(id, |tx, queue| tx.conclude(queue, id, None)),
             (Action::Discard, _) => {
-                self.with_queue_of(id, |tx, it| tx.transition(it, id, Cancelled, End::Back));
+                self.with_queue_of(id, |tx, queue| tx.transition(queue, id, Cancelled, End::Back));
                 self.free_claim(id, 1);
                 self.forget(id);
             }
@@ -212,7 +224,7 @@ impl Tx<'_> {
                 task.history.redrives += 1;
                 if state == Dead {
                     task.attempts = 0;
-                    task.spec.deadline = task.spec.deadline.filter(|it| *it > now);
+                    task.spec.deadline = task.spec.deadline.filter(|deadline| *deadline > now);
                 }
                 self.with_queue_of(id, |tx, queue| tx.enqueue(queue, id, now, End::Back));
             }

@@ -59,7 +59,8 @@ impl World {
 
     /// Applies a command, as it would come from the log.
     fn apply(&mut self, ops: impl IntoIterator<Item = Op>) -> Vec<Result<Reply, Error>> {
-        let (ops, now) = (ops.into_iter().map(|op| decode(&encode(&op))).collect(), self.now());
+        let ops = ops.into_iter().map(|op| decode(&encode(&op))).collect();
+        let now = self.now();
         super::apply(self, now, ops, &mut |_| {})
     }
 

@@ -124,10 +124,12 @@ impl Tx<'_> {
     /// Fires the timers that are due, as far as the budget goes. That grows with the command's own
     /// work, so that timers are fired as fast as they are set.
     pub(super) fn fire_timers(&mut self) {
-        (self.budget, self.spent) = (MIN_BUDGET + 3 * self.spent, 0);
+        self.budget = MIN_BUDGET + 3 * self.spent;
+        self.spent = 0;
         let mut from = Key::new(b'T').number(self.meta.next_due).0;
         while self.meta.next_due <= self.now() && self.work_left() > 0 {
-            let (mut due, mut next_due) = (Vec::new(), u64::MAX);
+            let mut due = Vec::new();
+            let mut next_due = u64::MAX;
             for (key, value) in self.view().range(&from, b"U") {
                 let time = last_number(&key[..key.len() - 8]);
                 if time > self.now() || due.len() == 64 {
@@ -179,7 +181,7 @@ impl Tx<'_> {
                 }
             }
             Timer::Forget(key) => {
-                if self.view().read::<(u64, u64)>(&key).is_some_and(|it| it.1 <= self.now()) {
+                if self.view().read::<(u64, u64)>(&key).is_some_and(|entry| entry.1 <= self.now()) {
                     self.rows.set(&key, None);
                 }
             }
@@ -190,7 +192,9 @@ impl Tx<'_> {
     }
 
     fn delete_some(&mut self, table: u64, from: &[u8]) {
-        let (mut keys, mut left, mut rest) = (Vec::new(), self.work_left(), None);
+        let mut keys = Vec::new();
+        let mut left = self.work_left();
+        let mut rest = None;
         for (key, value) in self.view().range(from, &Key::table(table, u8::MAX)) {
             if left == 0 {
                 rest = Some(key);

@@ -16,7 +16,7 @@ use super::{
     tasks::TaskRow,
     timers::Timer,
 };
-use crate::{error::Error, tasks::WorkerStatus};
+use crate::{error::Error, model::queue::WorkerStatus};
 
 /// The work after which operations that can stop early do. A row counts as 1, and so do 4 KiB.
 const BUDGET: u64 = 8192;
@@ -121,7 +121,7 @@ impl<'a> Tx<'a> {
         self.progress.flush(self.rows, |key, _| raise(key));
         self.queues.flush(self.rows, |key, _| raise(key));
         self.tasks.flush(self.rows, |key, row| {
-            if row.is_none_or(|it| it.task.state.is_final()) {
+            if row.is_none_or(|row| row.task.state.is_final()) {
                 raise(key);
             }
         });

@@ -9,7 +9,10 @@ use super::{
 };
 use crate::{
     error::{Error, Kind, missing, require},
-    tasks::{Signal, WorkerStatus, check_name},
+    model::{
+        queue::{Signal, WorkerStatus},
+        task::check_name,
+    },
 };
 
 /// The maximum workers in the registry. Further ones work without being listed.
@@ -62,7 +65,8 @@ impl Tx<'_> {
         }
         if worker.about != about {
             // It is another process under the same name.
-            (worker.about, worker.signal) = (about, Signal::Run);
+            worker.about = about;
+            worker.signal = Signal::Run;
         }
         Ok(worker.signal)
     }
@@ -74,8 +78,9 @@ impl Tx<'_> {
     }
 
     pub(super) fn on_worker_timer(&mut self, name: String) {
-        let (now, place) = (self.meta.time, self.workers.edit(self.rows, &name));
-        let Some(worker) = place.as_mut().filter(|it| it.alarm <= now) else { return };
+        let now = self.meta.time;
+        let place = self.workers.edit(self.rows, &name);
+        let Some(worker) = place.as_mut().filter(|worker| worker.alarm <= now) else { return };
         worker.alarm = worker.seen + SILENCE;
         match worker.alarm {
             due if due > now => self.set_timer(due, Timer::Worker(name)),

@@ -72,7 +72,7 @@ impl Consumer {
         let prepare = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
             let old = stream.consumers.get(&name).and_then(|(id, _)| rows.load::<Progress>(id));
             let first = if let Start::Sequence(first) = config.start { first } else { 0 };
-            let start = old.map_or(config.start, |it| Start::Sequence(first.max(it.last + 1)));
+            let start = old.map_or(config.start, |old| Start::Sequence(first.max(old.last + 1)));
             // This place is wrong for a new consumer, should the old one go meanwhile.
             let mode = if old.is_some() && mode == Mode::Either { Mode::Update } else { mode };
             let cursor = Cursor::start(Source { rows, log: &log, filters: &config.filters }, start);

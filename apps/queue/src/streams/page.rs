@@ -1,7 +1,7 @@
 //! Looking through a stream's messages, a page at a time.
 
-use super::{Message, Stream, config::check_patterns, message::headers, passes};
-use crate::error::Error;
+use super::{Message, Stream, passes};
+use crate::{error::Error, model::stream::check_patterns};
 
 /// The bytes after which a page takes no further message.
 const FULL: u64 = 4 << 20;
@@ -32,12 +32,5 @@ impl Stream {
             Ok(page)
         })
         .await
-    }
-}
-
-impl Message {
-    /// Iterates over the names and values of those of its headers that are text.
-    pub fn text_headers(&self) -> impl Iterator<Item = (&str, &str)> {
-        headers(&self.headers)
     }
 }

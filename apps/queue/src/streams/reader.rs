@@ -1,6 +1,6 @@
 //! Following a stream without a consumer.
 
-use super::{Delivery, Message, Start, Stream, StreamRow, config::check_patterns};
+use super::{Delivery, Message, Start, Stream, StreamRow};
 use crate::{
     error::{Error, Kind, missing},
     machine::{
@@ -9,6 +9,7 @@ use crate::{
         log::Log,
         rows::{Key, Row as _, Rows},
     },
+    model::stream::check_patterns,
 };
 
 /// The work of one step, in rows. It bounds the time for which a reader blocks its thread.
@@ -55,7 +56,11 @@ impl Reader {
             let (has_more, index) = broker.look(|rows| self.step(rows, &mut batch))?;
             match has_more? {
                 _ if !batch.deliveries.is_empty() => {
-                    return Ok(batch.deliveries.into_iter().map(|it| it.message).collect());
+                    return Ok(batch
+                        .deliveries
+                        .into_iter()
+                        .map(|delivery| delivery.message)
+                        .collect());
                 }
                 true => tokio::task::yield_now().await,
                 false => broker.changed(&[self.key()], index).await,
@@ -72,11 +77,12 @@ impl Reader {
     pub(crate) fn step(&mut self, rows: &dyn Rows, batch: &mut Batch) -> Result<bool, Error> {
         let log: Log =
             rows.load(&self.id).ok_or_else(|| missing(Kind::Stream, &self.stream.name))?;
-        let (source, delivered) =
-            (Source { rows, log: &log, filters: &self.filters }, &mut self.delivered);
+        let source = Source { rows, log: &log, filters: &self.filters };
+        let delivered = &mut self.delivered;
         self.cursor.catch_up(source, BUDGET);
         self.cursor.advance(source, &mut { BUDGET }, |message, pending| {
-            let (number, sequence) = (delivered.0 + 1, message.sequence);
+            let number = delivered.0 + 1;
+            let sequence = message.sequence;
             let fits = batch.add(Delivery { message, deliveries: 1, number, pending });
             if fits {
                 *delivered = (number, sequence);

@@ -6,11 +6,10 @@ use aether_mesh::{Clock, memory::Reservation};
 use futures::future::join_all;
 
 use super::{
-    QueueConfig, QueueStatus, Schedule, ScheduleStatus, Signal, Stall, Task, TaskState,
-    WorkerStatus,
+    QueueConfig, QueueStatus, Schedule, ScheduleStatus, Signal, Task, TaskState, WorkerStatus,
 };
 use crate::{
-    Broker,
+    broker::Broker,
     error::{Error, Kind, missing},
     machine::{
         lists::{KeyRow, List},
@@ -21,48 +20,13 @@ use crate::{
     },
 };
 
-/// The time for which ready tasks may wait before that is put down to the workers.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The bytes after which a list of tasks ends.
 const MAX_LISTED: usize = 16 << 20;
 
-impl QueueStatus {
-    pub(crate) fn of(rows: &dyn Rows, row: QueueRow, is_wanted: impl Fn(&str) -> bool) -> Self {
-        let now = Clock::wall_millis().max(rows.meta().time);
-        let since = |time: u64| Duration::from_millis(now.saturating_sub(time));
-        let heads = row.lanes.iter().filter_map(|lane| rows.load::<TaskRow>(&lane.list.head));
-        let oldest = heads.map(|it| since(it.task.since)).max().unwrap_or_default();
-        let stall = match row.ready() {
-            _ if row.paused_until.is_some() => Some(Stall::Paused),
-            0 if row.waiting > 0 => Some(Stall::Keys),
-            0 => (row.delayed.len > 0 && row.leased.len == 0).then_some(Stall::Delayed),
-            _ if row.is_throttled => Some(Stall::Rate),
-            _ if row.is_at_concurrency() => Some(Stall::Concurrency),
-            _ if !is_wanted(&row.name) && row.leased.len == 0 => Some(Stall::NoWorker),
-            _ => (oldest.min(since(row.last_start)) > PATIENCE).then_some(Stall::IdleWorkers),
-        };
-        Self {
-            ready: row.ready(),
-            name: row.name,
-            config: row.config,
-            waiting: row.waiting,
-            delayed: row.delayed.len,
-            leased: row.leased.len,
-            dead: row.dead.len,
-            pushed: row.pushed,
-            completed: row.completed,
-            failed: row.failed,
-            oldest,
-            paused_until: row.paused_until,
-            stall,
-        }
-    }
-}
-
 /// Returns the names of the queues that workers ask for.
 fn wanted(rows: &dyn Rows) -> BTreeSet<String> {
-    let running = rows.all::<WorkerStatus>(b'w').filter(|it| it.signal == Signal::Run);
-    running.flat_map(|it| it.queues).collect()
+    let running = rows.all::<WorkerStatus>(b'w').filter(|worker| worker.signal == Signal::Run);
+    running.flat_map(|worker| worker.queues).collect()
 }
 
 /// Iterates over a queue's tasks in a state. Completed and cancelled ones are in no list.
@@ -130,7 +94,8 @@ impl Broker {
         state: TaskState,
         most: usize,
     ) -> Result<Vec<Task>, Error> {
-        let (queue, mut bytes) = (queue.to_owned(), 0);
+        let queue = queue.to_owned();
+        let mut bytes = 0;
         let list = move |rows: &dyn Rows| {
             let all = listed(rows, load(rows, &queue)?, state).map(|row| row.whole(rows));
             let fits = |task: &Task| {
@@ -181,7 +146,7 @@ impl Broker {
                 None => rows.all(b'q').collect(),
             };
             let all = queues.into_iter().flat_map(|queue| listed(rows, queue, state));
-            Ok(all.filter(|it| is_chosen(&it.task)).map(|it| it.task.id).collect())
+            Ok(all.filter(|row| is_chosen(&row.task)).map(|row| row.task.id).collect())
         };
         // One that waits for its key becomes ready when the one before it is gone.
         let only_if = Some(state).filter(|state| *state != TaskState::Waiting);

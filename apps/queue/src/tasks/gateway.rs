@@ -9,7 +9,8 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{Link, Tasks};
 use crate::{
-    Broker, Error,
+    broker::Broker,
+    error::Error,
     machine::{
         op::{Action, Demand, Report, TaskOp, TaskReply},
         rows::encode,
@@ -67,7 +68,8 @@ impl Broker {
         let broker = self.clone();
         let own_node = node.clone();
         let handle = move |call: Call<Bytes>| {
-            let (broker, request) = (broker.clone(), minicbor::decode(&call.value));
+            let broker = broker.clone();
+            let request = minicbor::decode(&call.value);
             let may_write = own_node.may_write(&call.caller);
             async move {
                 let Ok(request) = request else { return Ok(Err(garbled())) };
@@ -79,7 +81,8 @@ impl Broker {
             }
         };
         let gateway = Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, handle);
-        let (served, broker) = (node.serve(&service(self.name()), gateway).await?, self.clone());
+        let served = node.serve(&service(self.name()), gateway).await?;
+        let broker = self.clone();
         let mut _task = JoinSet::new();
         // A member that has stopped refuses at once, and would draw the calls for being quickest.
         let withdraw = async move { drop((broker.wait_for(|_| false).await, served)) };

@@ -8,6 +8,7 @@ use futures::{
     future::{Fuse, FusedFuture as _},
     stream::FuturesUnordered,
 };
+use jiff::Timestamp;
 use tokio::{
     runtime::{self, Runtime},
     sync::watch,
@@ -16,10 +17,7 @@ use tokio::{
 };
 
 use super::{Lease, Retry, Signal, Task, Tasks};
-use crate::{
-    Error, MAX_PAYLOAD,
-    door::{format_time, random_name},
-};
+use crate::{error::Error, limits::MAX_PAYLOAD};
 
 /// The pause before a call that got no answer is repeated.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
@@ -87,7 +85,9 @@ pub struct Worker {
 impl Worker {
     /// Returns a worker that takes one task at a time, from the first of some queues that has any.
     pub fn new(tasks: &Tasks, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let name = format!("worker-{}", random_name());
+        #[expect(clippy::disallowed_methods, reason = "a worker is a driver")]
+        let number = rand::random::<u64>();
+        let name = format!("worker-{number:016x}");
         let queues = queues.into_iter().map(Into::into).collect();
         Self { tasks: tasks.clone(), name, queues, concurrency: 1, grace: Duration::from_secs(25) }
     }
@@ -126,12 +126,18 @@ impl Worker {
         let mut builder = runtime::Builder::new_multi_thread();
         let built = builder.thread_name("aether-worker").enable_all().build();
         let built = built.map_err(|error| Error::Invalid(format!("no threads: {error}")))?;
-        let (runtime, _threads) = (built.handle().clone(), Threads(Some(built)));
-        let (signal, late) = (watch::Sender::new(Signal::Run), watch::Sender::new(false));
-        let (mut working, mut reporting) = (FuturesUnordered::new(), FuturesUnordered::new());
-        let (mut stop, mut beats) = (pin!(stop.fuse()), Box::pin(self.beat(&signal).fuse()));
-        let (mut leasing, mut grace) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
-        let (mut is_stopping, mut told) = (false, signal.subscribe());
+        let runtime = built.handle().clone();
+        let _threads = Threads(Some(built));
+        let signal = watch::Sender::new(Signal::Run);
+        let late = watch::Sender::new(false);
+        let mut working = FuturesUnordered::new();
+        let mut reporting = FuturesUnordered::new();
+        let mut stop = pin!(stop.fuse());
+        let mut beats = Box::pin(self.beat(&signal).fuse());
+        let mut leasing = pin!(Fuse::terminated());
+        let mut grace = pin!(Fuse::terminated());
+        let mut is_stopping = false;
+        let mut told = signal.subscribe();
         while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
             let late_reports = reporting.len().saturating_sub(self.concurrency);
             let room = self.concurrency.saturating_sub(working.len() + late_reports);
@@ -141,25 +147,27 @@ impl Worker {
             }
             let mut ends = false;
             tokio::select! {
-                () = &mut stop => ends = true,
-                () = &mut beats => {}
-                _ = told.changed() => ends = *told.borrow() == Signal::Terminate,
-                () = &mut grace => late.send_modify(|is_late| *is_late = true),
-                leased = &mut leasing => for task in leased? {
-                    let (lease, length) = (task.lease(), task.due.saturating_sub(task.since));
-                    let (mut run, handler) = (JoinSet::new(), handler.clone());
-                    run.spawn_on(async move { handler(task).await }, &runtime);
-                    working.push(self.attend(run, lease, Duration::from_millis(length), &late));
-                },
-                Some(first) = working.next() => {
-                    // All that have ended make room for one request.
-                    let more = std::iter::from_fn(|| working.next().now_or_never().flatten());
-                    for (lease, outcome) in [first].into_iter().chain(more) {
-                        reporting.push(self.report(lease, outcome, &late));
-                    }
-                }
-                Some(()) = reporting.next() => {}
-            }
+                            () = &mut stop => ends = true,
+                            () = &mut beats => {}
+                            _ = told.changed() => ends = *told.borrow() == Signal::Terminate,
+                            () = &mut grace => late.send_modify(|is_late| *is_late = true),
+                            leased = &mut leasing => for task in leased? {
+            let lease = task.lease();
+            let length = task.due.saturating_sub(task.since);
+            let mut run = JoinSet::new();
+            let handler = handler.clone();
+                                run.spawn_on(async move { handler(task).await }, &runtime);
+                                working.push(self.attend(run, lease, Duration::from_millis(length), &late));
+                            },
+                            Some(first) = working.next() => {
+                                // All that have ended make room for one request.
+                                let more = std::iter::from_fn(|| working.next().now_or_never().flatten());
+                                for (lease, outcome) in [first].into_iter().chain(more) {
+                                    reporting.push(self.report(lease, outcome, &late));
+                                }
+                            }
+                            Some(()) = reporting.next() => {}
+                        }
             if ends && !std::mem::replace(&mut is_stopping, true) {
                 grace.set(sleep(self.grace).fuse());
             }
@@ -168,7 +176,9 @@ impl Worker {
     }
 
     async fn beat(&self, signal: &watch::Sender<Signal>) {
-        let (process, since) = (std::process::id(), format_time(Clock::wall_millis()));
+        let process = std::process::id();
+        let since =
+            Timestamp::from_millisecond(Clock::wall_millis() as i64).unwrap_or(Timestamp::MAX);
         let about = format!("process {process} since {since}, {} at a time", self.concurrency);
         loop {
             if let Ok(told) = self.tasks.beat(&self.name, &self.queues, &about).await {

@@ -52,23 +52,27 @@ impl Simulation {
     }
 
     fn limits(&mut self) -> Limits {
-        Limits { concurrency: self.maybe(2).map(|it| it as u32), interval: self.maybe(300).map(ms) }
+        Limits {
+            concurrency: self.maybe(2).map(|max| max as u32),
+            interval: self.maybe(300).map(ms),
+        }
     }
 
     fn task_op(&mut self) -> Option<TaskOp> {
-        let (queue, last) = (self.pick(&NAMES).to_owned(), self.world.view().meta().last_task);
+        let queue = self.pick(&NAMES).to_owned();
+        let last = self.world.view().meta().last_task;
         Some(match self.below(20) {
             0..7 => TaskOp::Push(TaskSpec {
                 priority: self.below(3) as i8,
                 key: self.pick(&[None, Some("x"), Some("y")]).map(Into::into),
-                id: self.maybe(20).map(|it| it.to_string()),
-                unique: self.maybe(3).map(|it| Unique {
-                    key: it.to_string(),
-                    until_start: it == 1,
+                id: self.maybe(20).map(|id| id.to_string()),
+                unique: self.maybe(3).map(|key| Unique {
+                    key: key.to_string(),
+                    until_start: key == 1,
                     ttl: None,
                 }),
                 delay: self.maybe(500).map(ms),
-                deadline: self.maybe(900).map(|it| self.world.now() + it),
+                deadline: self.maybe(900).map(|delay| self.world.now() + delay),
                 ..TaskSpec::new(queue, vec![0; self.pick(&[1, 600])])
             }),
             7..11 => TaskOp::Lease(demand(
@@ -103,9 +107,12 @@ impl Simulation {
             }
             18 => TaskOp::Pause(queue, ms(self.below(200))),
             _ => {
-                let (limits, key_limits, retention) =
-                    (self.limits(), self.limits(), ms(self.below(2) * 900));
-                let (lease, backoff, max_attempts) = (ms(300), ms(20), 1 + self.below(3) as u32);
+                let limits = self.limits();
+                let key_limits = self.limits();
+                let retention = ms(self.below(2) * 900);
+                let lease = ms(300);
+                let backoff = ms(20);
+                let max_attempts = 1 + self.below(3) as u32;
                 let usual = QueueConfig::default();
                 TaskOp::Configure(
                     queue,
@@ -149,22 +156,23 @@ impl Simulation {
             max_deliver: self.maybe(2),
             max_ack_pending: self.maybe(3).unwrap_or(9),
             inactive_threshold: self.maybe(2000).map(ms),
-            paused_until: self.maybe(200).map(|it| self.world.now() + it),
+            paused_until: self.maybe(200).map(|delay| self.world.now() + delay),
             ..ConsumerConfig::default()
         }
     }
 
     fn stream_op(&mut self) -> Option<Op> {
-        let (stream, name) = (self.pick(&NAMES), self.pick(&["c", "d", STEADY]));
+        let stream = self.pick(&NAMES);
+        let name = self.pick(&["c", "d", STEADY]);
         let subject = format!("{stream}.{}", self.below(4));
         let filters =
             self.pick(&[vec![], vec![subject.clone()], vec![subject.clone(), "*.1.>".into()]]);
-        let last = self.world.messages(stream).last().map_or(0, |it| it.sequence);
+        let last = self.world.messages(stream).last().map_or(0, |message| message.sequence);
         let op = match self.below(60) {
             0..24 => StreamOp::Publish(NewMessage {
-                id: self.maybe(30).map(|it| it.to_string()),
-                rollup: self.maybe(20).and_then(|it| {
-                    [Rollup::All, Rollup::Subject, Rollup::Subject].get(it as usize - 1).copied()
+                id: self.maybe(30).map(|id| id.to_string()),
+                rollup: self.maybe(20).and_then(|draw| {
+                    [Rollup::All, Rollup::Subject, Rollup::Subject].get(draw as usize - 1).copied()
                 }),
                 ttl: self.maybe(900).map(ms),
                 ..NewMessage::new(subject, "m")
@@ -215,14 +223,17 @@ impl Simulation {
             match (op, reply) {
                 (_, Ok(Reply::Task(TaskReply::Tasks(tasks)))) => {
                     for task in tasks {
-                        assert!(self.leases.last().is_none_or(|it| it.token < task.token));
+                        assert!(self.leases.last().is_none_or(|last| last.token < task.token));
                         assert!(!self.results.contains_key(&task.id), "it ran after its result");
                         assert!([1, 600].contains(&task.payload().len()));
                         self.leases.push(task);
                     }
                 }
                 (Op::Task(TaskOp::Report(id, token, Report::Complete(_))), Ok(_)) => {
-                    assert_eq!(self.leases.iter().rfind(|it| it.id == id).unwrap().token, token);
+                    assert_eq!(
+                        self.leases.iter().rfind(|task| task.id == id).unwrap().token,
+                        token
+                    );
                     assert_eq!(*self.results.entry(id).or_insert(token), token);
                 }
                 (Op::Stream(stream, StreamOp::Consumer(name, _)), Ok(Reply::Fetched(all, _))) => {
@@ -245,13 +256,15 @@ impl Simulation {
 
     /// Has diligent workers take all that there is.
     fn drain(&mut self) {
-        let fetch = |it| on_consumer(it, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });
+        let fetch =
+            |stream| on_consumer(stream, STEADY, ConsumerOp::Fetch { most: 99, max_bytes: !0 });
         loop {
             self.world.pass(40_000);
-            let (leases, ops) = (self.leases.len(), NAMES.map(fetch));
+            let leases = self.leases.len();
+            let ops = NAMES.map(fetch);
             let deliveries = self.deliveries.len();
             let depth = |world: &World| {
-                world.view().all::<QueueRow>(b'q').map(|it| it.depth()).sum::<u64>()
+                world.view().all::<QueueRow>(b'q').map(|queue| queue.depth()).sum::<u64>()
             };
             let before = depth(&self.world);
             if !self
@@ -260,10 +273,11 @@ impl Simulation {
             {
                 return assert_eq!(before, 0, "tasks are stuck");
             }
-            let complete =
-                |it: &Task| Op::Task(TaskOp::Report(it.id, it.token, Report::Complete(vec![])));
-            let acks = self.deliveries[deliveries..].iter().map(|(stream, name, it)| {
-                on_consumer(stream, name, ConsumerOp::Ack(it.receipt(), Ack::Fenced))
+            let complete = |task: &Task| {
+                Op::Task(TaskOp::Report(task.id, task.token, Report::Complete(vec![])))
+            };
+            let acks = self.deliveries[deliveries..].iter().map(|(stream, name, delivery)| {
+                on_consumer(stream, name, ConsumerOp::Ack(delivery.receipt(), Ack::Fenced))
             });
             self.apply(self.leases[leases..].iter().map(complete).chain(acks).collect());
         }
@@ -272,16 +286,21 @@ impl Simulation {
     fn end(mut self) {
         self.world.pass(40_000);
         self.drain();
-        for stream in
-            self.world.view().all::<StreamRow>(b's').filter(|it| it.consumers.contains_key(STEADY))
+        for stream in self
+            .world
+            .view()
+            .all::<StreamRow>(b's')
+            .filter(|stream| stream.consumers.contains_key(STEADY))
         {
             let is_seen = |sequence| self.seen.contains_key(&(stream.name.clone(), sequence));
-            assert!(self.world.messages(&stream.name).iter().all(|it| is_seen(it.sequence)));
+            assert!(
+                self.world.messages(&stream.name).iter().all(|message| is_seen(message.sequence))
+            );
         }
-        let dead = self.world.tasks().into_iter().filter(|it| it.task.state == TaskState::Dead);
-        let discard = dead.map(|it| TaskOp::Act(it.task.id, None, Action::Discard));
-        let reset = NAMES.map(|it| TaskOp::Configure(it.into(), QueueConfig::default()));
-        let delete = ["a", "b", DEAD_LETTERS].map(|it| Op::Stream(it.into(), StreamOp::Delete));
+        let dead = self.world.tasks().into_iter().filter(|row| row.task.state == TaskState::Dead);
+        let discard = dead.map(|row| TaskOp::Act(row.task.id, None, Action::Discard));
+        let reset = NAMES.map(|name| TaskOp::Configure(name.into(), QueueConfig::default()));
+        let delete = ["a", "b", DEAD_LETTERS].map(|name| Op::Stream(name.into(), StreamOp::Delete));
         self.apply(discard.chain(reset).map(Op::Task).chain(delete).collect());
         (0..3).for_each(|_| self.world.pass(DAY));
         let left: BTreeSet<char> = self.world.rows.keys().map(|key| key[0].into()).collect();
@@ -295,10 +314,11 @@ fn demand(most: u32, order: Order) -> Demand {
 
 #[test]
 fn random_histories_keep_the_invariants() {
-    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |it| it.parse().unwrap());
+    let seeds = std::env::var("AETHER_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (world, rng) = (World::default(), ChaCha8Rng::seed_from_u64(seed));
+        let world = World::default();
+        let rng = ChaCha8Rng::seed_from_u64(seed);
         let (leases, results, deliveries, seen) = Default::default();
         let mut it = Simulation { world, rng, leases, results, deliveries, seen };
         for _ in 0..200 {

@@ -19,7 +19,8 @@ pub(super) fn on_consumer(stream: &str, name: &str, op: ConsumerOp) -> Op {
 
 impl World {
     fn of_stream(change: impl FnOnce(&mut StreamConfig)) -> Self {
-        let (mut world, mut config) = (Self::default(), StreamConfig::new(["s.>"]));
+        let mut world = Self::default();
+        let mut config = StreamConfig::new(["s.>"]);
         change(&mut config);
         world.run(Op::Stream("s".into(), StreamOp::Put(Box::new(config), Mode::Create))).unwrap();
         world
@@ -56,9 +57,9 @@ impl World {
     }
 
     fn publish(&mut self, subjects: &str) {
-        subjects
-            .chars()
-            .for_each(|it| _ = self.try_publish(NewMessage::new(format!("s.{it}"), "m")).unwrap());
+        subjects.chars().for_each(|letter| {
+            _ = self.try_publish(NewMessage::new(format!("s.{letter}"), "m")).unwrap()
+        });
     }
 
     fn fetch(&mut self, name: &str) -> Vec<Delivery> {
@@ -68,7 +69,7 @@ impl World {
     }
 
     fn fetched(&mut self, name: &str) -> Vec<u64> {
-        self.fetch(name).iter().map(|it| it.message.sequence).collect()
+        self.fetch(name).iter().map(|delivery| delivery.message.sequence).collect()
     }
 
     fn ack(&mut self, name: &str, delivery: &Delivery, ack: Ack) -> Result<(), Error> {
@@ -76,12 +77,12 @@ impl World {
     }
 
     pub(super) fn messages(&self, stream: &str) -> Vec<Message> {
-        let log = find(self, &stream.to_owned()).map(|it| it.1).unwrap_or_default();
+        let log = find(self, &stream.to_owned()).map(|found| found.1).unwrap_or_default();
         log.scan(self, &[], (0, u64::MAX)).collect()
     }
 
     fn kept(&self) -> Vec<u64> {
-        self.messages("s").iter().map(|it| it.sequence).collect()
+        self.messages("s").iter().map(|message| message.sequence).collect()
     }
 
     fn status(&self, name: &str) -> ConsumerStatus {
@@ -92,7 +93,7 @@ impl World {
 
 #[test]
 fn an_id_holds_for_its_window_even_if_the_message_is_gone() {
-    let mut world = World::of_stream(|it| it.max_messages = Some(1));
+    let mut world = World::of_stream(|config| config.max_messages = Some(1));
     let message = NewMessage::new("s.a", "").with_id("once");
     assert_eq!(world.try_publish(message.clone()), Ok(1));
     world.publish("b");
@@ -114,7 +115,10 @@ fn a_message_comes_again_until_it_is_acknowledged() {
     world.pass(29_999);
     assert_eq!((world.fetched("c"), world.status("c").ack_floor), (vec![], (0, 0)));
     world.pass(1);
-    assert_eq!(world.fetch("c").iter().map(|it| it.deliveries).collect::<Vec<_>>(), [2]);
+    assert_eq!(
+        world.fetch("c").iter().map(|delivery| delivery.deliveries).collect::<Vec<_>>(),
+        [2]
+    );
     assert!(matches!(world.ack("c", &first[0], Ack::Fenced), Err(Error::Stale(_))));
     world.ack("c", &first[0], Ack::Done).unwrap();
     world.pass(DAY);
@@ -123,8 +127,8 @@ fn a_message_comes_again_until_it_is_acknowledged() {
 
 #[test]
 fn a_message_whose_deliveries_are_spent_moves_to_the_dead_letters_in_one_entry() {
-    let mut world = World::of_stream(|it| it.retention = Retention::WorkQueue);
-    world.consume("c", |it| it.max_deliver = Some(2)).unwrap();
+    let mut world = World::of_stream(|config| config.retention = Retention::WorkQueue);
+    world.consume("c", |config| config.max_deliver = Some(2)).unwrap();
     world.publish("a");
     world.fetch("c");
     world.pass(30_000);
@@ -133,18 +137,19 @@ fn a_message_whose_deliveries_are_spent_moves_to_the_dead_letters_in_one_entry()
     world.ack("c", &last, Ack::Nak(ms(0))).unwrap();
     let [letter] = &world.messages(DEAD_LETTERS)[..] else { panic!("one letter") };
     assert_eq!((&*letter.subject, &*letter.payload), ("$DEAD.s.c", &b"m"[..]));
-    let told = ["Subject", "Deliveries", "Reason"].map(|it| letter.header(&format!("Aether-{it}")));
+    let told =
+        ["Subject", "Deliveries", "Reason"].map(|name| letter.header(&format!("Aether-{name}")));
     assert_eq!((told, world.kept()), (["s.a", "2", "it was refused"].map(Some), vec![]));
 }
 
 #[test]
 fn delayed_messages_leave_room_for_others() {
     let mut world = World::of_stream(|_| {});
-    world.consume("c", |it| it.max_ack_pending = 2).unwrap();
+    world.consume("c", |config| config.max_ack_pending = 2).unwrap();
     world.publish("aaaaa");
     let first = world.fetch("c");
     assert_eq!((first.len(), world.status("c").stall), (2, Some(ConsumerStall::Unacked)));
-    first.iter().for_each(|it| world.ack("c", it, Ack::Nak(ms(1000))).unwrap());
+    first.iter().for_each(|delivery| world.ack("c", delivery, Ack::Nak(ms(1000))).unwrap());
     assert_eq!(world.fetched("c"), [3, 4]);
     world.pass(1000);
     assert_eq!(world.fetched("c"), [1, 2]);
@@ -152,14 +157,16 @@ fn delayed_messages_leave_room_for_others() {
 
 #[test]
 fn interest_keeps_a_message_until_its_last_consumer_is_done_or_gone() {
-    let mut world = World::of_stream(|it| it.retention = Retention::Interest);
+    let mut world = World::of_stream(|config| config.retention = Retention::Interest);
     world.publish("a");
     world.consume("c", |_| {}).unwrap();
     world
-        .consume("d", |it| (it.filters, it.inactive_threshold) = (vec!["s.b".into()], Some(ms(9))))
+        .consume("d", |config| {
+            (config.filters, config.inactive_threshold) = (vec!["s.b".into()], Some(ms(9)))
+        })
         .unwrap();
     world.publish("ab");
-    world.fetch("c").iter().for_each(|it| world.ack("c", it, Ack::Fenced).unwrap());
+    world.fetch("c").iter().for_each(|delivery| world.ack("c", delivery, Ack::Fenced).unwrap());
     assert_eq!(world.kept(), [3]);
     world.pass(9);
     assert_eq!(world.kept(), [0; 0]);
@@ -167,30 +174,32 @@ fn interest_keeps_a_message_until_its_last_consumer_is_done_or_gone() {
 
 #[test]
 fn a_work_queue_has_one_consumer_for_a_subject() {
-    let mut world = World::of_stream(|it| it.retention = Retention::WorkQueue);
-    world.consume("c", |it| it.filters = vec!["s.a".into()]).unwrap();
-    let second = world.consume("d", |it| it.filters = vec!["s.*".into()]);
+    let mut world = World::of_stream(|config| config.retention = Retention::WorkQueue);
+    world.consume("c", |config| config.filters = vec!["s.a".into()]).unwrap();
+    let second = world.consume("d", |config| config.filters = vec!["s.*".into()]);
     assert_eq!(second, Err(Rule::WorkQueueOverlap.into()));
 }
 
 #[test]
 fn limits_remove_the_oldest_or_refuse_the_newest() {
-    let mut world =
-        World::of_stream(|it| (it.max_per_subject, it.max_age) = (Some(1), Some(ms(9))));
+    let mut world = World::of_stream(|config| {
+        (config.max_per_subject, config.max_age) = (Some(1), Some(ms(9)))
+    });
     world.publish("aba");
     world.pass(5);
     world.publish("c");
     assert_eq!(world.kept(), [2, 3, 4]);
     world.pass(4);
     assert_eq!(world.kept(), [4]);
-    let mut world = World::of_stream(|it| (it.max_messages, it.discard) = (Some(1), Discard::New));
+    let mut world =
+        World::of_stream(|config| (config.max_messages, config.discard) = (Some(1), Discard::New));
     world.publish("a");
     assert_eq!(world.try_publish(NewMessage::new("s.b", "")), Err(Rule::MaxMessages.into()));
 }
 
 #[test]
 fn a_key_is_compared_set_and_rolled_up() {
-    let mut world = World::of_stream(|it| it.allow_rollup = true);
+    let mut world = World::of_stream(|config| config.allow_rollup = true);
     world.publish("aab");
     let set = |expected| NewMessage {
         expect_last_of: Some(("s.a".into(), expected)),
@@ -214,7 +223,7 @@ fn a_consumer_misses_nothing_that_came_while_it_was_prepared() {
 
 #[test]
 fn streams_do_not_overlap() {
-    let mut world = World::of_stream(|it| it.subjects = vec!["a.*.c".into()]);
+    let mut world = World::of_stream(|config| config.subjects = vec!["a.*.c".into()]);
     for (pattern, fits) in [("a.b.c", false), ("*.b.c", false), ("a.>", false), ("a.b", true)] {
         let put = StreamOp::Put(Box::new(StreamConfig::new([pattern])), Mode::Create);
         assert_eq!(world.run(Op::Stream("t".into(), put)).is_ok(), fits, "{pattern}");
@@ -223,7 +232,7 @@ fn streams_do_not_overlap() {
 
 #[test]
 fn a_large_removal_is_spread_over_commands() {
-    let mut world = World::of_stream(|it| it.max_age = Some(ms(1)));
+    let mut world = World::of_stream(|config| config.max_age = Some(ms(1)));
     world.apply(vec![Op::Stream("s".into(), StreamOp::Publish(NewMessage::new("s.a", ""))); 5000]);
     world.elapsed += 1;
     world.apply([]);
@@ -235,7 +244,7 @@ fn a_large_removal_is_spread_over_commands() {
 #[test]
 fn neither_an_outage_nor_long_work_makes_a_consumer_inactive() {
     let mut world = World::of_stream(|_| {});
-    world.consume("c", |it| it.inactive_threshold = Some(ms(5000))).unwrap();
+    world.consume("c", |config| config.inactive_threshold = Some(ms(5000))).unwrap();
     world.publish("a");
     world.elapsed += DAY;
     world.pass(0);
@@ -247,7 +256,9 @@ fn neither_an_outage_nor_long_work_makes_a_consumer_inactive() {
 #[test]
 fn acknowledging_all_covers_any_number_even_if_the_last_is_gone() {
     let mut world = World::of_stream(|_| {});
-    world.consume("c", |it| (it.ack, it.max_ack_pending) = (AckPolicy::All, 9999)).unwrap();
+    world
+        .consume("c", |config| (config.ack, config.max_ack_pending) = (AckPolicy::All, 9999))
+        .unwrap();
     world.apply(vec![Op::Stream("s".into(), StreamOp::Publish(NewMessage::new("s.a", ""))); 8900]);
     let fetch = on_consumer("s", "c", ConsumerOp::Fetch { most: 4400, max_bytes: u64::MAX });
     (0..2).for_each(|_| drop(world.apply([fetch.clone()])));
@@ -271,7 +282,7 @@ fn an_acknowledgement_for_an_earlier_consumer_of_the_name_is_refused() {
 
 #[test]
 fn a_full_broker_takes_what_replaces_as_much() {
-    let mut world = World::of_stream(|it| it.max_per_subject = Some(1));
+    let mut world = World::of_stream(|config| config.max_per_subject = Some(1));
     world.publish("a");
     world.run(Op::SetQuota(1)).unwrap();
     let sizes = [("s.b", 1), ("s.a", 999), ("s.a", 99)];
@@ -285,15 +296,18 @@ fn the_last_delivery_says_that_none_is_pending() {
     let mut world = World::of_stream(|_| {});
     world.publish("abc");
     let filters = vec!["s.a".into(), "s.c".into()];
-    world.consume("c", |it| (it.filters, it.start) = (filters, Start::LastPerSubject)).unwrap();
+    world
+        .consume("c", |config| (config.filters, config.start) = (filters, Start::LastPerSubject))
+        .unwrap();
     world.run(Op::Stream("s".into(), StreamOp::Remove(3))).unwrap();
-    assert_eq!(world.fetch("c").iter().map(|it| it.pending).collect::<Vec<_>>(), [0]);
+    assert_eq!(world.fetch("c").iter().map(|delivery| delivery.pending).collect::<Vec<_>>(), [0]);
 }
 
 #[test]
 fn the_filters_of_all_consumers_are_bounded() {
     let mut world = World::of_stream(|_| {});
-    let long =
-        |it: &mut ConsumerConfig| it.filters = (0..256).map(|it| format!("{it:02000}")).collect();
+    let long = |config: &mut ConsumerConfig| {
+        config.filters = (0..256).map(|number| format!("{number:02000}")).collect()
+    };
     assert_eq!(["a", "b", "c"].map(|name| world.consume(name, long).is_ok()), [true, true, false]);
 }

@@ -21,7 +21,8 @@ impl World {
     }
 
     fn with(change: impl FnOnce(&mut QueueConfig)) -> Self {
-        let (mut world, mut config) = (Self::default(), QueueConfig::default());
+        let mut world = Self::default();
+        let mut config = QueueConfig::default();
         change(&mut config);
         world.on_tasks(TaskOp::Configure("q".into(), config)).unwrap();
         world
@@ -42,7 +43,7 @@ impl World {
     }
 
     fn ids(&mut self, most: u32) -> Vec<u64> {
-        self.lease(most).iter().map(|it| it.id).collect()
+        self.lease(most).iter().map(|task| task.id).collect()
     }
 
     fn report(&mut self, task: &Task, report: Report) -> Result<(), Error> {
@@ -126,7 +127,7 @@ fn a_lease_without_end_leaves_no_timer_behind() {
 #[test]
 fn keys_go_on_when_their_limits_are_raised() {
     let slow = Limits { concurrency: Some(1), interval: Some(ms(DAY)) };
-    let mut world = World::with(|it| it.key_limits = slow);
+    let mut world = World::with(|config| config.key_limits = slow);
     (0..3).for_each(|_| _ = world.push(spec().with_key("a")));
     assert_eq!(world.ids(9), [1]);
     let key_limits = Limits { concurrency: None, interval: Some(ms(1)) };
@@ -139,7 +140,7 @@ fn keys_go_on_when_their_limits_are_raised() {
 
 #[test]
 fn an_id_holds_for_as_long_as_its_task_is_known() {
-    let mut world = World::with(|it| it.retention = ms(5000));
+    let mut world = World::with(|config| config.retention = ms(5000));
     let id = world.push(spec().with_id("a"));
     let task = world.lease(1).remove(0);
     world.complete(&task, "").unwrap();
@@ -151,7 +152,7 @@ fn an_id_holds_for_as_long_as_its_task_is_known() {
 
 #[test]
 fn failures_back_off_until_the_task_is_dead_and_redriven() {
-    let mut world = World::with(|it| it.max_attempts = 3);
+    let mut world = World::with(|config| config.max_attempts = 3);
     let id = world.push(spec());
     for wait in [1000, 2000, 0] {
         let task = world.lease(1).remove(0);
@@ -170,7 +171,7 @@ fn failures_back_off_until_the_task_is_dead_and_redriven() {
 
 #[test]
 fn a_task_that_kills_its_workers_dies_but_one_that_is_given_back_does_not() {
-    let mut world = World::with(|it| it.max_attempts = 2);
+    let mut world = World::with(|config| config.max_attempts = 2);
     let id = world.push(spec());
     for _ in 0..3 {
         let task = world.lease(1).remove(0);
@@ -206,13 +207,13 @@ fn priorities_come_first_but_starve_nobody() {
 #[test]
 fn keys_take_turns() {
     let mut world = World::default();
-    ["a", "a", "a", "b", "b", "c"].into_iter().for_each(|it| _ = world.push(spec().with_key(it)));
+    ["a", "a", "a", "b", "b", "c"].into_iter().for_each(|key| _ = world.push(spec().with_key(key)));
     assert_eq!(world.ids(9), [1, 4, 6, 2, 5, 3]);
 }
 
 #[test]
 fn a_key_with_a_concurrency_of_one_keeps_its_order_through_failures() {
-    let mut world = World::with(|it| it.key_limits.concurrency = Some(1));
+    let mut world = World::with(|config| config.key_limits.concurrency = Some(1));
     (0..2).for_each(|_| _ = world.push(spec().with_key("a")));
     let [first] = &world.lease(9)[..] else { panic!("one at a time") };
     world.report(first, Report::Fail(String::new(), Retry::After(ms(50)))).unwrap();
@@ -226,14 +227,16 @@ fn a_key_with_a_concurrency_of_one_keeps_its_order_through_failures() {
 #[test]
 fn rates_and_concurrency_hold_for_queues_and_for_keys() {
     let each_second = Limits { concurrency: None, interval: Some(ms(1000)) };
-    let worlds =
-        [World::with(|it| it.limits = each_second), World::with(|it| it.key_limits = each_second)];
+    let worlds = [
+        World::with(|config| config.limits = each_second),
+        World::with(|config| config.key_limits = each_second),
+    ];
     for (mut world, expected) in worlds.into_iter().zip([6, 12]) {
-        (0..40).for_each(|it| _ = world.push(spec().with_key((it % 2).to_string())));
+        (0..40).for_each(|number| _ = world.push(spec().with_key((number % 2).to_string())));
         let step = |_| (world.ids(9).len(), world.pass(100)).0;
         assert_eq!((0..55).map(step).sum::<usize>(), expected);
     }
-    let mut world = World::with(|it| it.limits.concurrency = Some(2));
+    let mut world = World::with(|config| config.limits.concurrency = Some(2));
     (0..3).for_each(|_| _ = world.push(spec()));
     assert_eq!((world.ids(9), world.stall()), (vec![1, 2], Some(Stall::Concurrency)));
 }
@@ -270,7 +273,7 @@ fn a_cancelled_task_takes_no_result() {
 
 #[test]
 fn what_is_full_refuses_and_what_is_paused_waits() {
-    let mut world = World::with(|it| it.max_depth = Some(1));
+    let mut world = World::with(|config| config.max_depth = Some(1));
     world.push(spec());
     assert_eq!(world.try_push(spec()), Err(Error::Full("q".into())));
     world.on_tasks(TaskOp::Pause("q".into(), ms(10))).unwrap();

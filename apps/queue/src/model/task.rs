@@ -5,8 +5,8 @@ use std::{fmt, time::Duration};
 use minicbor::{Decode, Encode};
 
 use crate::{
-    MAX_PAYLOAD,
     error::{Error, require},
+    limits::MAX_PAYLOAD,
 };
 
 /// The maximum length of a kind, key or id.
@@ -37,9 +37,9 @@ pub struct TaskSpec {
     #[n(8)] pub deadline: Option<u64>,
     /// What keeps its like out of the queue.
     #[n(9)] pub unique: Option<Unique>,
-    /// Its own [limit on attempts](super::QueueConfig::max_attempts).
+    /// Its own [limit on attempts](super::queue::QueueConfig::max_attempts).
     #[n(10)] pub max_attempts: Option<u32>,
-    /// Its own [length of a lease](super::QueueConfig::lease).
+    /// Its own [length of a lease](super::queue::QueueConfig::lease).
     #[n(11)] pub lease: Option<Duration>,
     /// What its door has to give back with it.
     #[n(12)] pub(crate) notes: Option<String>,
@@ -66,7 +66,8 @@ pub(crate) fn brief(error: &str) -> &str {
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    let is_plain = (1..=200).contains(&name.len()) && name.bytes().all(|it| it.is_ascii_graphic());
+    let is_plain =
+        (1..=200).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
     require(is_plain, "a name has 1 to 200 characters of ASCII, without spaces")
 }
 
@@ -101,7 +102,7 @@ impl TaskSpec {
     }
 
     fn labels(&self) -> impl Iterator<Item = &String> {
-        let unique = self.unique.as_ref().map(|it| &it.key);
+        let unique = self.unique.as_ref().map(|unique| &unique.key);
         [&self.kind, &self.id, &self.key].into_iter().flatten().chain(unique)
     }
 
@@ -115,7 +116,7 @@ impl TaskSpec {
         check_name(&self.queue)?;
         let len = self.payload.len() + self.notes.as_ref().map_or(0, String::len);
         require(len <= MAX_PAYLOAD, "a task has at most 1 MiB: send a blob's id instead")?;
-        let is_label = |it: &String| (1..=MAX_LABEL).contains(&it.len());
+        let is_label = |label: &String| (1..=MAX_LABEL).contains(&label.len());
         require(self.labels().all(is_label), "a task's kind, id and keys have 1 to 1,024 bytes")?;
         require(self.max_attempts != Some(0), "a task needs at least one attempt")?;
         require(self.lease != Some(Duration::ZERO), "a lease can't be 0")

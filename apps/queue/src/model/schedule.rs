@@ -8,7 +8,7 @@ use croner::{
 use jiff::{Timestamp, ZonedDateTime};
 use minicbor::{Decode, Encode};
 
-use super::TaskSpec;
+use super::task::TaskSpec;
 use crate::error::Error;
 
 /// A task that is pushed at each of some times: once, whichever member leads.

@@ -60,7 +60,8 @@ impl QueueConfig {
     pub(crate) fn check(&self) -> Result<(), Error> {
         require(self.max_attempts > 0, "a task needs at least one attempt")?;
         require(!self.lease.is_zero(), "a lease can't be 0")?;
-        let is_stuck = [self.limits, self.key_limits].iter().any(|it| it.concurrency == Some(0));
+        let is_stuck =
+            [self.limits, self.key_limits].iter().any(|limits| limits.concurrency == Some(0));
         require(!is_stuck, "a concurrency of 0 would start nothing: pause the queue instead")
     }
 }

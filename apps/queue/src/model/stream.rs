@@ -9,6 +9,14 @@ use crate::{
     subjects::{any_overlap, is_storable, matches, overlaps},
 };
 
+/// The stream that gets each message whose deliveries are spent, as `$DEAD.STREAM.CONSUMER`. Its
+/// headers `Aether-Subject`, `-Sequence`, `-Deliveries` and `-Reason` say what happened. The stream
+/// is created with its first message. It keeps letters for 30 days and within a quarter of the
+/// broker's quota, and drops the oldest beyond that. An [update](crate::streams::Stream::update) can set another
+/// age, and a size of up to half the quota; one that names no size keeps the limits as they are.
+pub const DEAD_LETTERS: &str = "DEAD_LETTERS";
+pub(crate) const DEAD_SUBJECTS: &str = "$DEAD.>";
+
 /// The maximum subjects of a stream, and filters of a consumer.
 const MAX_SUBJECTS: usize = 256;
 /// The maximum bytes of what a door notes about a stream or consumer.
@@ -89,9 +97,9 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     require(is_plain && name.len() <= 255, r"a name has 1 to 255 bytes, and no space or . * > / \")
 }
 
-pub(super) fn check_patterns(patterns: &[String], notes: &str) -> Result<(), Error> {
+pub(crate) fn check_patterns(patterns: &[String], notes: &str) -> Result<(), Error> {
     require(patterns.len() <= MAX_SUBJECTS, "there are more than 256 subjects")?;
-    if let Some(wrong) = patterns.iter().find(|it| !is_storable(it)) {
+    if let Some(wrong) = patterns.iter().find(|pattern| !is_storable(pattern)) {
         let form = "words between dots, where * stands for one and a last > for the rest";
         return Err(Error::Invalid(format!("{wrong:?} is no subject: write {form}")));
     }
@@ -109,7 +117,7 @@ impl StreamConfig {
     pub(crate) fn check(&self) -> Result<(), Error> {
         require(!self.subjects.is_empty(), "a stream needs a subject")?;
         check_patterns(&self.subjects, &self.notes)?;
-        let is_api = |it: &String| overlaps(it, "$JS.API.CONSUMER.MSG.NEXT.*.*");
+        let is_api = |subject: &String| overlaps(subject, "$JS.API.CONSUMER.MSG.NEXT.*.*");
         require(!self.subjects.iter().any(is_api), "a stream's subjects can't overlap $JS.API")?;
         require(self.first_sequence < 1 << 62, "the first sequence number is too large")?;
         let limits = [self.max_messages, self.max_bytes, self.max_per_subject];
@@ -121,7 +129,7 @@ impl StreamConfig {
     }
 
     pub(crate) fn check_change(&self, old: &Self) -> Result<(), Error> {
-        let is_queue = |it: &Self| it.retention == Retention::WorkQueue;
+        let is_queue = |config: &Self| config.retention == Retention::WorkQueue;
         require(is_queue(self) == is_queue(old), "retention can't change from or to a work queue")?;
         require(self.deny_delete >= old.deny_delete, "denied deletions can't be allowed again")?;
         require(self.deny_purge >= old.deny_purge, "denied purges can't be allowed again")
@@ -176,7 +184,7 @@ pub struct ConsumerConfig {
     #[n(3)] pub ack_wait: Duration,
     /// Times that take the place of `ack_wait` for the first deliveries. The last one repeats.
     #[n(4)] pub backoff: Vec<Duration>,
-    /// The deliveries after which a message becomes a [dead letter](super::DEAD_LETTERS).
+    /// The deliveries after which a message becomes a [dead letter](DEAD_LETTERS).
     #[n(5)] pub max_deliver: Option<u64>,
     /// The maximum messages that wait for an acknowledgement, up to 65,536. Default: 1,000. Delayed
     /// ones don't count, unless this is 1, which keeps messages in order.

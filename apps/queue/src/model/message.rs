@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 
-use crate::machine::op::Receipt;
-
 /// The earlier messages that a new one replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
@@ -91,7 +89,14 @@ impl Message {
 
     /// Returns the value of the first header with this name, if it is text.
     pub fn header(&self, name: &str) -> Option<&str> {
-        headers(&self.headers).find(|(it, _)| it.eq_ignore_ascii_case(name)).map(|(_, it)| it)
+        headers(&self.headers)
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
+    }
+
+    /// Iterates over the names and values of those of its headers that are text.
+    pub fn text_headers(&self) -> impl Iterator<Item = (&str, &str)> {
+        headers(&self.headers)
     }
 
     /// Returns its headers with some more before them.
@@ -125,11 +130,6 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) const fn receipt(&self) -> Receipt {
-        let Message { sequence, time, .. } = self.message;
-        Receipt { sequence, deliveries: self.deliveries, time }
-    }
-
     /// Returns the numbers with which JetStream's subject for its acknowledgement ends.
     pub(crate) const fn numbers(&self) -> [u64; 5] {
         let Message { sequence, time, .. } = self.message;
@@ -138,7 +138,8 @@ impl Delivery {
 
     /// Returns the bytes that NATS clients count for it, given the lengths of both names.
     pub(crate) fn wire_size(&self, names: usize) -> u64 {
-        let digits = self.numbers().map(|it| u64::from(it.checked_ilog10().unwrap_or(0)) + 2);
+        let digits =
+            self.numbers().map(|number| u64::from(number.checked_ilog10().unwrap_or(0)) + 2);
         let Message { subject, headers, payload, .. } = &self.message;
         let len = "$JS.ACK..".len() + names + subject.len() + headers.len() + payload.len();
         len as u64 + digits.iter().sum::<u64>()

@@ -1,14 +1,26 @@
 //! What is known of streams and consumers. Times are in milliseconds since 1970.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
-use super::{ConsumerConfig, StreamConfig};
-use crate::machine::{
-    consumers::{ConsumerRow, Progress},
-    log::Log,
-    rows::Rows,
-    streams::StreamRow,
+use aether_mesh::Clock;
+
+use crate::{
+    machine::{
+        consumers::{ConsumerRow, Progress},
+        log::Log,
+        queues::QueueRow,
+        rows::Rows,
+        streams::StreamRow,
+        tasks::TaskRow,
+    },
+    model::{
+        queue::{QueueStatus, Stall},
+        stream::{ConsumerConfig, StreamConfig},
+    },
 };
+
+/// The time for which ready tasks may wait before that is put down to the workers.
+const IDLE_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// A stream at one moment. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +62,7 @@ impl StreamStatus {
             bytes,
             subjects,
             first,
-            first_time: log.message(rows, first).map(|it| it.time),
+            first_time: log.message(rows, first).map(|message| message.time),
             last,
             last_time: (last_time > 0).then_some(last_time),
             consumers: row.consumers.into_keys().collect(),
@@ -110,10 +122,12 @@ impl fmt::Display for ConsumerStall {
 
 impl ConsumerStatus {
     pub(crate) fn of(rows: &dyn Rows, id: u64) -> Option<Self> {
-        let (row, progress) = (rows.load::<ConsumerRow>(&id)?, rows.load::<Progress>(&id)?);
+        let row = rows.load::<ConsumerRow>(&id)?;
+        let progress = rows.load::<Progress>(&id)?;
         let Progress { cursor, active, unacked, redelivered, dead, .. } = progress;
-        let (delivered, first) = ((progress.delivered, progress.last), progress.floor);
-        let ack_floor = progress.find(rows, first).map(|it| (it.number - 1, first - 1));
+        let delivered = (progress.delivered, progress.last);
+        let first = progress.floor;
+        let ack_floor = progress.find(rows, first).map(|entry| (entry.number - 1, first - 1));
         let stall = match progress.is_paused {
             true => Some(ConsumerStall::Paused),
             _ if progress.can_deliver(&row.config) => None,
@@ -137,5 +151,38 @@ impl ConsumerStatus {
 
     pub(crate) fn all(rows: &dyn Rows, stream: &StreamRow) -> impl Iterator<Item = Self> {
         stream.consumers.values().filter_map(|(id, _)| Self::of(rows, *id))
+    }
+}
+
+impl QueueStatus {
+    pub(crate) fn of(rows: &dyn Rows, row: QueueRow, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let now = Clock::wall_millis().max(rows.meta().time);
+        let since = |time: u64| Duration::from_millis(now.saturating_sub(time));
+        let heads = row.lanes.iter().filter_map(|lane| rows.load::<TaskRow>(&lane.list.head));
+        let oldest = heads.map(|row| since(row.task.since)).max().unwrap_or_default();
+        let stall = match row.ready() {
+            _ if row.paused_until.is_some() => Some(Stall::Paused),
+            0 if row.waiting > 0 => Some(Stall::Keys),
+            0 => (row.delayed.len > 0 && row.leased.len == 0).then_some(Stall::Delayed),
+            _ if row.is_throttled => Some(Stall::Rate),
+            _ if row.is_at_concurrency() => Some(Stall::Concurrency),
+            _ if !is_wanted(&row.name) && row.leased.len == 0 => Some(Stall::NoWorker),
+            _ => (oldest.min(since(row.last_start)) > IDLE_THRESHOLD).then_some(Stall::IdleWorkers),
+        };
+        Self {
+            ready: row.ready(),
+            name: row.name,
+            config: row.config,
+            waiting: row.waiting,
+            delayed: row.delayed.len,
+            leased: row.leased.len,
+            dead: row.dead.len,
+            pushed: row.pushed,
+            completed: row.completed,
+            failed: row.failed,
+            oldest,
+            paused_until: row.paused_until,
+            stall,
+        }
     }
 }
