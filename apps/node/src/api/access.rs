@@ -55,7 +55,7 @@ pub(super) async fn roll(State(api): State<Api>) -> Json<Roll> {
         description = "In effect on this node; a mesh revocation also spreads to the others."),
     (status = 409, description = "The mesh is open.", body = Problem),
     (status = 422, description = "Not a revocation for this mesh or API.", body = Problem),
-    (status = 500, description = "It can't be stored.", body = Problem),
+    (status = 500, description = "The revocation can't be stored.", body = Problem),
     (status = 503, description = "The node is stopping.", body = Problem),
 ))]
 pub(super) async fn revoke(
@@ -73,7 +73,7 @@ pub(super) async fn revoke(
             let stored = move || tokens.revoke(revocation, wall_now());
             let stored = tokio::task::spawn_blocking(stored).await;
             stored
-                .map_err(|_| internal_error("the work broke off"))?
+                .map_err(|_| internal_error("the task that stores the revocation failed"))?
                 .map_err(|error| internal_error(output::error_chain(&error)))?;
         }
     }

@@ -92,10 +92,10 @@ impl Auth {
 fn refusal_message(refusal: Refusal) -> String {
     match refusal {
         Refusal::OtherMesh => {
-            "the token is another node's, or an invite to another mesh than this node's".to_owned()
+            "the token was issued by another node, or is an invite to a different mesh".to_owned()
         }
         Refusal::NotYet { issued } => {
-            format!("the token holds from {issued} on; is a clock wrong?")
+            format!("the token is not valid until {issued}; check the system clocks")
         }
         Refusal::Expired { at } => format!("the token expired at {at}"),
         Refusal::Revoked { .. } => REVOKED.to_owned(),
@@ -118,7 +118,8 @@ impl IntoResponse for Denied {
     fn into_response(self) -> Response {
         let next = |role: &str| {
             format!(
-                "make one with `aether api token{role}` where the node runs, or ask whoever runs it"
+                "create a token with `aether api token{role}` on the node's machine, or ask the \
+                 node's operator"
             )
         };
         let (status, challenge, detail) = match self {
@@ -126,8 +127,8 @@ impl IntoResponse for Denied {
                 StatusCode::UNAUTHORIZED,
                 "Bearer realm=\"aether\"".to_owned(),
                 format!(
-                    "this interface asks for a token, in the header Authorization: Bearer TOKEN \
-                     (of a command with --token or AETHER_TOKEN); {}",
+                    "missing API token: send the header `Authorization: Bearer TOKEN` (on the \
+                     command line, use --token or AETHER_TOKEN); {}",
                     next("")
                 ),
             ),
@@ -140,13 +141,13 @@ impl IntoResponse for Denied {
                 StatusCode::FORBIDDEN,
                 format!("Bearer realm=\"aether\", error=\"insufficient_scope\", scope=\"{needs}\""),
                 format!(
-                    "this needs the role {needs}, and the token's is {has}; {}",
+                    "this request requires the {needs} role, but the token has the {has} role; {}",
                     next(&format!(" --role {needs}"))
                 ),
             ),
         };
         let mut response = Problem::new(status, detail).into_response();
-        let challenge = HeaderValue::from_str(&challenge).expect("roles are words");
+        let challenge = HeaderValue::from_str(&challenge).expect("the challenge is ASCII text");
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         response
     }
@@ -195,7 +196,7 @@ async fn authorize(
     next: Next,
 ) -> Response {
     if let Err(denied) = auth.check(request.headers(), role) {
-        tracing::debug!(path = request.uri().path(), ?denied, "denied at the interface");
+        tracing::debug!(path = request.uri().path(), ?denied, "API request denied");
         return denied.into_response();
     }
     let headers = auth.0.needs_token.then(|| request.headers().clone());
@@ -214,9 +215,9 @@ async fn authorize(
 /// Adds each route's required role to the OpenAPI document.
 fn describe(openapi: &mut OpenApi, role: Role, needs_token: bool) {
     for operation in openapi.paths.paths.values_mut().flat_map(operations) {
-        let needs = format!("Needs a token of the role `{role}` or a wider one");
+        let needs = format!("Requires a token with the `{role}` role or higher");
         let needs =
-            if needs_token { needs + "." } else { needs + ", on a node that asks for tokens." };
+            if needs_token { needs + "." } else { needs + ", if the node requires tokens." };
         operation.description = Some(match operation.description.take() {
             Some(text) if !text.is_empty() => format!("{text}\n\n{needs}"),
             _ => needs,

@@ -43,7 +43,7 @@ async fn blobs_with_timeout(api: &Api, seconds: Option<f64>) -> Result<Blobs, Pr
 
 fn parse(id: &str) -> Result<BlobId, Problem> {
     id.parse().map_err(|_| {
-        let detail = format!("{id:?} is no blob's id, which has 64 lower-case hexadecimal digits");
+        let detail = format!("invalid blob id {id:?}: expected 64 lower-case hexadecimal digits");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
     })
 }
@@ -115,7 +115,10 @@ impl At {
         if path.is_absolute() {
             return Ok(path);
         }
-        let detail = format!("{:?} is no absolute path on the node's machine", self.path);
+        let detail = format!(
+            "invalid path {:?}: expected an absolute path on the node's machine",
+            self.path
+        );
         Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail))
     }
 }
@@ -225,7 +228,7 @@ pub(super) async fn get(
     let mut getting = blobs.get(id).progress(progress);
     if let Some(from) = &query.from {
         let peer: PeerId = from.parse().map_err(|_| {
-            let detail = format!("{from:?} is no peer id");
+            let detail = format!("invalid peer id {from:?}");
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         })?;
         getting = getting.from(peer);

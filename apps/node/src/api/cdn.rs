@@ -52,11 +52,12 @@ pub(super) async fn show(
     }))
 }
 
-/// Returns what each edge has stored of an address and for how long, or why it has nothing.
+/// Returns each edge's cached responses for a path and their lifetimes, or the reason why the path
+/// isn't cached.
 #[utoipa::path(get, path = "/v1/cdn/explanation", params(SiteAddress), responses(
     (status = 200, body = SiteExplanation),
     (status = 404, description = "The node doesn't serve the site.", body = Problem),
-    (status = 422, description = "That is no path.", body = Problem),
+    (status = 422, description = "Invalid path.", body = Problem),
 ))]
 pub(super) async fn explain(
     State(api): State<Api>,
@@ -75,7 +76,8 @@ pub(super) async fn explain(
     Ok(Json(SiteExplanation { rule: edge.rule_for(path).map(Into::into), edges: edges.collect() }))
 }
 
-/// Has all edges answer with a page and status 503, or serve the site again. Purges the site.
+/// Turns maintenance mode on or off, and purges the site. In maintenance mode, all edges respond
+/// with the given page and status 503.
 #[utoipa::path(
     put,
     path = "/v1/cdn/maintenance",
@@ -156,7 +158,7 @@ pub(super) async fn purge(
     Json(purge): Json<SitePurge>,
 ) -> Result<Json<SiteReceipt>, Problem> {
     let is_soft = purge.soft;
-    let wrong = "say one of path, prefix, tag and all";
+    let wrong = "invalid purge request: specify exactly one of `path`, `prefix`, `tag` and `all`";
     let scope = purge.scope();
     let scope = scope.ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong))?;
     let receipt = find_site(&api, &query)?.edge.purge(Purge { scope, is_soft }).await;
@@ -183,7 +185,7 @@ pub(super) async fn warm(
 ) -> Result<Json<SiteWarmed>, Problem> {
     let edge = &find_site(&api, &query)?.edge;
     if paths.len() > MAX_PATHS {
-        let many = format!("{} paths are too many: send {MAX_PATHS} at a time", paths.len());
+        let many = format!("too many paths: {}, the limit is {MAX_PATHS} per request", paths.len());
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, many));
     }
     Ok(Json(edge.warm(&paths).await.into()))
@@ -194,7 +196,7 @@ fn not_found(what: impl ToString) -> Problem {
 }
 
 fn site_host(api: &Api) -> Result<&SiteHost, Problem> {
-    let none = "the node serves no site: run it with `aether cdn run`, or set cdn.listen";
+    let none = "this node serves no site: start it with `aether cdn run`, or set cdn.listen";
     api.site().ok_or_else(|| not_found(none))
 }
 

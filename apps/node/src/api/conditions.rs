@@ -20,7 +20,8 @@ const MAX_HASHED: u64 = 16 << 20;
 /// Returns the weak entity tag of `bytes`.
 pub(super) fn etag(bytes: &[u8]) -> HeaderValue {
     let hash = BlobId::of(bytes).to_string();
-    HeaderValue::from_str(&format!("W/\"{}\"", &hash[..32])).expect("it is hexadecimal digits")
+    HeaderValue::from_str(&format!("W/\"{}\"", &hash[..32]))
+        .expect("hexadecimal digits are a valid header value")
 }
 
 /// Whether a header matches an existing tag, by value or by `*`; `None` if the header is absent.
@@ -47,9 +48,9 @@ pub(super) fn has_any(headers: &HeaderMap) -> bool {
 /// Checks a write request's preconditions against the current tag.
 pub(super) fn check(headers: &HeaderMap, tag: Option<&HeaderValue>) -> Result<(), Problem> {
     let detail = if matches_tag(headers, header::IF_MATCH, tag) == Some(false) {
-        "it isn't what If-Match names, and nothing was written: read it anew"
+        "If-Match does not match the current ETag, so nothing was written: read again and retry"
     } else if matches_tag(headers, header::IF_NONE_MATCH, tag) == Some(true) {
-        "something is there that If-None-Match excludes, and nothing was written"
+        "If-None-Match matches the existing resource, so nothing was written"
     } else {
         return Ok(());
     };
@@ -64,8 +65,8 @@ pub(super) async fn evaluate(request: Request, next: Next) -> Response {
         && has_any(&headers)
         && !is_supported(request.uri().path())
     {
-        let detail = "conditions are for keys of maps and texts of documents, and nothing was \
-                      done: send this without If-Match and If-None-Match; in a group, swap";
+        let detail = "If-Match and If-None-Match are only supported for map keys and document texts, so \
+             nothing was changed: remove these headers; for a group entry, use the swap route";
         return Problem::new(StatusCode::BAD_REQUEST, detail).into_response();
     }
     let response = next.run(request).await;
@@ -76,7 +77,7 @@ pub(super) async fn evaluate(request: Request, next: Next) -> Response {
     let response = add_etag(response).await;
     let tag = response.headers().get(header::ETAG);
     if tag.is_some() && matches_tag(&headers, header::IF_MATCH, tag) == Some(false) {
-        let detail = "it isn't what If-Match names";
+        let detail = "If-Match does not match the current ETag";
         return Problem::new(StatusCode::PRECONDITION_FAILED, detail).into_response();
     }
     if tag.is_none() || matches_tag(&headers, header::IF_NONE_MATCH, tag) != Some(true) {
@@ -107,7 +108,7 @@ async fn add_etag(response: Response) -> Response {
     }
     let (mut head, body) = response.into_parts();
     let Ok(bytes) = to_bytes(body, usize::MAX).await else {
-        let detail = "the answer broke off";
+        let detail = "failed to read the response body";
         return Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail).into_response();
     };
     head.headers.entry(header::ETAG).or_insert_with(|| etag(&bytes));

@@ -243,7 +243,7 @@ pub(super) async fn splice(
     Json(splices): Json<Vec<DocumentSplice>>,
 ) -> Result<Json<DocumentVersion>, Problem> {
     if splices.len() > MAX_SPLICES {
-        let detail = format!("{} splices are more than {MAX_SPLICES}", splices.len());
+        let detail = format!("too many splices: {}, the limit is {MAX_SPLICES}", splices.len());
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
     let _guard = api.lock_if_conditional(&headers).await;
@@ -272,8 +272,8 @@ pub(super) async fn splice(
 fn splice_error(number: usize, error: EditError) -> EditError {
     match error {
         EditError::OutOfRange => EditError::Custom(format!(
-            "splice {number} reaches beyond the text, so nothing was done; positions are code \
-             points of the text as the splices before leave it"
+            "splice {number} is out of bounds, so no splice was applied; positions count code \
+             points in the text after the preceding splices"
         )),
         error => error,
     }
@@ -421,9 +421,9 @@ async fn is_full(document: &Handle, more: usize) -> Result<bool, DocumentError> 
 
 fn full_problem(space: &str, document: &str) -> Problem {
     let detail = format!(
-        "nothing was written: it is more than the document holds, in which all counts that was \
-         ever written; `aether doc copy {space} {document} NEW` makes a new one of what it shows, \
-         to go on in"
+        "document size limit reached, so nothing was written (the whole edit history counts \
+         toward the limit): run `aether doc copy {space} {document} NEW` to copy the current \
+         content to a new document"
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }
@@ -438,8 +438,8 @@ fn parse_version(text: &str) -> Result<Vec<ChangeHash>, Problem> {
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok()).map(ChangeHash);
         bytes.ok_or_else(|| {
             let detail = format!(
-                "{hash:?} is no hash of a change: a version is one or more of them, with commas, \
-                 each of 64 hexadecimal digits"
+                "invalid change hash {hash:?}: expected one or more comma-separated hashes of 64 \
+                 hexadecimal digits"
             );
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         })
@@ -452,7 +452,7 @@ fn read_problem(error: DocumentError) -> Problem {
         DocumentError::Closed => (StatusCode::SERVICE_UNAVAILABLE, error_chain(&error)),
         DocumentError::Left => (StatusCode::CONFLICT, error_chain(&error)),
         DocumentError::UnknownVersion => {
-            let next = "its history names the changes that are here";
+            let next = "the document's history lists the changes that this node has";
             (StatusCode::NOT_FOUND, format!("{error}; {next}"))
         }
         DocumentError::View(ViewError::NotFound | ViewError::WrongType) => no_text(),
@@ -462,7 +462,7 @@ fn read_problem(error: DocumentError) -> Problem {
 }
 
 fn no_text() -> (StatusCode, String) {
-    let detail = format!("there is no text under the key {TEXT:?} of the document");
+    let detail = format!("the document has no text at key {TEXT:?}");
     (StatusCode::CONFLICT, detail)
 }
 
@@ -472,7 +472,7 @@ fn change_problem(error: ChangeError) -> Problem {
         ChangeError::Write(error) => return write_problem(WriteError::Failed(error)),
         ChangeError::Edit(EditError::NotFound | EditError::WrongType) => no_text(),
         ChangeError::Edit(EditError::TooLarge) => {
-            let detail = "that is more than an edit holds: make several of it";
+            let detail = "edit too large: split it into several smaller edits";
             (StatusCode::PAYLOAD_TOO_LARGE, detail.to_owned())
         }
         ChangeError::Edit(EditError::Broken(_)) => {

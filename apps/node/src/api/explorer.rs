@@ -34,7 +34,7 @@ pub(super) fn pages() -> OpenApiRouter<Api> {
 
 fn file(wanted: &str) -> Result<impl IntoResponse + use<>, Problem> {
     let found = FILES.into_iter().find(|(name, ..)| *name == wanted);
-    let missing = || Problem::new(StatusCode::NOT_FOUND, "the explorer has no such file");
+    let missing = || Problem::new(StatusCode::NOT_FOUND, "explorer file not found");
     let (_, kind, content) = found.ok_or_else(missing)?;
     let headers = [
         ("content-type", kind),

@@ -47,13 +47,13 @@ impl Form {
 
 /// Returns the error for a form without files.
 pub(super) fn no_file() -> Problem {
-    let detail = "the form has no file: send one with a name, as `curl -F file=@NAME` does, or the \
-                  content itself as the body";
+    let detail = "the form contains no file: attach one with a file name (`curl -F file=@NAME`), or send \
+         the content as the request body";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
 }
 
 fn malformed(error: multer::Error) -> Problem {
-    let detail = format!("the form can't be read: {}", crate::output::error_chain(&error));
+    let detail = format!("malformed multipart form: {}", crate::output::error_chain(&error));
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }
 
@@ -72,7 +72,7 @@ async fn extract_file(request: Request) -> Result<Request, Problem> {
     };
     let file = form.next_file().await?.ok_or_else(no_file)?;
     let kind = file.content_type().map_or("application/octet-stream", AsRef::as_ref);
-    let kind = HeaderValue::from_str(kind).expect("it was a header's value in the form");
+    let kind = HeaderValue::from_str(kind).expect("the content type came from a valid header");
     head.headers.insert(header::CONTENT_TYPE, kind);
     head.headers.remove(header::CONTENT_LENGTH);
     Ok(Request::from_parts(head, Body::from_stream(last_file(file, form))))
@@ -84,7 +84,7 @@ fn last_file(file: Field<'static>, form: Form) -> impl Stream<Item = Result<Byte
         let Some(mut form) = form else { return Ok(None) };
         match form.next_file().await {
             Ok(None) => Ok(None),
-            _ => Err(std::io::Error::other("the form has several files, and one is taken here")),
+            _ => Err(std::io::Error::other("the form has several files, but only one is allowed")),
         }
     });
     let end = end.map_err(|error| multer::Error::StreamReadFailed(error.into()));

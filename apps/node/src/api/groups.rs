@@ -42,7 +42,7 @@ pub(super) async fn list(State(api): State<Api>) -> Json<Groups> {
 #[utoipa::path(post, path = "/v1/groups", request_body = NewGroup, responses(
     (status = 201, body = Group),
     (status = 409, description = "The node is in too many groups.", body = Problem),
-    (status = 422, description = "The name or the number is out of bounds.", body = Problem),
+    (status = 422, description = "The name or the number of validators is out of bounds.", body = Problem),
     (status = 507, description = "The change can't be stored.", body = Problem),
 ))]
 pub(super) async fn create(
@@ -64,7 +64,7 @@ pub(super) async fn found(
 }
 
 fn key_of(peer: &PeerId) -> Result<PublicKey, Problem> {
-    let wrong = || format!("{peer} is not the id of a node: it holds no Ed25519 key");
+    let wrong = || format!("invalid node id {peer}: not an Ed25519 key");
     public_key(peer).ok_or_else(|| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, wrong()))
 }
 
@@ -152,7 +152,7 @@ fn consensus_status(
         is_restoring,
         epoch: status.epoch,
         view: status.view,
-        leader: peer(status.leader).expect("a validator leads"),
+        leader: peer(status.leader).expect("the leader is in the validator set"),
         is_validator: status.place.is_some(),
         is_voting: status.is_voting,
         linked: status.linked.iter().filter_map(|place| peer(*place)).collect(),
@@ -171,10 +171,9 @@ pub(super) struct LeaveQuery {
     force: bool,
 }
 
-/// Leaves a group, also across restarts. Leaving before the group has started abandons the
-/// founding: it never starts if the founder leaves, or a node whose signature is missing. A
-/// validator should be expelled first. The group's data stays on disk, and rejoining resumes from
-/// it.
+/// Leaves a group, also across restarts. If the group hasn't started, it never will once its
+/// founder leaves, or a node that has yet to sign the validator list. A validator should be
+/// expelled before it leaves. The group's data stays on disk, and rejoining resumes from it.
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "leaveGroup",
     params(
         ("group" = String, Path, description = "The id, or the name if it is unique."),
@@ -204,7 +203,7 @@ async fn describe(joined: &GroupEntry) -> Group {
         (None, None, Some(founding)) => usize::from(founding.draft().validators),
         (None, None, None) => 0,
     };
-    let next = joined.failure().map(|why| format!("it can't be opened: {why}"));
+    let next = joined.failure().map(|why| format!("failed to open the group: {why}"));
     Group {
         id: joined.id().to_string(),
         name: joined.name().to_owned(),

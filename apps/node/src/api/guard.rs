@@ -36,21 +36,23 @@ fn check(headers: &HeaderMap, uri: &Uri, allowed: &[String]) -> Result<(), &'sta
     let authority = uri.authority().map(|authority| authority.as_str());
     let host = authority.or_else(|| text(header::HOST)).unwrap_or_default();
     if !is_allowed(host_name(host), allowed) && !is_probe(uri) {
-        return Err("the Host header names a host that this interface doesn't answer to; use \
-             localhost or an address, or add the name to api.hosts");
+        return Err(
+            "host not allowed: the Host header must be localhost, an IP address, or a name \
+             listed in api.hosts",
+        );
     }
     let is_explorer = uri.path() == "/explorer" || uri.path().starts_with("/explorer/");
     if matches!(text(FETCH_SITE), Some("cross-site" | "same-site")) && !is_explorer {
-        return Err("requests from web pages of other sites are refused");
+        return Err("cross-site requests from web pages are not allowed");
     }
     match text(header::ORIGIN) {
         None => Ok(()),
         Some(origin) if is_same_origin(origin, host) => Ok(()),
-        Some(_) => Err("requests from web pages of other origins are refused"),
+        Some(_) => Err("cross-origin requests from web pages are not allowed"),
     }
 }
 
-/// Whether a request is for a health route, which changes nothing and tells no secret.
+/// Whether a request is for a health route. These are read-only and expose no secrets.
 pub(super) fn is_probe(uri: &Uri) -> bool {
     matches!(uri.path(), "/health" | "/health/live" | "/health/ready")
 }

@@ -65,12 +65,10 @@ pub(super) async fn create(
     let mut beginning = GenesisConfig { prices, accounts, governor, ..GenesisConfig::default() };
     if let Some(NewStaking { founder, least, term_seconds, lost_percent: lost }) = staking {
         if group.validators != 1 {
-            return Err(wrong(&"a ledger with staking begins with one validator"));
+            return Err(wrong(&"a ledger with staking must start with exactly one validator"));
         }
         if term_seconds > MAX_TERM {
-            return Err(wrong(
-                &"coins stay at stake for 10 years at most: say how long in seconds",
-            ));
+            return Err(wrong(&"staking term too long: `term_seconds` must be at most 10 years"));
         }
         let term = term_seconds * 1000;
         beginning.staking = Some(Staking { least, term, lost });
@@ -81,8 +79,8 @@ pub(super) async fn create(
         let count = beginning.accounts.len();
         let most = count * Genesis::MAX_APPLICATION / encoded.len();
         return Err(wrong(&format!(
-            "a ledger begins with about {most} such accounts at most, not {count}: fund one \
-             account, and pay the others from it"
+            "too many initial accounts: {count}, the limit is about {most}; fund one account and \
+             pay the others from it"
         )));
     }
     // Reject an initial state that can't be decoded again.
@@ -190,7 +188,12 @@ pub(super) async fn payments(
         let (height, number) = text.split_once('/')?;
         Some((height.parse().ok()?, number.parse().ok()?))
     };
-    let wrong = || Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "`before` is `next` of a page");
+    let wrong = || {
+        Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "invalid `before` cursor: pass the `next` value of the previous page",
+        )
+    };
     let before = before.map(|text| place(&text).ok_or_else(wrong)).transpose()?;
     let limit = limit.unwrap_or(PAYMENT_LIMITS.0).clamp(1, PAYMENT_LIMITS.1);
     let query = LedgerQuery { local: true, deadline_seconds: None };
@@ -260,11 +263,11 @@ pub(super) struct SubmitQuery {
 /// Submits a signed transaction in binary form. Responds once it is final, or with 202 after
 /// `deadline_seconds` (immediately for 0). Resubmitting is safe: a transaction takes effect once.
 ///
-/// A transaction whose `expires` is 2^63 or more is a request. That value distinguishes it from
-/// otherwise identical requests, so choose it at random for each payment. 412 means that another
-/// transaction has used its nonce and it will never take effect: sign it again with the account's
-/// next nonce. After a lost response or any status other than 4xx, resubmit the identical
-/// transaction until you learn the outcome.
+/// A transaction whose `expires` is 2^63 or more is called a request. Its `expires` only
+/// distinguishes it from otherwise identical requests, so choose it at random for each payment. 412
+/// means that another transaction has used the request's nonce, so the request will never take
+/// effect: sign it again with the account's next nonce. After a lost response or any status other
+/// than 4xx, resubmit the identical transaction until you learn the outcome.
 ///
 /// With `once`, a request that the account has already made is returned rather than repeated, even
 /// if its nonce differs. Use the minimum fee, which the lookup depends on, and derive `expires`
@@ -290,8 +293,8 @@ pub(super) struct SubmitQuery {
         (status = 422, description = "The transaction was refused, with no effect.",
             body = Problem),
         (status = 503,
-            description = "Not accepted now: the mempool is full of transactions that pay more, \
-                or holds another with the request's nonce.", body = Problem),
+            description = "Try again later: the mempool is full of transactions with higher \
+                 fees, or holds another transaction with the request's nonce.", body = Problem),
         (status = 504, description = "The outcome is unknown.", body = Problem),
     ))]
 pub(super) async fn submit(
@@ -305,7 +308,7 @@ pub(super) async fn submit(
         .map_err(|error| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error_chain(&error)))?;
     let is_request = transaction.is_request();
     if once && !is_request {
-        let detail = "`once` is for requests: give the transaction an `expires` of 2^63 or more";
+        let detail = "`once` requires a transaction whose `expires` is 2^63 or more";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
     let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
@@ -318,8 +321,8 @@ pub(super) async fn submit(
             false => mempool.submit(transaction).await,
         }
     };
-    // A seemingly ineffective transaction is rechecked once peers have reported their latest state,
-    // and searching a busy account's history takes a while.
+    // Allow extra time: a transaction that appears invalid is rechecked once peers have reported
+    // their latest state, and searching a busy account's history is slow.
     let timeout = if once { deadline.max(10.0) } else { 10.0 };
     let accepted = tokio::time::timeout(services::deadline(timeout), joined).await;
     let accepted = accepted.unwrap_or_else(|_| Err(SubmitError::Expired.into()));
@@ -365,7 +368,7 @@ fn parse_id(name: &str) -> Result<TransactionId, Problem> {
 }
 
 fn unknown(name: &str) -> Problem {
-    let detail = format!("nothing is known of a transaction {name}: ask where it was submitted");
+    let detail = format!("transaction {name} not found: query the node that it was submitted to");
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 

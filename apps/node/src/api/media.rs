@@ -48,7 +48,7 @@ pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
     let headers = request.headers_mut();
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     if let Some(kind) = kind.map(lowercase_type) {
-        let kind = HeaderValue::from_str(&kind).expect("it was a header's value before");
+        let kind = HeaderValue::from_str(&kind).expect("lowercasing keeps a header value valid");
         headers.insert(header::CONTENT_TYPE, kind);
     }
     let encoding =
@@ -65,7 +65,7 @@ pub(super) async fn normalize(mut request: Request, next: Next) -> Response {
             next.run(request.map(gunzip)).await
         }
         Some(_) => {
-            let detail = "the body's Content-Encoding isn't known: send it as gzip, or as it is";
+            let detail = "unsupported Content-Encoding: send the body as gzip or uncompressed";
             let problem = Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail);
             ([(header::ACCEPT_ENCODING, "gzip")], problem).into_response()
         }
@@ -87,16 +87,17 @@ fn gunzip(body: Body) -> Body {
     };
     let compressed = body.into_data_stream().map_err(io::Error::other).inspect_ok(count);
     let mut decoder = GzipDecoder::new(StreamReader::new(compressed));
-    // Concatenated files are one body (RFC 1952, section 2.2). By default all but the first are
-    // dropped without an error.
+    // Concatenated gzip members form one body (RFC 1952, section 2.2). By default the decoder
+    // silently drops all but the first.
     decoder.multiple_members(true);
     let mut grown = 0;
     Body::from_stream(ReaderStream::new(decoder).map(move |piece| {
         let piece = piece?;
         grown += piece.len() as u64;
         if grown > ALLOWANCE + received.load(Relaxed).saturating_mul(MAX_RATIO) {
-            let detail =
-                format!("it unpacks to more than {MAX_RATIO} times its size: send it as it is");
+            let detail = format!(
+                "gzip ratio too high: the limit is {MAX_RATIO}; send the body uncompressed"
+            );
             return Err(io::Error::other(detail));
         }
         Ok(piece)

@@ -1,4 +1,5 @@
-//! Counting the bodies of requests and responses against the node's [memory](aether_mesh::memory).
+//! Accounting of request and response bodies against the node's [memory
+//! budget](aether_mesh::memory).
 
 use std::{
     mem,
@@ -20,12 +21,13 @@ use hyper::body::{Frame, SizeHint};
 
 use super::Problem;
 
-/// The memory that a byte of a request takes until it is handled: as it is, and as parsed JSON.
+/// Bytes reserved per byte of a request body, to cover its copies. JSON takes more once parsed.
 const COPIES: usize = 4;
 const COPIES_OF_JSON: usize = 8;
-/// The size up to which a response is never refused, so that probes and status always answer.
+/// Responses up to this size are never rejected, so that probes and status requests always succeed.
 const SMALL_RESPONSE: usize = 64 << 10;
-/// The most that a response must find room for. Larger ones are streamed, or were reserved.
+/// Maximum reservation for one response. Larger responses are streamed, or were reserved by their
+/// handler.
 const LARGE_RESPONSE: usize = 4 << 20;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
@@ -57,7 +59,7 @@ impl<F: FnMut(Bytes) -> Result<Bytes, Exhausted> + Unpin> HttpBody for Mapped<F>
     }
 }
 
-/// The memory of a request's body, or the reason why it got no more.
+/// The memory reserved for a request body, or the error that stopped the reservation from growing.
 #[derive(Clone)]
 struct Received(Arc<Mutex<Result<Reservation, Exhausted>>>);
 
@@ -82,7 +84,7 @@ impl From<Exhausted> for Problem {
     }
 }
 
-/// Middleware for routes that read a whole body before they act: reserves it as it arrives.
+/// Middleware for routes that buffer the whole request body: reserves memory as the body arrives.
 pub(super) async fn reserve_request(request: Request, next: Next) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.to_str().is_ok_and(|kind| kind.contains("json")));
@@ -95,7 +97,8 @@ pub(super) async fn reserve_request(request: Request, next: Next) -> Response {
     refusal.map_or(response, |refusal| Problem::from(refusal).into_response())
 }
 
-/// Middleware that counts a response until it is sent. One to a read is dropped if it doesn't fit.
+/// Middleware that accounts for a response's memory until it is sent. A response to a `GET` is
+/// replaced by an error if it exceeds the budget.
 pub(super) async fn reserve_response(request: Request, next: Next) -> Response {
     let is_read = request.method() == Method::GET;
     let response = next.run(request).await;

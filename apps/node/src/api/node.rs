@@ -46,8 +46,8 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Json<Status>, Probl
     }))
 }
 
-/// Diagnoses the node's connectivity, by past observations, and its stores, sharded maps, broker,
-/// groups and ledgers, as `/v1/replication` does. Each finding has advice.
+/// Diagnoses the node's connectivity from past observations, and the health of its stores, sharded
+/// maps, broker, groups and ledgers as in `/v1/replication`. Findings include advice.
 #[utoipa::path(get, path = "/v1/doctor", responses(
     (status = 200, body = Diagnosis),
     (status = 503, description = "The node is stopping.", body = Problem),

@@ -30,7 +30,7 @@ use crate::output::error_chain;
 /// Lifetime of a value that the client doesn't refresh.
 const TTL: Duration = Duration::from_secs(45);
 /// Maximum number of names that stay subscribed between requests.
-const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(16).expect("it is no zero");
+const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(16).expect("16 is not zero");
 
 type CacheKey = (SpaceId, String);
 

@@ -50,7 +50,7 @@ impl Problem {
 
 impl From<aether_mesh::Closed> for Problem {
     fn from(_: aether_mesh::Closed) -> Self {
-        Self::busy("the node is stopping")
+        Self::busy("the node is shutting down")
     }
 }
 
@@ -79,8 +79,8 @@ pub(super) async fn unify(response: Response) -> Response {
     let text = to_bytes(body, 4096).await.unwrap_or_default();
     let detail = match String::from_utf8_lossy(&text) {
         text if !text.is_empty() => text.into_owned(),
-        _ if status == StatusCode::NOT_FOUND => "see /v1/openapi.json for what is there".to_owned(),
-        _ => "see /v1/openapi.json for what this path takes".to_owned(),
+        _ if status == StatusCode::NOT_FOUND => "route not found: see /v1/openapi.json".to_owned(),
+        _ => "see /v1/openapi.json for the requests that this route accepts".to_owned(),
     };
     let mut problem = Problem::new(status, detail).into_response();
     for name in [header::ALLOW, header::ACCEPT_ENCODING] {

@@ -1,6 +1,6 @@
-//! Routes for task queues, their workers and schedules, and for streams. All are linearizable
-//! unless asked for a `stale` answer, and a write is synced on a majority of the broker's voters
-//! when it is answered.
+//! Routes for task queues, their workers and schedules, and for streams. All operations are
+//! linearizable, except reads with `stale`. A write is synced on a majority of the broker's voters
+//! before the response is sent.
 
 mod convert;
 pub(super) mod streams;
@@ -22,7 +22,7 @@ use super::{
     TaskState, Worker, WorkerBeat, WorkerOrder, broker::open,
 };
 
-/// Converts each of a list.
+/// Converts each element of a list.
 fn all<T: Into<U>, U>(list: Vec<T>) -> Json<Vec<U>> {
     Json(list.into_iter().map(Into::into).collect())
 }
@@ -30,7 +30,8 @@ fn all<T: Into<U>, U>(list: Vec<T>) -> Json<Vec<U>> {
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Consistency {
-    /// Read this node's copy, which needs no majority but may be of any age. Default: false.
+    /// Read this node's replica, which needs no majority but may be arbitrarily stale. Default:
+    /// false.
     stale: Option<bool>,
 }
 
@@ -64,7 +65,7 @@ pub(super) async fn show(
     Ok(Json(reads.open(&api)?.queue(&queue).await?.into()))
 }
 
-/// Replaces a queue's settings, and creates it if it is missing.
+/// Replaces a queue's settings, creating the queue if it doesn't exist.
 #[utoipa::path(put, path = "/v1/queues/{queue}", params(("queue" = String, Path)),
     request_body = QueueSettings, responses((status = 204)))]
 pub(super) async fn configure(
@@ -76,7 +77,7 @@ pub(super) async fn configure(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Starts none of a queue's tasks for some time, or resumes it.
+/// Pauses or resumes a queue. A paused queue starts no tasks.
 #[utoipa::path(post, path = "/v1/queues/{queue}/pause", params(("queue" = String, Path)),
     request_body = QueuePause, responses((status = 204)))]
 pub(super) async fn pause(
@@ -91,13 +92,13 @@ pub(super) async fn pause(
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Selection {
-    /// Their state. Completed and cancelled tasks are in no list.
+    /// The state of the tasks to select. Completed and cancelled tasks can't be listed.
     state: TaskState,
-    /// The maximum number that is listed. Default: 100.
+    /// Maximum number of tasks to return. Default: 100.
     limit: Option<u32>,
 }
 
-/// Lists the first of a queue's tasks in a state, up to 16 MiB of them.
+/// Lists a queue's tasks in the given state, up to `limit` tasks or 16 MiB.
 #[utoipa::path(get, path = "/v1/queues/{queue}/tasks",
     params(("queue" = String, Path), Selection, Consistency),
     responses((status = 200, body = Vec<Task>)))]
@@ -111,7 +112,7 @@ pub(super) async fn tasks(
     Ok(all(reads.open(&api)?.tasks_in(&queue, state.into(), limit).await?))
 }
 
-/// Deletes all of a queue's tasks in a state, in steps.
+/// Deletes all of a queue's tasks in the given state. This is done in batches, not atomically.
 #[utoipa::path(delete, path = "/v1/queues/{queue}/tasks", operation_id = "purgeQueue",
     params(("queue" = String, Path), ("state" = TaskState, Query)),
     responses((status = 200, body = TaskCount)))]
@@ -123,7 +124,7 @@ pub(super) async fn purge(
     Ok(Json(TaskCount { tasks: open(&api)?.discard_all(&queue, state.into()).await? }))
 }
 
-/// Makes all dead tasks of a queue ready again, with all their attempts.
+/// Makes all dead tasks of a queue ready again, and resets their attempt counts.
 #[utoipa::path(post, path = "/v1/queues/{queue}/redrive", params(("queue" = String, Path)),
     responses((status = 200, body = TaskCount)))]
 pub(super) async fn redrive_all(
@@ -133,7 +134,7 @@ pub(super) async fn redrive_all(
     Ok(Json(TaskCount { tasks: open(&api)?.redrive_all(&queue).await? }))
 }
 
-/// Lists the workers that were heard of within a minute.
+/// Lists the workers seen in the last minute.
 #[utoipa::path(get, path = "/v1/workers", params(Consistency),
     responses((status = 200, body = Vec<Worker>)))]
 pub(super) async fn workers(
@@ -144,7 +145,8 @@ pub(super) async fn workers(
     Ok(all(reads.open(&api)?.workers().await?))
 }
 
-/// Keeps a worker in the registry for another minute, and returns what it is told.
+/// Records a worker's heartbeat, which keeps it registered for another minute. Returns the signal
+/// set for the worker.
 #[utoipa::path(post, path = "/v1/workers/{worker}/beat", params(("worker" = String, Path)),
     request_body = WorkerBeat, responses((status = 200, body = WorkerOrder)))]
 pub(super) async fn beat(
@@ -156,7 +158,7 @@ pub(super) async fn beat(
     Ok(Json(WorkerOrder { signal: signal.into() }))
 }
 
-/// Sets what a worker is told at its next heartbeat.
+/// Sets the signal that a worker receives at its next heartbeat.
 #[utoipa::path(put, path = "/v1/workers/{worker}/signal", params(("worker" = String, Path)),
     request_body = WorkerOrder, responses((status = 204)))]
 pub(super) async fn signal(
@@ -179,7 +181,7 @@ pub(super) async fn schedules(
     Ok(all(reads.open(&api)?.schedules().await?))
 }
 
-/// Creates or replaces a schedule. Each of its times gets one task, whichever member leads.
+/// Creates or replaces a schedule. Each scheduled time pushes one task, even if the leader changes.
 #[utoipa::path(put, path = "/v1/schedules/{schedule}", params(("schedule" = String, Path)),
     request_body = NewSchedule, responses((status = 204)))]
 pub(super) async fn set_schedule(
@@ -194,7 +196,7 @@ pub(super) async fn set_schedule(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Deletes a schedule. The tasks that it has pushed stay.
+/// Deletes a schedule. Tasks that it has already pushed are kept.
 #[utoipa::path(delete, path = "/v1/schedules/{schedule}", params(("schedule" = String, Path)),
     responses((status = 204)))]
 pub(super) async fn delete_schedule(

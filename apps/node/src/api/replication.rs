@@ -22,12 +22,12 @@ use crate::{
     stores::Entry,
 };
 
-/// The time that a member has to confirm that it is ready.
+/// Timeout for a member's readiness check.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time that a restore waits for the members of what it has replaced.
+/// How long a restore waits for the members of the replaced group to stop.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Something on this node that is replicated by consensus.
+/// A store, sharded map, broker or group on this node, all of which are replicated by consensus.
 enum Replicated {
     Store(Entry<Store>),
     Map(Entry<ShardedMap>),
@@ -53,7 +53,7 @@ impl Api {
     }
 }
 
-/// Says why a store or a map has stopped.
+/// Returns the reason why a store or a map has stopped.
 pub(super) fn stopped(error: &aether_kv::Error) -> Stopped {
     let successor = match error {
         aether_kv::Error::Group(SubmitError::Superseded { by }) => Some(*by),
@@ -62,7 +62,7 @@ pub(super) fn stopped(error: &aether_kv::Error) -> Stopped {
     Stopped { why: error_chain(error), successor }
 }
 
-/// Says why the broker has stopped, if it has.
+/// Returns the reason why the broker has stopped, if it has.
 pub(super) fn broker_stopped(broker: &Broker) -> Option<Stopped> {
     broker.stop_reason().map(|reason| stopped(&reason.into()))
 }
@@ -78,7 +78,7 @@ impl Replicated {
         }
     }
 
-    /// Asks the members, and describes their answers.
+    /// Queries the members and summarizes their health.
     async fn describe(&self, subject: Subject<'_>) -> Replication {
         match self {
             Self::Store(Err(why)) | Self::Map(Err(why)) | Self::Broker(Err(why)) => {
@@ -112,8 +112,9 @@ impl Replicated {
         }
     }
 
-    /// Whether this node has caught up and reaches a majority. Unlike `describe`, this waits for no
-    /// node that is down. What has stopped is reported apart.
+    /// Whether this node has caught up and can reach a majority. Unlike `describe`, this doesn't
+    /// wait for nodes that are down. A stopped replica counts as ready here, because it is reported
+    /// separately.
     async fn is_ready(&self, subject: Subject<'_>) -> bool {
         match self {
             Self::Store(Ok(store)) => store.status().is_err() || store.ready().await.is_ok(),
@@ -125,8 +126,8 @@ impl Replicated {
     }
 }
 
-/// Returns the reasons for which the node isn't ready in what it replicates. They name nothing, as
-/// the route for readiness is unauthenticated.
+/// Returns the reasons why this node's replicas aren't ready. The reasons contain no names, because
+/// the readiness route is unauthenticated.
 pub(super) async fn unready(api: &Api) -> Vec<String> {
     let all = api.replicated().await;
     let mut checks = Vec::new();
@@ -136,14 +137,15 @@ pub(super) async fn unready(api: &Api) -> Vec<String> {
             tokio::time::timeout(READY_TIMEOUT, replicated.is_ready(api.subject(kind, name)));
         checks.push(check.map(move |is_ready| (is_ready != Ok(true)).then_some(kind)));
     }
-    let reason = |kind| format!("a {kind} has no majority, or this node has not caught up with it");
+    let reason =
+        |kind| format!("a {kind} has no majority, or this node is still catching up with it");
     let mut reasons: Vec<String> =
         join_all(checks).await.into_iter().flatten().map(reason).collect();
     reasons.dedup();
     reasons
 }
 
-/// Returns the IP address or host name with which an address begins.
+/// Returns the IP address or host name of a multiaddress.
 fn host(address: &Multiaddr) -> Option<String> {
     address.to_string().split('/').nth(2).map(str::to_owned)
 }
@@ -151,13 +153,13 @@ fn host(address: &Multiaddr) -> Option<String> {
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Selection {
-    /// Only those of this kind.
+    /// Only results of this kind.
     kind: Option<ReplicationKind>,
-    /// Only those of this name.
+    /// Only results with this name.
     name: Option<String>,
 }
 
-/// Describes all that matches a selection.
+/// Returns the health of everything that matches a selection.
 pub(super) async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replication>, Problem> {
     let all = api.replicated().await;
     let mut asks: Vec<BoxFuture<'_, Replication>> = Vec::new();
@@ -180,9 +182,9 @@ pub(super) async fn describe(api: &Api, only: &Selection) -> Result<Vec<Replicat
     Ok(described)
 }
 
-/// Returns the health of the node's stores, sharded maps, broker, groups and ledgers: who has a
-/// copy, how far behind, and who may be stopped. It asks their members and needs no majority; a
-/// member that is down delays it by two seconds.
+/// Returns the health of the node's stores, sharded maps, broker, groups and ledgers: which nodes
+/// have a replica, how far each lags, and which can safely be stopped. Queries the members and
+/// needs no majority; a member that is down delays the response by two seconds.
 #[utoipa::path(get, path = "/v1/replication", params(Selection),
     responses((status = 200, body = Vec<Replication>)))]
 pub(super) async fn list(
@@ -202,7 +204,7 @@ pub(super) struct Named {
     name: String,
 }
 
-/// Lists the peer ids of the other nodes that are in a store, sharded map or broker of some name.
+/// Lists the peer ids of other nodes that run a store, sharded map or broker with the given name.
 #[utoipa::path(get, path = "/v1/replication/namesakes", params(Named), responses(
     (status = 200, body = Vec<String>),
     (status = 422, description = "The kind or the name is invalid.", body = Problem),
@@ -214,8 +216,8 @@ pub(super) async fn namesakes(
     find_namesakes(&api, kind, &name).await.map(Json)
 }
 
-/// Waits until the members of what a restore has replaced have stopped, so that none acknowledges a
-/// write afterwards. Those that don't in time are left to the caller's warning.
+/// Waits until the members of the group that a restore replaced have stopped, so that none
+/// acknowledges a write afterwards. On timeout, the caller warns about those still running.
 pub(super) async fn wait_for_predecessor(api: &Api, kind: ReplicationKind, name: &str) {
     let stopped = async {
         while find_namesakes(api, kind, name).await.is_ok_and(|nodes| !nodes.is_empty()) {
@@ -235,7 +237,10 @@ pub(super) async fn find_namesakes(
         ReplicationKind::Shardmap => ShardedMap::namesakes(api.node(), name).await?,
         ReplicationKind::Broker => Broker::namesakes(api.node(), name).await?,
         kind => {
-            let why = format!("a {kind} is known by its id: give store, shardmap or broker");
+            let why = format!(
+                "unsupported kind {kind}, which is identified by id: use store, shardmap or \
+                 broker"
+            );
             return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, why));
         }
     };

@@ -18,7 +18,7 @@ use crate::listeners::serve_http;
 
 /// Maximum connections; further ones are refused.
 const MAX_CONNECTIONS: usize = 4096;
-/// Maximum requests that are being answered; further ones wait, except probes.
+/// Maximum concurrent requests; further ones wait, except health probes.
 const MAX_REQUESTS: usize = 256;
 /// The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1).
 const HANDSHAKE: u8 = 22;
@@ -27,7 +27,7 @@ const HANDSHAKE: u8 = 22;
 pub(crate) const NO_CERTIFICATE: &str =
     "this interface asks for a client certificate, except at /health, and none was shown";
 
-/// Returns the API's listener, which has its part of the open files from now on.
+/// Returns the API's listener, which reserves its share of the open-file limit.
 pub(crate) fn listener(socket: TcpListener, is_tls: bool) -> Listener {
     // A request may open a blob's file.
     let listener =
@@ -35,20 +35,21 @@ pub(crate) fn listener(socket: TcpListener, is_tls: bool) -> Listener {
     if is_tls {
         return listener;
     }
-    let problem = Problem::busy("too many connections: try again, with fewer at a time");
+    let problem = Problem::busy("too many connections: retry with fewer at a time");
     listener.refusal(aether_listener::http::refusal(CONTENT_TYPE, &to_json(&problem)))
 }
 
 fn to_json(problem: &Problem) -> String {
-    serde_json::to_string(problem).expect("a problem is text and numbers")
+    serde_json::to_string(problem).expect("a problem document always serializes")
 }
 
-/// What all connections share.
+/// State shared by all connections.
 #[derive(Clone)]
 pub(crate) struct Server {
     router: Router,
     tls: Option<Tls>,
-    /// Whether all but probes need a client certificate. The handshake verifies one that is shown.
+    /// Whether requests other than health probes need a client certificate. The TLS handshake
+    /// verifies any certificate that is presented.
     needs_certificate: bool,
     requests: Limiter,
 }
@@ -97,7 +98,7 @@ impl Server {
             }
         };
         if is_stranger {
-            // Strangers keep no connection that others may need.
+            // Don't let clients without a certificate occupy a connection slot.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response)
@@ -106,7 +107,7 @@ impl Server {
 
 /// Builds the response for a client that doesn't use TLS.
 fn plaintext_response() -> String {
-    let detail = "this interface speaks TLS: its URL begins with https://";
+    let detail = "this API requires TLS: use an https:// URL";
     let problem = to_json(&Problem::new(StatusCode::BAD_REQUEST, detail));
     format!(
         "HTTP/1.1 400 Bad Request\r\nContent-Type: {CONTENT_TYPE}\r\n\

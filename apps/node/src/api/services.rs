@@ -95,9 +95,10 @@ pub(super) fn deadline(seconds: f64) -> Duration {
         (status = 200, body = serde_json::Value),
         (status = 404, description = "No such service or endpoint was found.", body = Problem),
         (status = 413, description = "The arguments are too large.", body = Problem),
-        (status = 422, description = "The service refused, or can't read the arguments.",
+        (status = 422, description = "The service rejected the call, or can't decode the \
+             arguments.",
             body = Problem),
-        (status = 502, description = "The instance was lost, or failed.", body = Problem),
+        (status = 502, description = "The instance failed, or the connection to it was lost.", body = Problem),
         (status = 503, description = "All instances are busy or failed recently.", body = Problem),
         (status = 504, description = "The deadline passed.", body = Problem),
     ))]
@@ -150,7 +151,7 @@ pub(super) async fn every(
     params(
         ("service" = String, Path, description = "The service's name."),
         ("endpoint" = String, Path, description = "The endpoint's name."),
-        ("deadline_seconds" = Option<f64>, Query, description = "A day by default, and at most."),
+        ("deadline_seconds" = Option<f64>, Query, description = "At most a day, the default."),
         ("owner" = Option<String>, Query, description = "Call the instance that owns this key."),
     ),
     request_body = serde_json::Value,

@@ -28,7 +28,7 @@ const KIND: ReplicationKind = ReplicationKind::Shardmap;
 
 fn find(api: &Api, name: &str) -> Result<Entry<ShardedMap>, Problem> {
     let hint = "see `aether kv map create` and `aether kv map join`";
-    let missing = format!("this node is in no sharded map named {name}: {hint}");
+    let missing = format!("sharded map {name} not found on this node: {hint}");
     api.0.stores.maps.get(name).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))
 }
 
@@ -88,7 +88,8 @@ async fn add(api: &Api, map: ShardedMap) -> Result<Json<Shardmap>, Problem> {
     describe(api, name, Ok(map)).await.map(Json)
 }
 
-/// Stops what is left of a map that has drained this node, before another takes its name.
+/// Shuts down the leftover handle of a map from which this node was drained, so that its name can
+/// be reused.
 async fn release(api: &Api, name: &str) {
     if api.0.stores.maps.get(name).is_none()
         && let Some(Ok(map)) = api.0.stores.maps.remove(name)
@@ -105,7 +106,8 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Json<Shardmaps>, Prob
     Ok(Json(Shardmaps { maps }))
 }
 
-/// Returns this node's view of a sharded map, and which nodes answer. Needs no majority.
+/// Returns this node's view of a sharded map, including which nodes are reachable. Needs no
+/// majority.
 #[utoipa::path(get, path = "/v1/shardmaps/{map}", params(("map" = String, Path)),
     responses((status = 200, body = Shardmap)))]
 pub(super) async fn show(
@@ -115,10 +117,10 @@ pub(super) async fn show(
     describe(&api, name.clone(), find(&api, &name)?).await.map(Json)
 }
 
-/// Creates a sharded map with all its shards on this node. It works at once.
+/// Creates a sharded map with all its shards on this node. The map is usable immediately.
 #[utoipa::path(post, path = "/v1/shardmaps", request_body = NewShardmap, responses(
     (status = 200, body = Shardmap),
-    (status = 409, description = "The name is taken.", body = Problem),
+    (status = 409, description = "The name is already in use.", body = Problem),
 ))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -133,7 +135,7 @@ pub(super) async fn create(
     let create = async move |api: Api| {
         release(&api, &name).await;
         if api.0.stores.maps.get(&name).is_some() {
-            let taken = format!("this node is in a sharded map named {name} already");
+            let taken = format!("sharded map {name} already exists on this node");
             return Err(Problem::new(StatusCode::CONFLICT, taken));
         }
         add(&api, ShardedMap::create(api.node(), &name, layout, Options::default()).await?).await
@@ -141,10 +143,10 @@ pub(super) async fn create(
     change(api, create).await
 }
 
-/// Joins a sharded map. Returns at once; the node fetches its share in the background.
+/// Joins a sharded map. Responds immediately; the node fetches its shards in the background.
 #[utoipa::path(post, path = "/v1/shardmaps/join", request_body = KvTicket, responses(
     (status = 200, body = Shardmap),
-    (status = 409, description = "The node is in another map of that name.", body = Problem),
+    (status = 409, description = "The node already has a different map with that name.", body = Problem),
 ))]
 pub(super) async fn join(
     State(api): State<Api>,
@@ -163,7 +165,7 @@ pub(super) async fn join(
             old.shutdown().await;
         }
         match ShardedMap::join(api.node(), &ticket, Options::default()).await {
-            // It is open already, and has noted the ticket's members.
+            // The map is already open, and has recorded the ticket's members.
             Err(OpenError::Taken) => add(&api, open(&api, name)?).await,
             Ok(map) => add(&api, map).await,
             Err(error) => {
@@ -187,13 +189,14 @@ pub(super) async fn ticket(
     Ok(Json(KvTicket { ticket: open(&api, &name)?.ticket().await?.to_string() }))
 }
 
-/// Starts to drain a node, dead or alive. It leaves the map when the others have all its shards.
+/// Starts draining a node, whether it is up or down. The node leaves the map once other nodes hold
+/// all its shards.
 #[utoipa::path(post, path = "/v1/shardmaps/{map}/nodes/{peer}/drain",
     params(("map" = String, Path), ("peer" = String, Path)),
     responses(
         (status = 202),
-        (status = 409, description = "No such node, or too few would be left.", body = Problem),
-        (status = 422, description = "That is no peer id.", body = Problem),
+        (status = 409, description = "No such node, or too few nodes would remain.", body = Problem),
+        (status = 422, description = "Invalid peer id.", body = Problem),
         (status = 504, description = "Too few nodes are up.", body = Problem),
     ))]
 pub(super) async fn drain(
@@ -204,7 +207,7 @@ pub(super) async fn drain(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Starts to split a shard in halves. The new one gets the next number.
+/// Starts splitting a shard in half. The new shard gets the next shard number.
 #[utoipa::path(post, path = "/v1/shardmaps/{map}/shards/{shard}/split",
     params(("map" = String, Path), ("shard" = usize, Path)),
     responses(
@@ -220,7 +223,8 @@ pub(super) async fn split(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Deletes this node's part of a sharded map without telling the others, even if they lack it.
+/// Deletes this node's data for a sharded map without notifying the other nodes, even if they have
+/// no copy of that data.
 #[utoipa::path(delete, path = "/v1/shardmaps/{map}", params(("map" = String, Path)),
     responses((status = 204)))]
 pub(super) async fn forget(

@@ -173,7 +173,7 @@ pub(super) async fn value(
     Query(query): Query<ValueQuery>,
 ) -> Result<Json<Value>, Problem> {
     let map = open_map(&api, &space, &map).await?;
-    let missing = format!("nothing is at the key {key:?}");
+    let missing = format!("key {key:?} not found");
     let found = blocking(move || {
         if !query.all {
             return Ok(map.get(&key)?.map(|AnyJson(value)| value));
@@ -265,7 +265,7 @@ pub(super) async fn write(
 ) -> Result<StatusCode, Problem> {
     let map = open_map(&api, &space, &map).await?;
     if let Some(key) = remove.iter().find(|key| put.contains_key(*key)) {
-        let detail = format!("the key {key:?} is put and removed: say which");
+        let detail = format!("invalid batch: key {key:?} is in both `put` and `remove`");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
     let mut batch = map.batch();
@@ -324,7 +324,7 @@ async fn describe(space: &aether_crdt::Space) -> Result<Space, Problem> {
 async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, LookupError> + Send + 'static,
 ) -> Result<T, Problem> {
-    let broken = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the read broke off");
+    let broken = |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the read task failed");
     let read = tokio::task::spawn_blocking(read).await.map_err(broken)?;
     read.map_err(|error| {
         let status = match error {

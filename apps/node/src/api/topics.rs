@@ -78,7 +78,8 @@ impl Default for SubscribeQuery {
 /// Opens a topic on behalf of the client with the given id.
 async fn open(api: &Api, name: &str, client: Option<&str>) -> Result<Topic<String>, Problem> {
     if let Some(id) = client.filter(|id| id.is_empty() || id.len() > MAX_CLIENT_ID) {
-        let detail = format!("a client_id has 1 to {MAX_CLIENT_ID} bytes, not {}", id.len());
+        let detail =
+            format!("invalid client_id: {} bytes, expected 1 to {MAX_CLIENT_ID}", id.len());
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail));
     }
     let topic = api.0.topics.open(api.node(), name).await.map_err(topic_problem)?;
@@ -161,8 +162,8 @@ impl BodyKind {
             Some("application/x-ndjson") => Ok(Self::Lines),
             _ => Err(Problem::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "say Content-Type: text/plain for one message, or application/x-ndjson for a JSON \
-                 string on each line",
+                "unsupported Content-Type: use text/plain for one message, or \
+                 application/x-ndjson for one JSON string per line",
             )),
         }
     }
@@ -200,7 +201,10 @@ async fn wait(
     };
     waited.map_err(|_| {
         let (wanted, found) = (query.wait_neighbours, topic.neighbours());
-        let detail = format!("{found} connected nodes read the topic, not {wanted}, {limit:?} on");
+        let detail = format!(
+            "timed out after {limit:?} waiting for subscribers: {found} of {wanted} nodes \
+             connected"
+        );
         Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).published(0)
     })
 }
@@ -212,11 +216,14 @@ async fn publish_one(
     shutdown: &mut super::Shutdown,
 ) -> Result<u64, Problem> {
     let bytes = to_bytes(body, MAX_MESSAGE).await.map_err(|error| {
-        let detail = format!("a message has at most {MAX_MESSAGE} bytes encoded: {error}");
+        let detail = format!(
+            "failed to read the message (the limit is {MAX_MESSAGE} bytes encoded): {error}"
+        );
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
     })?;
-    let text = String::from_utf8(bytes.into())
-        .map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "the body is not UTF-8"))?;
+    let text = String::from_utf8(bytes.into()).map_err(|_| {
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "the body is not valid UTF-8")
+    })?;
     tokio::select! {
         () = shutdown.wait() => Err(shutting_down()),
         published = publish_within(topic, &text, limit) => published.map(|()| 1),
@@ -238,8 +245,8 @@ async fn publish_within(
             // There are neighbours, only slow ones: keep waiting.
             Err(_) if topic.neighbours() > 0 => {}
             Err(_) => {
-                let detail = "the topic's outbox is full, and nobody reads it: subscribe to the \
-                              topic at this node or another, and publish the rest";
+                let detail = "the topic's outbox is full and the topic has no subscribers: subscribe on \
+                     this node or another, then publish the remaining messages";
                 return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).published(0));
             }
         }
@@ -257,7 +264,7 @@ async fn publish_lines(
     let publishing = async {
         while let Some(line) = lines.next().await.map_err(|error| bad_line(&error))? {
             let text: String = serde_json::from_slice(&line).map_err(|error| {
-                let detail = format!("line {} is no JSON string: {error}", lines.number());
+                let detail = format!("line {} is not a JSON string: {error}", lines.number());
                 Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
             })?;
             publish_within(topic, &text, limit).await?;

@@ -59,12 +59,14 @@ where
                 continue;
             }
             Ok(Err(error)) => {
-                let detail = format!("the body broke off: {}", error_chain(&*error));
+                let detail = format!("failed to read the request body: {}", error_chain(&*error));
                 Problem::new(StatusCode::BAD_REQUEST, detail)
             }
             Err(_) => {
-                let detail =
-                    format!("the body came too slowly: {CHUNK_SIZE} bytes took {timeout:?}");
+                let detail = format!(
+                    "timed out reading the request body: received less than {CHUNK_SIZE} \
+                         bytes in {timeout:?}"
+                );
                 Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
             }
         };

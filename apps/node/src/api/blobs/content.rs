@@ -24,7 +24,7 @@ const REMOTE_CHUNK_SIZE: u64 = 1024 * 1024;
 #[utoipa::path(get, path = "/v1/blobs/{id}",
     params(
         ("id" = String, Path, description = "The blob's id."),
-        ("range" = Option<String>, Header, description = "Such as `bytes=0-99`."),
+        ("range" = Option<String>, Header, description = "A byte range, such as `bytes=0-99`."),
         ("if-range" = Option<String>, Header,
             description = "Send the range only if this entity tag matches, otherwise the whole \
                 blob."),
@@ -52,27 +52,32 @@ pub(in crate::api) async fn read(
     let mut source = Source::Local(api.work_limiter().clone());
     if !matches!(blobs.status(&id), BlobStatus::Complete { .. }) {
         source = Source::Remote { _permit: api.fetch_permit().await? };
-        // The first group proves the size.
+        // Fetching the first chunk group verifies the blob's size.
         let lookup = blobs_with_timeout(&api, query.timeout_seconds).await?;
         lookup.read(id, 0..1).await.map_err(get_problem)?;
     }
     let (BlobStatus::Complete { size } | BlobStatus::Partial { size, .. }) = blobs.status(&id)
     else {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "the blob has just been removed"));
+        return Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            "blob not found: it was removed during the request",
+        ));
     };
     let tag = format!("\"{id}\"");
     let range = requested_range(&headers, &tag).and_then(|range| parse_range(range, size));
     let (start, end) = range.unwrap_or((0, size));
     if range.is_some() && start >= end {
-        let problem =
-            Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, format!("the blob has {size} bytes"));
+        let problem = Problem::new(
+            StatusCode::RANGE_NOT_SATISFIABLE,
+            format!("range not satisfiable: the blob has {size} bytes"),
+        );
         return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], problem).into_response());
     }
     let body = Body::from_stream(chunks(blobs, id, (start, end), source));
     let mut response = body.into_response();
     let headers = response.headers_mut();
     let mut set = |name, value: String| {
-        headers.insert(name, value.parse().expect("digits and hexadecimal digits"));
+        headers.insert(name, value.parse().expect("the header value is ASCII text"));
     };
     set(header::CONTENT_TYPE, "application/octet-stream".into());
     set(header::CONTENT_LENGTH, (end - start).to_string());

@@ -11,7 +11,7 @@ use crate::api::{
     Api, Problem, SiteDetails, SiteDrain, SitePartner, SitePattern, SiteReceipt, types::SiteMeant,
 };
 
-/// Returns a site's edges, this edge's figures, all rules, the partners and the certificates.
+/// Returns a site's edges, this edge's statistics, all rules, the partners and the certificates.
 #[utoipa::path(get, path = "/v1/cdn/details", operation_id = "getCdnDetails", params(SiteMeant),
     responses(
         (status = 200, body = SiteDetails),
@@ -31,7 +31,7 @@ pub(in crate::api) async fn details(
     }))
 }
 
-/// Sets the rule for a pattern on all edges, in place of any earlier one.
+/// Sets the rule for a path pattern on all edges, replacing any existing rule for that pattern.
 #[utoipa::path(put, path = "/v1/cdn/patterns", params(SiteMeant), request_body = SitePattern,
     responses(
         (status = 200, body = SiteReceipt),
@@ -49,8 +49,8 @@ pub(in crate::api) async fn pattern(
     Ok(Json(site.edge.set_path_rule(rule).await.map_err(problem)?.into()))
 }
 
-/// Makes this edge unready and takes it out of all DNS answers, or undoes that. A restart undoes it
-/// too. Resolvers keep an answer for five more seconds.
+/// Starts or stops draining this edge. A draining edge reports that it is not ready and is removed
+/// from all DNS answers, which resolvers may cache for five more seconds. A restart stops draining.
 #[utoipa::path(put, path = "/v1/cdn/drain", request_body = SiteDrain, responses(
     (status = 200, body = SiteReceipt),
     (status = 404, description = "The node serves no site.", body = Problem),
@@ -62,7 +62,8 @@ pub(in crate::api) async fn drain(
     Ok(Json(site_host(&api)?.set_draining(draining).await.into()))
 }
 
-/// Returns the ticket of a partner, which is invited unless it is already.
+/// Invites a partner and returns its ticket. If the partner is already invited, only returns the
+/// ticket.
 #[utoipa::path(put, path = "/v1/cdn/partners/{partner}",
     params(("partner" = String, Path), SiteMeant),
     responses(

@@ -16,7 +16,7 @@ use aether_crdt::{
 use lru::LruCache;
 
 /// Maximum number of cached handles.
-const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(64).expect("it is no zero");
+const MAX_CACHED: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// Handles of the most recently used documents.
 pub(in crate::api) struct DocumentCache(Mutex<LruCache<(SpaceId, String), (Space, Document)>>);

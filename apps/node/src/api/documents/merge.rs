@@ -256,7 +256,7 @@ fn coalesce(hunks: &[Hunk], from: &[char]) -> Option<Hunk> {
     Some(all)
 }
 
-#[expect(clippy::disallowed_methods, reason = "what a difference costs is a machine's time")]
+#[expect(clippy::disallowed_methods, reason = "the limit on diffing is in real time")]
 fn deadline() -> Instant {
     Instant::now() + TIMEOUT
 }

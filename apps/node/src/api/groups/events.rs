@@ -24,9 +24,9 @@ pub(in crate::api) struct WatchQuery {
 }
 
 /// Streams future changes to a group's registry in consensus order, as server-sent events named
-/// `begun`, `put`, `removed` and `missed`. The first event gives the starting point. A client that
-/// resumes with `Last-Event-ID` is told by `missed` how many changes there were in between, to
-/// any name.
+/// `begun`, `put`, `removed` and `missed`. The first event gives the starting point. If a client
+/// resumes with `Last-Event-ID`, a `missed` event gives the number of changes since then, including
+/// those outside `prefix`.
 #[utoipa::path(get, path = "/v1/groups/{group}/events",
     params(
         ("group" = String, Path, description = "The group's id, or its name."),

@@ -77,7 +77,7 @@ pub(in crate::api) async fn value(
     let found = read_state(&api, &group, local, deadline_seconds, move |_, view| {
         registry::entry(view, &wanted)
     });
-    let missing = || Problem::new(StatusCode::NOT_FOUND, format!("nothing is at {name:?}"));
+    let missing = || Problem::new(StatusCode::NOT_FOUND, format!("entry {name:?} not found"));
     found.await?.map(|entry| Json(api_entry(name.clone(), entry))).ok_or_else(missing)
 }
 

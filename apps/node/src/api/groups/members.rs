@@ -118,7 +118,7 @@ fn founding_members(founding: &Founding, me: &PublicKey) -> GroupMembers {
     GroupMembers {
         epoch: 0,
         members: members.collect(),
-        // A founding needs every signature.
+        // Founding a group requires a signature from every validator.
         quorum: founding.draft().validators.into(),
         motions: Vec::new(),
         is_decided: false,

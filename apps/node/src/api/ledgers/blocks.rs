@@ -148,19 +148,19 @@ pub(in crate::api) async fn genesis(
 ) -> Result<impl IntoResponse, Problem> {
     let joined = api.groups().get(&ledger).await.map_err(group_problem)?;
     let genesis = ledger_genesis(&joined)?.encode();
-    Ok(octets(genesis.expect("a genesis that a group began with is in bounds")))
+    Ok(octets(genesis.expect("the genesis of a started group is within the size limits")))
 }
 
 pub(super) fn ledger_genesis(joined: &GroupEntry) -> Result<&Genesis, Problem> {
     joined.ledger().map_err(group_problem)?;
-    Ok(joined.genesis().expect("a ledger that is open has begun"))
+    Ok(joined.genesis().expect("an open ledger has a genesis"))
 }
 
 async fn block_at(mempool: &Mempool<Tokens>, height: u64) -> Result<Arc<Block>, Problem> {
     let status = mempool.group().status().await.map_err(submit_problem)?;
     let missing = || {
         let detail = format!(
-            "this node has no block {height}: its first is {}, and its newest {}",
+            "block {height} not found: this node has blocks {} to {}",
             status.begins_after + 1,
             status.height
         );
@@ -221,7 +221,7 @@ impl Epochs {
 
     fn epoch(&self, epoch: u64) -> &(Validators, Leaders) {
         let known = usize::try_from(epoch).ok().and_then(|epoch| self.0.get(epoch));
-        known.expect("they were asked for through the block's epoch")
+        known.expect("epochs were loaded up to the block's epoch")
     }
 
     pub(super) fn validators(&self, epoch: u64) -> &Validators {
@@ -232,7 +232,7 @@ impl Epochs {
         let header = block.header();
         let (set, leaders) = self.epoch(header.epoch);
         let peer = |place| -> PeerId {
-            peer_id(&set.get(place).expect("a final block has a validator's place").key)
+            peer_id(&set.get(place).expect("a final block has valid validator indices").key)
         };
         let mut missed: Vec<u16> = (header.parent_view + 1..header.view)
             .take(Validators::MAX)

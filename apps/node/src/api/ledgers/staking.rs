@@ -1,4 +1,4 @@
-//! The refusal of stakes that would halt a ledger.
+//! Rejection of stake changes that would halt a ledger.
 
 use aether_consensus::proto::ballots::Motion;
 use aether_ledger::{
@@ -8,8 +8,8 @@ use aether_ledger::{
 use aether_light::{Validator, Validators};
 use aether_mesh::Node;
 
-/// Fails if a transaction would leave the ledger without a running quorum, as a stake for a
-/// mistyped id does. Nothing could undo that, since undoing takes a quorum too.
+/// Fails if a transaction would leave the ledger without a quorum online, as staking for a mistyped
+/// id would. That could not be undone, since undoing it needs a quorum too.
 pub(super) async fn check_liveness(
     node: &Node,
     mempool: &Mempool<Tokens>,
@@ -25,7 +25,7 @@ pub(super) async fn check_liveness(
             let staked = validators.iter().find(|it| it.key == validator.0);
             let stake = staked.map_or(0, |it| it.stake).saturating_add(coins);
             if staking.is_none_or(|staking| stake < staking.least) {
-                // The ledger refuses it, with a better reason.
+                // The ledger itself rejects this stake, with a more specific error.
                 return Ok(());
             }
             let comes = Validator { key: validator.0, stake: stake.min(Validators::MAX_STAKE) };
@@ -34,7 +34,8 @@ pub(super) async fn check_liveness(
         _ => return Ok(()),
     };
     let Err(refusal) = group.check_change(node, &motion).await else { return Ok(()) };
-    // A refusal means that the transaction has no effect, which doesn't hold for a repeated one.
+    // A rejection tells the client that the transaction had no effect, which is wrong for a
+    // resubmitted one.
     let is_repeated = mempool.find(&transaction.id(&group.id())).await?.is_some()
         || (once && mempool.find_request(transaction).await?.is_some());
     if is_repeated { Ok(()) } else { Err(refusal.into()) }

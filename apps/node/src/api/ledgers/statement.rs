@@ -330,6 +330,6 @@ fn equivocations(block: &Block) -> Vec<(u64, u16)> {
 impl Epochs {
     /// Returns the key of a validator, by its index in an epoch.
     fn key(&self, epoch: u64, place: u16) -> PublicKey {
-        self.validators(epoch).get(place).expect("a final block has a validator's place").key
+        self.validators(epoch).get(place).expect("a final block has valid validator indices").key
     }
 }

@@ -77,7 +77,7 @@ pub(in crate::api) async fn value(
     } else {
         map.get(&key).await.map_err(pmap_problem)?.map(|AnyJson(value)| value)
     };
-    let missing = || Problem::new(StatusCode::NOT_FOUND, format!("nothing is at the key {key:?}"));
+    let missing = || Problem::new(StatusCode::NOT_FOUND, format!("key {key:?} not found"));
     found.map(Json).ok_or_else(missing)
 }
 
@@ -101,7 +101,7 @@ pub(in crate::api) async fn value(
         (status = 422, description = "A number can't be stored exactly.", body = Problem),
         (status = 503, description = "This node knows of no members yet.",
             body = Problem),
-        (status = 504, description = "Too few owners confirmed it in time.", body = Problem),
+        (status = 504, description = "Too few owners confirmed the write in time.", body = Problem),
     ))]
 pub(in crate::api) async fn put(
     State(api): State<Api>,

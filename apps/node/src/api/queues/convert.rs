@@ -17,16 +17,16 @@ pub(super) fn invalid(why: &str) -> Problem {
 }
 
 pub(super) fn seconds(given: Option<f64>) -> Result<Option<Duration>, Problem> {
-    let wrong = |_| invalid("a time or a rate is negative, or out of range");
+    let wrong = |_| invalid("invalid duration or rate: negative or out of range");
     given.map(Duration::try_from_secs_f64).transpose().map_err(wrong)
 }
 
 pub(super) fn bytes(content: Option<TaskContent>) -> Result<Vec<u8>, Problem> {
-    let wrong = || invalid("give either text, or base64 with its padding");
+    let wrong = || invalid("invalid content: set either `text` or `base64` (with padding)");
     content.unwrap_or_default().into_bytes().ok_or_else(wrong)
 }
 
-/// Converts both ways between enums whose variants have the same names.
+/// Implements conversions in both directions between enums whose variants have the same names.
 macro_rules! same_variants {
     ($api:ty, $own:ty: $($variant:ident)*) => {
         impl From<$api> for $own {
@@ -52,7 +52,9 @@ impl TryFrom<QueueSettings> for QueueConfig {
     fn try_from(it: QueueSettings) -> Result<Self, Problem> {
         let limits = |concurrency, rate: Option<f64>| {
             if rate == Some(0.0) {
-                return Err(invalid("a rate of 0 would start nothing: pause the queue instead"));
+                return Err(invalid(
+                    "invalid rate 0: to stop tasks from starting, pause the queue",
+                ));
             }
             seconds(rate.map(f64::recip)).map(|interval| Limits { concurrency, interval })
         };

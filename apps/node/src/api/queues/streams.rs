@@ -1,4 +1,5 @@
-//! Routes with which operators see and manage streams. Programs use them through the NATS door.
+//! Routes for operators to inspect and manage streams. Applications use streams through the NATS
+//! listener.
 
 use aether_queue::streams::{ConsumerStatus, Discard, Keep, Message, Retention, StreamStatus};
 use axum::{
@@ -88,15 +89,16 @@ pub(in crate::api) async fn show(
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct Page {
-    /// A pattern that their subjects match. Default: `>`, which all do.
+    /// Only messages whose subject matches this pattern. Default: `>`, which matches all subjects.
     subject: Option<String>,
-    /// The lowest sequence number. Default: 0.
+    /// The sequence number to start from. Default: 0.
     from: Option<u64>,
-    /// The maximum number that is listed. Default: 100.
+    /// Maximum number of messages to return. Default: 100.
     limit: Option<u32>,
 }
 
-/// Lists a stream's messages in order, until they have 4 MiB. No consumer notices.
+/// Lists a stream's messages in order, up to `limit` messages or about 4 MiB. Consumers are not
+/// affected.
 #[utoipa::path(get, path = "/v1/streams/{stream}/messages",
     params(("stream" = String, Path), Page, Consistency),
     responses((status = 200, body = Vec<StreamMessage>)))]
@@ -112,8 +114,8 @@ pub(in crate::api) async fn messages(
     Ok(all(stream.messages(pattern, from.unwrap_or(0), limit.unwrap_or(100) as usize).await?))
 }
 
-/// Replaces a stream's limits, and removes the messages beyond them. Its other settings are read
-/// and written back, in two steps.
+/// Replaces a stream's limits, and removes the messages that exceed them. The stream's other
+/// settings are read and then written back, so the update is not atomic.
 #[utoipa::path(put, path = "/v1/streams/{stream}/limits", operation_id = "setStreamLimits",
     params(("stream" = String, Path)), request_body = StreamLimits, responses((status = 204)))]
 pub(in crate::api) async fn set_limits(
@@ -128,7 +130,8 @@ pub(in crate::api) async fn set_limits(
     config.max_per_subject = limits.max_per_subject;
     config.max_age = seconds(limits.max_age_seconds)?;
     if let Some(age) = config.max_age {
-        // JetStream refuses a longer window, so its clients could no longer update the stream.
+        // JetStream rejects a duplicate window longer than the maximum age, so its clients could no
+        // longer update the stream.
         config.duplicate_window = config.duplicate_window.min(age);
     }
     stream.update(config).await?;
@@ -140,13 +143,13 @@ pub(in crate::api) async fn set_limits(
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(in crate::api) struct Purge {
-    /// A pattern that their subjects match. Default: `>`, which all do.
+    /// Only messages whose subject matches this pattern. Default: `>`, which matches all subjects.
     subject: Option<String>,
-    /// The number of the newest matching messages that stay. Default: 0.
+    /// Keep this many of the newest matching messages. Default: 0.
     keep: Option<u64>,
 }
 
-/// Removes a stream's messages. Unless that is all of them, it takes steps.
+/// Removes a stream's messages. A partial purge is done in batches, not atomically.
 #[utoipa::path(delete, path = "/v1/streams/{stream}/messages", operation_id = "purgeStream",
     params(("stream" = String, Path), Purge), responses((status = 200, body = StreamPurged)))]
 pub(in crate::api) async fn purge(

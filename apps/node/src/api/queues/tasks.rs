@@ -18,10 +18,10 @@ use crate::api::{
     Api, NewTask, Problem, Task, TaskDemand, TaskOutcome, TaskPushed, TaskReport, broker::open,
 };
 
-/// The longest wait of a request, which is below the time limits of most clients and proxies.
+/// Maximum long-poll time of a request. It is below the timeouts of most clients and proxies.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 
-/// Does something that may wait, unless the node stops first.
+/// Runs a long-polling operation, and aborts it if the node shuts down.
 async fn waiting<T, F: Future<Output = Result<T, aether_queue::Error>>>(
     api: &Api,
     wait_seconds: Option<f64>,
@@ -29,7 +29,9 @@ async fn waiting<T, F: Future<Output = Result<T, aether_queue::Error>>>(
 ) -> Result<T, Problem> {
     let (wait, mut shutdown) = (seconds(wait_seconds)?.unwrap_or_default(), api.shutdown());
     if wait > MAX_WAIT {
-        return Err(invalid("a request waits for at most 25 seconds: repeat it"));
+        return Err(invalid(
+            "`wait_seconds` too large: the limit is 25; poll again to wait longer",
+        ));
     }
     tokio::select! {
         done = work(wait) => Ok(done?),
@@ -37,7 +39,8 @@ async fn waiting<T, F: Future<Output = Result<T, aether_queue::Error>>>(
     }
 }
 
-/// Pushes a task. After 504 its outcome is unknown; with an `id` it is safe to push again.
+/// Pushes a task. After a 504 response the outcome is unknown; a task with an `id` is safe to push
+/// again.
 #[utoipa::path(post, path = "/v1/tasks", request_body = NewTask,
     responses((status = 200, body = TaskPushed)))]
 pub(in crate::api) async fn push(
@@ -53,7 +56,7 @@ pub(in crate::api) async fn push(
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct Wait {
-    /// The time to wait until it is completed, cancelled or dead, up to 25. Default: 0.
+    /// Seconds to wait for the task to be completed, cancelled or dead, at most 25. Default: 0.
     wait_seconds: Option<f64>,
 }
 
@@ -69,7 +72,7 @@ pub(in crate::api) async fn task(
     Ok(Json(waiting(&api, wait_seconds, |wait| tasks.wait(id, wait)).await?.into()))
 }
 
-/// Leases tasks to a worker, which must report on each before its lease ends at `due`.
+/// Leases tasks to a worker. The worker must report on each task before its lease expires at `due`.
 #[utoipa::path(post, path = "/v1/tasks/lease", operation_id = "leaseTasks",
     request_body = TaskDemand, responses((status = 200, body = Vec<Task>)))]
 pub(in crate::api) async fn lease(
@@ -81,7 +84,8 @@ pub(in crate::api) async fn lease(
     Ok(all(waiting(&api, wait_seconds, lease).await?))
 }
 
-/// Reports on a leased task. Fails with 409 if it has been leased again or cancelled.
+/// Reports the outcome of a leased task. Fails with 409 if the task has since been leased again or
+/// cancelled.
 #[utoipa::path(post, path = "/v1/tasks/{task}/report", params(("task" = u64, Path)),
     request_body = TaskReport, responses((status = 204)))]
 pub(in crate::api) async fn report(
@@ -103,7 +107,7 @@ pub(in crate::api) async fn report(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Cancels a task that isn't completed. Its worker learns of that when it next reports.
+/// Cancels a task that hasn't completed. Its worker finds out at its next report.
 #[utoipa::path(post, path = "/v1/tasks/{task}/cancel", params(("task" = u64, Path)),
     responses((status = 204)))]
 pub(in crate::api) async fn cancel(
@@ -114,7 +118,7 @@ pub(in crate::api) async fn cancel(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Makes a dead task ready, with all its attempts; or a delayed one.
+/// Makes a dead or delayed task ready now. A dead task's attempt count is reset.
 #[utoipa::path(post, path = "/v1/tasks/{task}/redrive", params(("task" = u64, Path)),
     responses((status = 204)))]
 pub(in crate::api) async fn redrive(

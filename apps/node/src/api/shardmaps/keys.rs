@@ -1,4 +1,4 @@
-//! Routes for the content of sharded maps. All are linearizable per key.
+//! Routes for the keys of sharded maps. All operations are linearizable per key.
 
 use aether_kv::rpc::TxnRequest;
 use aether_mesh::memory::Reservation;
@@ -18,26 +18,27 @@ use crate::api::{
     stores::{Binary, binary, read_problem},
 };
 
-/// The number of keys in a page.
+/// Maximum number of keys per page.
 const PAGE: usize = 1000;
-/// The bytes of keys at which a page is full.
+/// Total size of the keys, in bytes, at which a page ends.
 const PAGE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct Scan {
-    /// The keys' prefix. Unless it has a whole `{tag}`, all keys of the map are visited.
+    /// Only keys with this prefix. Unless it contains a complete `{tag}`, the whole map is scanned.
     #[serde(default)]
     prefix: String,
-    /// The last key of the page before.
+    /// The last key of the previous page.
     after: Option<String>,
 }
 
-/// Returns up to 1,000 keys or about 1 MiB. One that exists throughout is on exactly one page.
+/// Returns a page of up to 1,000 keys or about 1 MiB. A key that exists for the whole scan appears
+/// on exactly one page.
 #[utoipa::path(get, path = "/v1/shardmaps/{map}/keys", params(("map" = String, Path), Scan),
     responses(
         (status = 200, body = ShardmapKeys),
-        (status = 504, description = "A shard doesn't answer.", body = Problem),
+        (status = 504, description = "A shard didn't respond in time.", body = Problem),
     ))]
 pub(in crate::api) async fn page(
     State(api): State<Api>,
@@ -64,17 +65,17 @@ pub(in crate::api) async fn page(
     params(("map" = String, Path), ("key" = String, Path)),
     responses(
         (status = 200, content_type = "application/octet-stream", body = String),
-        (status = 504, description = "The shard doesn't answer.", body = Problem),
+        (status = 504, description = "The shard didn't respond in time.", body = Problem),
     ))]
 pub(in crate::api) async fn value(
     State(api): State<Api>,
     Path((name, key)): Path<(String, String)>,
 ) -> Result<Binary<Bytes>, Problem> {
-    let missing = || Problem::new(StatusCode::NOT_FOUND, "the map has no such key");
+    let missing = || Problem::new(StatusCode::NOT_FOUND, "key not found");
     Ok(binary(open(&api, &name)?.get(key).await.map_err(read_problem)?.ok_or_else(missing)?.value))
 }
 
-/// Sets a key. It is synced on a majority of its shard's replicas when this returns.
+/// Sets a key. Responds once the write is synced on a majority of the shard's replicas.
 #[utoipa::path(put, path = "/v1/shardmaps/{map}/keys/{key}",
     params(("map" = String, Path), ("key" = String, Path)),
     request_body(content_type = "application/octet-stream", content = String),
@@ -107,13 +108,13 @@ pub(in crate::api) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Runs a transaction on keys that have one tag. Request and response are those of etcd's
-/// `/v3/kv/txn`, with keys and values in base64.
+/// Runs a transaction on keys that share the same `{tag}`. The request and response have the format
+/// of etcd's `/v3/kv/txn`, with keys and values in base64.
 #[utoipa::path(post, path = "/v1/shardmaps/{map}/txn", operation_id = "runShardmapTransaction",
     params(
         ("map" = String, Path),
         ("Idempotency-Key" = Option<String>, Header,
-            description = "For an hour, a repeat with this key gets the first one's response."),
+            description = "For an hour, a retry with the same key returns the original response."),
     ),
     request_body = Object,
     responses(

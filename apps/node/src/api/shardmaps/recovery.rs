@@ -22,17 +22,17 @@ use crate::{
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct Skipping {
-    /// With `local`: leave out the shards of which no node that answers has a copy.
+    /// With `local`: skip shards that have no replica on a reachable node.
     #[serde(default)]
     partial: bool,
 }
 
-/// Returns a backup: every key, as a scan reads it.
+/// Returns a backup of all keys, with the same consistency as a scan.
 #[utoipa::path(get, path = "/v1/shardmaps/{map}/backup",
     params(("map" = String, Path), Saving, Skipping),
     responses(
         (status = 200, content_type = "application/octet-stream", body = String),
-        (status = 409, description = "A shard has no copy.", body = Problem),
+        (status = 409, description = "A shard has no reachable replica.", body = Problem),
         (status = 504, description = "Too few nodes are up.", body = Problem),
     ))]
 pub(in crate::api) async fn backup(
@@ -49,14 +49,14 @@ pub(in crate::api) async fn backup(
     let lost = map.health().await?.without_copy();
     if !lost.is_empty() && !partial {
         return Err(conflict(format!(
-            "no node that answers has a copy of the shards {lost:?}: start one that has, or save \
-             the other shards with --partial"
+            "no reachable node has a replica of shards {lost:?}: start a node that has one, or \
+             back up the other shards with --partial"
         )));
     }
     Ok(send_backup(permit, map.backup_local(&lost)?))
 }
 
-/// Opens a map again that was closed for a change which has failed, if anything is left of it.
+/// Reopens a map that was closed for an operation that failed, if the map still exists on disk.
 pub(super) async fn reopen(api: &Api, name: &str) {
     api.0.stores.maps.remove(name);
     if ShardedMap::list(api.node()).await.is_ok_and(|all| all.iter().any(|map| map == name)) {
@@ -71,7 +71,7 @@ pub(super) async fn reopen(api: &Api, name: &str) {
     request_body = BackupFile,
     responses(
         (status = 200, body = Shardmap),
-        (status = 409, description = "The name is taken.", body = Problem),
+        (status = 409, description = "The name is already in use.", body = Problem),
     ))]
 pub(in crate::api) async fn restore(
     State(api): State<Api>,
@@ -104,13 +104,13 @@ pub(in crate::api) async fn restore(
     change(api, restore).await
 }
 
-/// Goes on after the table or some shards have lost their majority for good, from the best copies
-/// that answer. Writes that had not reached those are lost. Without `force`, this is refused if a
-/// shard has no copy left, or another survivor has a later table.
+/// Recovers a map whose shard table or shards have permanently lost their majority, using the most
+/// up-to-date reachable replicas. Writes that had not reached those replicas are lost. Without
+/// `force`, fails if a shard has no replica left, or another surviving node has a newer table.
 #[utoipa::path(post, path = "/v1/shardmaps/{map}/recover", params(("map" = String, Path), Forcing),
     responses(
         (status = 200, body = ShardmapRecovery),
-        (status = 409, description = "The map works, or too much would be lost.", body = Problem),
+        (status = 409, description = "The map needs no recovery, or recovery needs `force`.", body = Problem),
     ))]
 pub(in crate::api) async fn recover(
     State(api): State<Api>,
@@ -125,7 +125,8 @@ pub(in crate::api) async fn recover(
         if recovery.is_empty() {
             let drain = subject.command("drain", "PEER");
             return Err(conflict(format!(
-                "the map works, or is being recovered: take lost nodes out with {drain}"
+                "nothing to recover: the map is available, or is already being recovered; remove \
+                 lost nodes with {drain}"
             )));
         }
         if recovery.needs_new_ticket {
@@ -133,8 +134,8 @@ pub(in crate::api) async fn recover(
         }
         if !recovery.emptied.is_empty() && !force {
             return Err(conflict(format!(
-                "no node that answers has a copy of the shards {:?}: start one that has, restore \
-                 a backup, or give up their keys with --force",
+                "no reachable node has a replica of shards {:?}: start a node that has one, \
+                 restore a backup, or discard their keys with --force",
                 recovery.emptied
             )));
         }
@@ -142,7 +143,7 @@ pub(in crate::api) async fn recover(
             Ok(map) => api.0.stores.maps.insert(&name, Ok(map)),
             Err(error) => {
                 reopen(&api, &name).await;
-                return Err(Problem::busy(format!("{}: recover again", error_chain(&error))));
+                return Err(Problem::busy(format!("{}: retry the recovery", error_chain(&error))));
             }
         }
         Ok(Json(ShardmapRecovery {

@@ -52,12 +52,15 @@ pub(in crate::api) async fn archive(
     let runtime = Handle::current();
     let writer =
         ChunkWriter { runtime, chunks: chunks.clone(), chunk: Vec::with_capacity(CHUNK_SIZE) };
-    #[expect(clippy::disallowed_methods, reason = "it ends with the body, which takes its pieces")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the task ends when the response body is dropped"
+    )]
     tokio::spawn(async move {
         if let Err(error) = space.export(writer, |_| {}).await {
             if !matches!(error, ExportError::Write(_)) {
                 let error = error_chain(&error);
-                tracing::error!(space = %space.id(), error, "an export broke off");
+                tracing::error!(space = %space.id(), error, "failed to export space");
             }
             drop(permit);
             // Abort the body to mark it incomplete, unless the client has already gone.
@@ -66,7 +69,7 @@ pub(in crate::api) async fn archive(
     });
     let body = Body::from_stream(stream::poll_fn(move |context| taken.poll_recv(context)));
     let mut response = body.into_response();
-    let octets = "application/octet-stream".parse().expect("it is a header's value");
+    let octets = "the media type is a valid header value".parse().expect("it is a header's value");
     response.headers_mut().insert(header::CONTENT_TYPE, octets);
     Ok(response)
 }

@@ -17,7 +17,7 @@ use crate::{
 /// Streams a map's changes as server-sent events, in the order this node applied them, each with
 /// the key's current value. The first event gives the starting point: now, or after the event given
 /// by `Last-Event-ID`. No change is missed, but changes written together with the last received one
-/// may be repeated. An id beyond the last change, as after a restore, gives `rebuilt`.
+/// may be repeated. An id beyond the last change, as after a restore, yields a `rebuilt` event.
 #[utoipa::path(get, path = "/v1/spaces/{space}/events/{map}", operation_id = "watchSpaceMap",
     params(
         ("space" = String, Path, description = "The space's id, or its name."),
@@ -94,8 +94,9 @@ impl Subscriber {
             Ok(Err(error)) => MapEvent::Unreadable { key, position, error: error_chain(&error) },
             Err(error) => return self.on_error(&error),
         };
-        // Several changes can share a position. A client that resumes after it must have received
-        // them all, so only the last one uses it as its id. They all become ready together.
+        // Several changes can share a position. A client that resumes after a position must have
+        // received all its changes, so only the last one uses the position as its id. Changes that
+        // share a position become ready together.
         self.peeked = self.watch.next().now_or_never();
         let is_last = match &self.peeked {
             Some(Some(Ok(Changed::Key { at: next, .. }))) => *next != at,

@@ -68,8 +68,8 @@ pub(in crate::api) async fn grant(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Durably removes a member from a space. Its entries that this node already holds remain valid; no
-/// others ever take effect.
+/// Durably removes a member from a space. The member's entries that this node already holds remain
+/// valid; any others never take effect.
 #[utoipa::path(delete, path = "/v1/spaces/{space}/members/{peer}",
     params(
         ("space" = String, Path, description = "The id, or the name if it is unique."),
@@ -92,7 +92,7 @@ pub(in crate::api) async fn expel(
 }
 
 pub(in crate::api) fn parse_peer(text: &str) -> Result<PeerId, Problem> {
-    let wrong = |_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "that is no peer id");
+    let wrong = |_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid peer id");
     text.parse().map_err(wrong)
 }
 

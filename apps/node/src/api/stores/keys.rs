@@ -1,4 +1,4 @@
-//! Routes for the content of stores. All are linearizable, but for a local backup.
+//! Routes for the keys of stores. All operations are linearizable, except a local backup.
 
 use axum::{
     body::{Body, Bytes},
@@ -19,7 +19,7 @@ pub(in crate::api) const fn binary<T>(body: T) -> Binary<T> {
 }
 
 fn no_key() -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, "the store has no such key")
+    Problem::new(StatusCode::NOT_FOUND, "key not found")
 }
 
 /// Returns the value of a key.
@@ -36,7 +36,7 @@ pub(in crate::api) async fn value(
     Ok(binary(open(&api, &name)?.get(key).await.map_err(read_problem)?.ok_or_else(no_key)?.value))
 }
 
-/// Sets a key. It is synced on a majority of the voters when this returns.
+/// Sets a key. Responds once the write is synced on a majority of the voters.
 #[utoipa::path(put, path = "/v1/stores/{store}/keys/{key}",
     params(("store" = String, Path), ("key" = String, Path)),
     request_body(content_type = "application/octet-stream", content = String),

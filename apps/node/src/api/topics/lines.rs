@@ -12,10 +12,10 @@ const MAX_LINE: usize = 6 * MAX_INLINE + 2;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LineError {
     #[error(
-        "line {number} is longer than {MAX_LINE} bytes; send such a message alone, as text/plain"
+        "line {number} exceeds {MAX_LINE} bytes: send large messages one at a time, as text/plain"
     )]
     TooLong { number: u64 },
-    #[error("the body broke off: {0}")]
+    #[error("failed to read the request body: {0}")]
     Body(axum::Error),
 }
 

@@ -73,11 +73,11 @@ pub struct Site {
     pub hits: u64,
     /// Requests that had to be forwarded.
     pub misses: u64,
-    /// Number of addresses with a cached response on this node.
+    /// Number of URLs with a cached response on this node.
     pub addresses: usize,
     /// Size of the cache, in bytes.
     pub bytes: u64,
-    /// Why pages weren't stored, among the last thousand that weren't.
+    /// Reasons why responses weren't cached, for the last thousand uncached responses.
     #[serde(default)]
     pub uncached: Vec<SiteUncached>,
     /// Whether all edges show a maintenance page.
@@ -185,17 +185,17 @@ impl From<Receipt> for SiteReceipt {
     }
 }
 
-/// A reason why pages weren't stored.
+/// A reason why responses weren't cached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteUncached {
     /// The reason's name, as in `Cache-Status`.
     #[schema(example = "set-cookie")]
     pub reason: String,
-    /// The cause in words, and what to change.
+    /// An explanation of the cause, and how to fix it.
     pub advice: String,
-    /// Number of addresses with this reason.
+    /// Number of URLs that weren't cached for this reason.
     pub addresses: usize,
-    /// The path of the latest, without its query.
+    /// The path of the most recent such URL, without its query string.
     pub example: String,
 }
 
@@ -211,22 +211,22 @@ impl From<(Uncached, Vec<String>)> for SiteUncached {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SiteMaintenance {
-    /// At most 48 KiB of HTML; `null` serves the site again.
+    /// At most 48 KiB of HTML; `null` ends maintenance mode.
     pub page: Option<String>,
 }
 
-/// The query parameters that select an address.
+/// The query parameters that select a URL.
 #[derive(Clone, Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct SiteAddress {
     /// The site's host name. Omit it for the first site.
     pub(in crate::api) host: Option<String>,
-    /// A path with its query [default: /].
+    /// A path, including its query string [default: /].
     pub(in crate::api) path: Option<String>,
 }
 
-/// The edges' knowledge of an address.
+/// The cache state of a URL on each edge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteExplanation {
     /// The rule that applies, if any.
@@ -235,38 +235,40 @@ pub struct SiteExplanation {
     pub edges: Vec<SiteEdge>,
 }
 
-/// An edge's knowledge of an address.
+/// The cache state of a URL on one edge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteEdge {
     /// The edge's peer id.
     pub peer: String,
-    /// Whether it has answered.
+    /// Whether the edge responded.
     pub answered: bool,
-    /// Its stored responses, newest first.
+    /// The edge's cached responses, newest first.
     pub stored: Vec<SiteVariant>,
-    /// Why it didn't store the latest response, if it still knows.
+    /// Why the edge didn't cache the latest response, if known.
     pub uncached: Option<SiteUncached>,
 }
 
-/// A stored response.
+/// A cached response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SiteVariant {
     /// The status code.
     pub status: u16,
-    /// The length of the body; `null` while it arrives.
+    /// The length of the body; `null` while it is being received.
     pub bytes: Option<u64>,
-    /// Whether the body is stored in slices, as clients want them.
+    /// Whether the body is cached in slices, which are fetched on demand.
     pub sliced: bool,
-    /// The seconds for which it is still fresh. From 0 down, the origin is asked before each use.
+    /// Seconds until the response becomes stale. At 0 or below, it is revalidated with the origin
+    /// before each use.
     pub ttl: i64,
-    /// The header that its lifetime comes from.
+    /// The header that determines the response's lifetime.
     #[schema(example = "cache-control: max-age=600")]
     pub because: String,
-    /// Who may get it: `anonymous`, `cookies` (also requests with cookies) or `all`.
+    /// Which requests it may be served to: `anonymous`, `cookies` (also requests with cookies) or
+    /// `all`.
     pub audience: String,
-    /// The scheme and host for which it is stored; `null` for any.
+    /// The scheme and host that the response is cached for; `null` for any.
     pub base: Option<String>,
-    /// The request headers that select it.
+    /// The request headers that select this variant.
     pub varies: Vec<String>,
 }
 

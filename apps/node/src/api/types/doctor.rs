@@ -18,7 +18,7 @@ pub enum PeerPath {
 /// A diagnosis of a node's connectivity, with advice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
-    /// Whether no finding impairs the node.
+    /// `true` if no finding impairs the node.
     pub ok: bool,
     /// The findings, one per subject.
     pub findings: Vec<Finding>,

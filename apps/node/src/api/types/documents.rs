@@ -72,7 +72,8 @@ pub struct DocumentChange {
     pub operations: usize,
     /// Hashes of the change's dependencies.
     pub deps: Vec<String>,
-    /// Whether the change is in effect. Changes by an author who forked may not be.
+    /// Whether the change is in effect. Changes may be excluded if their author forked, that is,
+    /// published conflicting histories.
     pub counts: bool,
 }
 
@@ -111,7 +112,7 @@ pub enum DocumentOrigin {
     Undo,
     /// Edits by other nodes.
     Remote,
-    /// An author forked, and changes were excluded.
+    /// Changes were excluded because their author forked (published conflicting histories).
     Rebuilt,
 }
 

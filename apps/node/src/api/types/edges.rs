@@ -1,4 +1,4 @@
-//! API types for a site's edges, figures, rules and certificates.
+//! API types for a site's edges, statistics, rules and certificates.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -9,16 +9,16 @@ use utoipa::ToSchema;
 
 use super::Finding;
 
-/// The seconds before its end from which a certificate that isn't renewed by ACME needs attention.
+/// Seconds before expiry at which a certificate that isn't renewed by ACME needs attention.
 const SOON: u64 = 7 * 24 * 3600;
 
-/// The state of a site's edges, and what this one has done.
+/// The state of a site's edges, and this edge's statistics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct SiteDetails {
-    /// This edge, and then those that it has heard from in the last five minutes.
+    /// This edge, followed by the edges it has seen in the last five minutes.
     pub roster: Vec<SiteMember>,
-    /// This edge's counts for the site.
+    /// This edge's statistics for the site.
     pub figures: SiteFigures,
     /// All of the site's rules.
     pub patterns: Vec<SitePattern>,
@@ -32,18 +32,20 @@ pub struct SiteDetails {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct SiteMember {
-    /// Its peer id.
+    /// The edge's peer id.
     pub peer: String,
-    /// `ready`, `starting`, `draining`, `stopped`, `silent`, or for an earlier release `unknown`.
+    /// `ready`, `starting`, `draining`, `stopped` or `silent`; `unknown` if the edge runs an
+    /// earlier release.
     pub state: String,
-    /// The addresses at which clients reach it.
+    /// The addresses at which clients reach the edge.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
-    /// The networks whose clients are sent to it.
+    /// The client networks that are routed to the edge.
     pub networks: Vec<String>,
-    /// Its latitude and longitude.
+    /// The edge's latitude and longitude.
     pub place: Option<String>,
-    /// The name of its partner, if it only serves.
+    /// The name of the partner that runs the edge, if any. A partner's edge can serve the site but
+    /// not change it.
     pub partner: Option<String>,
 }
 
@@ -68,7 +70,7 @@ impl From<EdgeStatus> for SiteMember {
     }
 }
 
-/// What an edge has done for a site since it started.
+/// An edge's statistics for a site, since the edge started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct SiteFigures {
@@ -78,15 +80,15 @@ pub struct SiteFigures {
     pub misses: u64,
     /// Responses to clients, by status code.
     pub statuses: BTreeMap<String, u64>,
-    /// Bytes of bodies sent to clients.
+    /// Body bytes sent to clients.
     pub bytes_sent: u64,
     /// Requests to the origin.
     pub origin_requests: u64,
-    /// Bytes of bodies from the origin.
+    /// Body bytes received from the origin.
     pub origin_bytes: u64,
-    /// Responses that other edges gave in the origin's place.
+    /// Responses fetched from other edges instead of the origin.
     pub peer_responses: u64,
-    /// Bytes of bodies from other edges.
+    /// Body bytes received from other edges.
     pub peer_bytes: u64,
 }
 
@@ -105,8 +107,8 @@ impl From<Figures> for SiteFigures {
     }
 }
 
-/// A rule for the requests whose path matches a pattern. All rules that match apply; where they
-/// differ, the pattern with more fixed characters wins. One that does nothing removes the rule.
+/// A rule for requests whose path matches a pattern. All matching rules apply; on conflict, the
+/// pattern with more literal characters wins. Setting a rule with no actions removes the rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -116,17 +118,18 @@ pub struct SitePattern {
     pub pattern: String,
     /// Directives as in `Cache-Control`, which replace the origin's.
     pub control: Option<String>,
-    /// Query parameters that are taken off a `GET`, such as `utm_*`.
+    /// Query parameters to strip from `GET` requests, such as `utm_*`.
     pub ignore_query: Vec<String>,
-    /// Headers that responses get, each as `Name: value`.
+    /// Headers to set on responses, each as `Name: value`.
     pub set_headers: Vec<String>,
-    /// Headers that responses lose.
+    /// Headers to remove from responses.
     pub remove_headers: Vec<String>,
-    /// Where to redirect to. `$1` is what the first `*` matched, or the rest after a prefix.
+    /// The redirect target. `$1` is the text matched by the first `*`, or the rest of the path
+    /// after a prefix.
     pub redirect: Option<String>,
-    /// Whether that redirect has status 307, not 308.
+    /// Whether the redirect uses status 307 instead of 308.
     pub temporary: bool,
-    /// The URL of a server that answers in place of the site's source.
+    /// The URL of an origin server to use instead of the site's source.
     pub origin: Option<String>,
 }
 
@@ -171,23 +174,27 @@ impl TryFrom<SitePattern> for PathRule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct SiteCertificate {
-    /// Its domain, or `cdn.certificate` for the one in that file.
+    /// The certificate's domain, or `cdn.certificate` for the certificate configured by that
+    /// setting.
     pub domain: String,
-    /// When it expires; `null` if the domain has none yet.
+    /// The expiry time; `null` if the domain has no certificate yet.
     pub expires: Option<u64>,
-    /// When the next one is ordered; `null` for one from a file.
+    /// The time of the next ACME order; `null` for a certificate from a file.
     pub next_order: Option<u64>,
-    /// Why the last order failed, or the certificate isn't saved.
+    /// Why the last order failed, or why the certificate couldn't be saved.
     pub problem: Option<String>,
 }
 
 impl SiteCertificate {
-    /// Describes it in a line.
+    /// Returns a one-line summary.
     pub(crate) fn summary(&self) -> String {
         let until = self.expires.map(|end| format!("valid until {}", Wall::from_secs(end)));
         let next = self.next_order.map(|time| format!("next order at {}", Wall::from_secs(time)));
-        let parts =
-            [Some(until.unwrap_or_else(|| "none yet".to_owned())), next, self.problem.clone()];
+        let parts = [
+            Some(until.unwrap_or_else(|| "not issued yet".to_owned())),
+            next,
+            self.problem.clone(),
+        ];
         format!("{}: {}", self.domain, parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }
 
@@ -196,8 +203,8 @@ impl SiteCertificate {
         let margin = if is_ordered { 0 } else { SOON };
         let is_ending = self.expires.is_none_or(|end| end < now.as_secs() + margin);
         let advice = match is_ordered {
-            true => "remove the cause, and send the node SIGHUP to order again",
-            false => "replace the files: they are read again within a minute",
+            true => "fix the cause, then send SIGHUP to the node to retry the order",
+            false => "replace the certificate files: they are reloaded within a minute",
         };
         let hinders = is_ending || self.problem.is_some();
         let advice = hinders.then(|| advice.to_owned());
@@ -205,17 +212,18 @@ impl SiteCertificate {
     }
 }
 
-/// Whether an edge drains.
+/// A request to start or stop draining an edge.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SiteDrain {
-    /// Whether it is unready and in no DNS answer. It serves whoever still comes.
+    /// Whether the edge reports that it is not ready and is left out of DNS answers. It still
+    /// serves the requests that reach it.
     pub(crate) draining: bool,
 }
 
 /// The ticket of a partner.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct SitePartner {
-    /// With it a node serves the site, but can't change it.
+    /// A ticket that lets a node serve the site but not change it.
     pub(crate) ticket: String,
 }

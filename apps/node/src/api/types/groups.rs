@@ -52,7 +52,7 @@ pub struct NewGroup {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupTicket {
-    /// The text.
+    /// The ticket, as text.
     #[schema(example = "group-...")]
     pub ticket: String,
     /// Join as a follower: never vote, even if a slot is free or the group elects this node.
@@ -93,12 +93,13 @@ pub struct GroupAgreed {
     pub leader: PeerId,
     /// Whether this node is a validator.
     pub is_validator: bool,
-    /// Whether this node is voting. After starting, a validator first consults a quorum.
+    /// Whether this node is voting. After starting, a validator checks with a quorum before it
+    /// votes.
     pub is_voting: bool,
-    /// Validators linked to this node.
+    /// Validators connected to this node.
     #[schema(value_type = Vec<String>)]
     pub linked: Vec<PeerId>,
-    /// Number of other members linked to this node.
+    /// Number of other members connected to this node.
     pub followers: usize,
     /// Number of commands pending on this node.
     pub waiting: usize,
@@ -153,7 +154,7 @@ pub struct GroupMember {
     pub since: u64,
     /// Whether the member has signed the group's genesis.
     pub has_signed: bool,
-    /// Whether this node is linked to the member, once the group has started.
+    /// Whether this node is connected to the member, once the group has started.
     pub is_linked: bool,
     /// Whether the member was proven to have equivocated; the group's status shows when.
     pub has_lied: bool,

@@ -52,7 +52,7 @@ pub struct NewStaking {
     #[serde(deserialize_with = "exact::one")]
     #[schema(value_type = exact::Given)]
     pub least: u64,
-    /// Time that coins stay staked after their validator has left.
+    /// Seconds for which coins stay staked after their validator has left.
     pub term_seconds: u64,
     /// Percentage of its stake that a validator loses for a proven equivocation.
     pub lost_percent: u8,

@@ -9,92 +9,93 @@ use super::KvMember;
 /// The node's broker, as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Broker {
-    /// Its name.
+    /// The broker's name.
     pub name: String,
-    /// Why it has stopped on this node, if it has. The numbers are 0 then.
+    /// Why the broker has stopped on this node, if it has. All numbers are then 0.
     pub error: Option<String>,
-    /// This node's doors, each as its protocol, a space and its URL.
+    /// This node's listeners, each as a protocol and a URL, separated by a space.
     pub doors: Vec<String>,
-    /// The number of voters that it is to have.
+    /// The target number of voters.
     pub wanted_voters: u8,
     /// The voters, then the learners. Empty until this node has caught up for the first time.
     pub members: Vec<KvMember>,
     /// The current Raft term.
     pub term: u64,
-    /// The bytes of all messages and tasks.
+    /// Total size of all messages and tasks, in bytes.
     pub size: u64,
-    /// The size at which new ones are refused.
+    /// The size in bytes at which new messages and tasks are rejected.
     pub quota: u64,
 }
 
 /// A request to create a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NewBroker {
-    /// The number of voters that it is to have, 1 to 9.
+    /// The target number of voters, 1 to 9.
     pub members: u8,
 }
 
 /// A task queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Queue {
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// Its settings.
+    /// The queue's settings.
     pub settings: QueueSettings,
-    /// The tasks that wait for a worker.
+    /// Number of tasks waiting for a worker.
     pub ready: u64,
-    /// The tasks that wait behind others with their key.
+    /// Number of tasks waiting behind other tasks with the same key.
     pub waiting: u64,
-    /// The tasks that wait for their time.
+    /// Number of tasks waiting for their start time.
     pub delayed: u64,
-    /// The tasks that workers have.
+    /// Number of tasks leased to workers.
     pub leased: u64,
-    /// The tasks that have failed for good.
+    /// Number of tasks that have failed permanently.
     pub dead: u64,
-    /// All tasks that were completed.
+    /// Total number of completed tasks.
     pub completed: u64,
-    /// All attempts that failed or ran out of time.
+    /// Total number of attempts that failed or timed out.
     pub failed: u64,
-    /// The time for which the next task has been ready.
+    /// How long the next task has been ready, in seconds.
     pub oldest_seconds: f64,
-    /// Why its tasks don't start, if they don't.
+    /// Why the queue's tasks aren't starting, if it is stalled.
     pub stall: Option<String>,
 }
 
-/// A queue's settings. What is left out has its default, which for a limit is none.
+/// A queue's settings. Omitted fields take their defaults; limits default to unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueSettings {
-    /// The time after which a task is taken from a worker that doesn't renew. Default: 30.
+    /// Seconds after which a lease expires unless the worker renews it. Default: 30.
     pub lease_seconds: Option<f64>,
-    /// The attempts after which a task dies. Default: 10.
+    /// Number of attempts after which a task is dead. Default: 10.
     pub max_attempts: Option<u32>,
-    /// The wait after a first failure, which doubles with each. Default: 1.
+    /// Seconds to wait after the first failure; doubles with each further failure. Default: 1.
     pub backoff_seconds: Option<f64>,
-    /// The longest such wait. Default: 3,600.
+    /// Maximum backoff, in seconds. Default: 3,600.
     pub max_backoff_seconds: Option<f64>,
-    /// The time for which a finished task is known, with its id and result. Default: 3,600.
+    /// Seconds for which a finished task, with its id and result, is retained. Default: 3,600.
     pub retention_seconds: Option<f64>,
-    /// The number of unfinished tasks at which pushes are refused.
+    /// Number of unfinished tasks at which pushes are rejected.
     pub max_depth: Option<u64>,
-    /// The maximum tasks that are leased at a time.
+    /// Maximum number of tasks leased at a time.
     pub concurrency: Option<u32>,
-    /// The maximum starts a second.
+    /// Maximum number of tasks started per second.
     pub rate: Option<f64>,
-    /// The same for the tasks of each key. With 1, they run strictly in order.
+    /// Maximum number of tasks leased at a time per key. With 1, a key's tasks run strictly in
+    /// order.
     pub key_concurrency: Option<u32>,
-    /// The maximum starts a second for each key.
+    /// Maximum number of tasks started per second per key.
     pub key_rate: Option<f64>,
 }
 
-/// A pause of a queue.
+/// A request to pause or resume a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct QueuePause {
-    /// Its length, where 0 resumes the queue. Default: until it is resumed.
+    /// Seconds to pause for; 0 resumes the queue. Default: until it is resumed.
     pub seconds: Option<f64>,
 }
 
-/// Bytes: as text if they are UTF-8, and else in base64.
+/// Binary content: `text` if it is UTF-8, otherwise `base64`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TaskContent {
@@ -130,100 +131,104 @@ impl TaskContent {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTask {
-    /// Its queue, which is created if it is missing: 1 to 200 characters of ASCII, without spaces.
+    /// The queue, which is created if it doesn't exist: 1 to 200 ASCII characters, without spaces.
     pub queue: String,
-    /// What the worker needs: at most 1 MiB.
+    /// The input for the worker: at most 1 MiB.
     pub payload: Option<TaskContent>,
-    /// An id that makes it safe to push again, for as long as the queue knows the task.
+    /// An idempotency key: pushing the same id again has no effect while the queue retains the
+    /// task.
     pub id: Option<String>,
-    /// The kind of work, for workers that do several.
+    /// The task's type, for workers that handle several types.
     pub kind: Option<String>,
-    /// A tenant or group. Keys take turns, and the tasks of one start in order.
+    /// A tenant or group. Keys are served round-robin, and tasks with the same key start in order.
     pub key: Option<String>,
-    /// A key that keeps its like out of the queue until it is finished.
+    /// A uniqueness key: no other task with this key is enqueued until this task has finished.
     pub unique: Option<String>,
-    /// From -128 to 127. Higher ones start first.
+    /// From -128 to 127. Tasks with a higher priority start first.
     pub priority: Option<i8>,
-    /// The time that it waits after the push.
+    /// Seconds to delay the task after it is pushed.
     pub delay_seconds: Option<f64>,
-    /// The time before which it doesn't start.
+    /// The earliest start time, in milliseconds since 1970.
     pub at: Option<u64>,
-    /// The time from which it dies instead of starting.
+    /// The latest start time, in milliseconds since 1970. After that, the task becomes dead instead
+    /// of starting.
     pub deadline: Option<u64>,
-    /// Its own limit on attempts.
+    /// Overrides the queue's `max_attempts` for this task.
     pub max_attempts: Option<u32>,
 }
 
-/// The acknowledgement of a task.
+/// The result of pushing a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskPushed {
     /// The task's number.
     pub task: u64,
-    /// Whether an earlier task has its id or unique key, and that number.
+    /// Whether an earlier task has the same id or unique key. If so, `task` is that task's number.
     pub is_duplicate: bool,
 }
 
-/// Where a task is.
+/// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskState {
-    /// It waits for its time, or for its next attempt.
+    /// Waiting for its start time, or for its next attempt.
     Delayed,
-    /// It waits behind others with its key.
+    /// Waiting behind other tasks with the same key.
     Waiting,
-    /// It waits for a worker.
+    /// Waiting for a worker.
     Ready,
-    /// A worker has it.
+    /// Leased to a worker.
     Leased,
-    /// It has a result.
+    /// Completed successfully.
     #[value(skip)]
     Completed,
-    /// It was cancelled.
+    /// Cancelled before it completed.
     #[value(skip)]
     Cancelled,
-    /// It has failed for good, and stays until it is redriven or discarded.
+    /// Failed permanently. The task is kept until it is redriven or discarded.
     Dead,
 }
 
 /// A task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Task {
-    /// Its number.
+    /// The task's number.
     pub task: u64,
-    /// Its queue.
+    /// The task's queue.
     pub queue: String,
-    /// Where it is.
+    /// The task's state.
     pub state: TaskState,
-    /// What was pushed. It is dropped when the task is completed or cancelled.
+    /// The payload. It is dropped when the task is completed or cancelled.
     pub payload: TaskContent,
-    /// The id that it was pushed with.
+    /// The id that the task was pushed with.
     pub id: Option<String>,
-    /// The kind of work.
+    /// The task's type.
     pub kind: Option<String>,
-    /// Its tenant or group.
+    /// The task's tenant or group.
     pub key: Option<String>,
-    /// Its priority.
+    /// The task's priority.
     pub priority: i8,
-    /// The time at which it came into its state.
+    /// When the task entered its current state, in milliseconds since 1970.
     pub since: u64,
-    /// The time at which its delay or lease ends, or at which a finished task is forgotten.
+    /// When the task's delay or lease ends, or a finished task is deleted, in milliseconds since
+    /// 1970.
     pub due: u64,
-    /// Its attempts, the present one included.
+    /// Number of attempts, including the current one.
     pub attempts: u32,
-    /// The fencing token of its latest lease. Each lease of a broker has a higher one.
+    /// The fencing token of the task's latest lease. Tokens increase with each lease that the
+    /// broker grants.
     pub token: u64,
-    /// The worker that has it, or had it last.
+    /// The worker that holds the lease, or held it last.
     pub worker: Option<String>,
-    /// Why its last attempt failed.
+    /// Why the last attempt failed.
     pub error: Option<String>,
     /// The result of a completed task.
     pub result: Option<TaskContent>,
 }
 
-/// A number of tasks that something was done to.
+/// The result of a bulk operation on tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskCount {
-    /// The number.
+    /// Number of affected tasks.
     pub tasks: u64,
 }
 
@@ -233,27 +238,27 @@ pub struct TaskCount {
 pub struct TaskDemand {
     /// The worker's name.
     pub worker: String,
-    /// The queues, of which the first that has tasks is taken from.
+    /// Queues to poll, in priority order.
     pub queues: Vec<String>,
     /// The maximum number of tasks. Default: 1.
     pub limit: Option<u32>,
-    /// The time to wait for the first, up to 25. Default: 0.
+    /// Seconds to wait for the first task, at most 25. Default: 0.
     pub wait_seconds: Option<f64>,
 }
 
-/// What a worker says of a task.
+/// The outcome that a worker reports for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskOutcome {
-    /// It is done. This may be repeated.
+    /// The task succeeded. Reporting this more than once is safe.
     Complete,
     /// The attempt has failed.
     Fail,
-    /// It has failed, and no further attempt would mend that.
+    /// The task failed permanently and must not be retried.
     Reject,
-    /// It is still being worked on: its lease starts again.
+    /// The task is still running: renew its lease.
     Renew,
-    /// It is given back, and the attempt doesn't count.
+    /// Return the task to the queue, without counting the attempt.
     Release,
 }
 
@@ -263,70 +268,71 @@ pub enum TaskOutcome {
 pub struct TaskReport {
     /// The token of the lease.
     pub token: u64,
-    /// What has happened.
+    /// The outcome of the attempt.
     pub outcome: TaskOutcome,
     /// The result of a completed task: at most 1 MiB.
     pub result: Option<TaskContent>,
-    /// Why it has failed.
+    /// Why the attempt failed.
     pub error: Option<String>,
-    /// The wait before it starts again. Default after a failure: the queue's back-off.
+    /// Seconds to wait before the task starts again. Default after a failure: the queue's backoff.
     pub delay_seconds: Option<f64>,
 }
 
-/// What an operator tells a worker.
+/// A signal from an operator to a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum WorkerSignal {
-    /// Take tasks.
+    /// Keep leasing tasks.
     Run,
-    /// Finish the present tasks, and take no more.
+    /// Finish the current tasks, and lease no more.
     Quiet,
-    /// Stop gently.
+    /// Shut down gracefully.
     Terminate,
 }
 
 /// A worker's heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WorkerBeat {
-    /// The queues whose tasks it asks for.
+    /// The queues that the worker polls.
     pub queues: Vec<String>,
-    /// What it says of itself.
+    /// The worker's description of itself.
     pub about: Option<String>,
 }
 
-/// What a worker is told.
+/// The signal for a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WorkerOrder {
     /// The signal.
     pub signal: WorkerSignal,
 }
 
-/// A worker that was heard of within the last minute.
+/// A worker seen in the last minute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Worker {
-    /// Its name.
+    /// The worker's name.
     pub name: String,
-    /// The queues whose tasks it asks for.
+    /// The queues that the worker polls.
     pub queues: Vec<String>,
-    /// What it says of itself.
+    /// The worker's description of itself.
     pub about: String,
-    /// What it is told.
+    /// The signal set for the worker.
     pub signal: WorkerSignal,
-    /// The time at which it was last heard of.
+    /// When the worker was last seen, in milliseconds since 1970.
     pub seen: u64,
-    /// The time at which it last took a task.
+    /// When the worker last leased a task, in milliseconds since 1970.
     pub last_lease: Option<u64>,
 }
 
-/// A task that is pushed at each of some times.
+/// A schedule that pushes a task at recurring times.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSchedule {
-    /// The times, as in a crontab. A sixth field goes in front, and is the second.
+    /// A cron expression. An optional sixth field, placed first, gives the seconds.
     pub cron: String,
     /// The time zone, such as `Europe/Berlin`. Default: `UTC`.
     pub zone: Option<String>,
-    /// Whether each time that passed while the broker was down gets a task, or only the first.
+    /// Whether to push a task for every run missed while the broker was down, rather than only for
+    /// the first.
     pub catches_up: Option<bool>,
     /// The task.
     pub task: NewTask,
@@ -335,50 +341,51 @@ pub struct NewSchedule {
 /// A schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Schedule {
-    /// Its name.
+    /// The schedule's name.
     pub name: String,
-    /// Its times.
+    /// The cron expression.
     pub cron: String,
-    /// Their time zone.
+    /// The time zone of the cron expression.
     pub zone: String,
-    /// The queue of its tasks.
+    /// The queue that tasks are pushed to.
     pub queue: String,
-    /// Its next time.
+    /// The time of the next run, in milliseconds since 1970.
     pub next: Option<u64>,
-    /// The times that got a task.
+    /// Number of runs that pushed a task.
     pub fired: u64,
-    /// The times that got none: the unique key was held, or the queue or the broker was full.
+    /// Number of runs skipped because the unique key was in use, or the queue or the broker was
+    /// full.
     pub skipped: u64,
 }
 
 /// A stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MessageStream {
-    /// Its name.
+    /// The stream's name.
     pub name: String,
-    /// The patterns of its subjects.
+    /// The stream's subject patterns.
     pub subjects: Vec<String>,
-    /// The number of its messages.
+    /// Number of messages.
     pub messages: u64,
-    /// Their bytes.
+    /// Total size of the messages, in bytes.
     pub bytes: u64,
-    /// Its consumers, without those that only one door knows.
+    /// The stream's consumers, excluding those that are local to one NATS listener.
     pub consumers: Vec<StreamConsumer>,
 }
 
 /// A consumer of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StreamConsumer {
-    /// Its name.
+    /// The consumer's name.
     pub name: String,
-    /// The messages that it has yet to deliver for the first time.
+    /// Number of messages not yet delivered.
     pub pending: u64,
-    /// The messages that are delivered, and not acknowledged.
+    /// Number of messages delivered but not acknowledged.
     pub unacked: u64,
-    /// The messages that have become dead letters.
+    /// Number of messages that have become dead letters.
     pub dead: u64,
-    /// The time at which it was last used.
+    /// When the consumer was last active, in milliseconds since 1970.
     pub active: u64,
-    /// Why it delivers nothing, though messages are left.
+    /// Why the consumer isn't delivering its remaining messages, if it is stalled.
     pub stall: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! API types for the health of what is replicated by consensus.
+//! API types for the health of services that are replicated by consensus.
 
 use std::{fmt, path::PathBuf};
 
@@ -6,30 +6,30 @@ use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How a store, sharded map, broker, group or ledger is doing, as its members report it.
+/// The health of a store, sharded map, broker, group or ledger, as reported by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Replication {
-    /// What it is.
+    /// The kind of service.
     pub kind: ReplicationKind,
-    /// Its name.
+    /// The service's name.
     pub name: String,
-    /// Its state.
+    /// The overall state.
     pub state: ReplicationState,
-    /// The state in a line, for people.
+    /// A human-readable, one-line summary of the state.
     pub summary: String,
-    /// What to do about it, if anything.
+    /// The recommended action, if any.
     pub advice: Option<String>,
-    /// How many more members may fail without stopping it.
+    /// How many more members can fail before the service becomes unavailable.
     pub spare: usize,
-    /// Whether this node has caught up, and has the place that it will keep.
+    /// Whether this node has caught up and has reached its final role.
     pub has_joined: bool,
     /// The members of a store or broker, or the nodes of a map. Groups and ledgers list theirs at
     /// `/v1/groups/{group}/members`.
     pub members: Vec<Replica>,
 }
 
-/// The kinds of what is replicated by consensus.
+/// A kind of service that is replicated by consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -51,15 +51,15 @@ pub enum ReplicationKind {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum ReplicationState {
-    /// It works, and has all the copies that it is to have.
+    /// Available, with the target number of replicas.
     Healthy,
-    /// It works, but lacks a copy, or is nearly full.
+    /// Available, but missing a replica or nearly full.
     Degraded,
-    /// Some or all of it takes no writes, for lack of a majority.
+    /// Some or all writes fail because there is no majority.
     Unavailable,
-    /// This node is still joining it, or it has not started.
+    /// This node is still joining, or the service has not started.
     Joining,
-    /// It has stopped on this node.
+    /// Stopped on this node.
     Stopped,
 }
 
@@ -70,19 +70,20 @@ pub struct Replica {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// The node's IP address or host name, while the mesh knows one.
+    /// The node's IP address or host name, if known.
     pub host: Option<String>,
-    /// Whether it is this node.
+    /// Whether the member is this node.
     pub is_self: bool,
-    /// Whether it votes; in a map, on the table.
+    /// Whether the member is a voter; for a map, in the group that holds the shard table.
     pub is_voter: bool,
-    /// Whether it leads; in a map, the table's group.
+    /// Whether the member is the leader; for a map, of the group that holds the shard table.
     pub is_leader: bool,
-    /// Its state.
+    /// The replica's state.
     pub state: ReplicaState,
-    /// The committed entries that it lacks, if known; in a map, the shards that it lacks.
+    /// Number of committed entries that the member is missing, if known; for a map, the number of
+    /// missing shards.
     pub behind: Option<u64>,
-    /// Whether all goes on, and nothing is lost, if this one node is stopped or wiped now.
+    /// Whether this node alone can be stopped or wiped now without losing availability or data.
     pub may_stop: bool,
 }
 
@@ -91,21 +92,21 @@ pub struct Replica {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ReplicaState {
-    /// It has all that was committed two seconds ago.
+    /// Has all entries that were committed two seconds ago.
     Current,
-    /// It is catching up.
+    /// Catching up.
     Behind,
-    /// It runs, but is not in touch with a leader.
+    /// Running, but not in contact with a leader.
     NoLeader,
-    /// Its disk takes no writes.
+    /// Can't write to its disk.
     DiskFull,
-    /// Its node has the copy, but doesn't run it.
+    /// The node has the data, but isn't running the replica.
     Stopped,
-    /// Its node answers, but has lost the copy.
+    /// The node responds, but has lost its data.
     NoCopy,
-    /// Its node doesn't answer.
+    /// The node doesn't respond.
     Down,
-    /// It, or its leader, runs an older release that doesn't report.
+    /// The member or its leader runs an older release that doesn't report health.
     Unknown,
 }
 
@@ -117,15 +118,15 @@ pub(crate) struct BackupFile {
     pub(crate) path: PathBuf,
 }
 
-/// What the recovery of a sharded map has done.
+/// The result of recovering a sharded map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ShardmapRecovery {
     /// Whether the map has a new ticket, with which all other nodes must join again.
     pub has_new_ticket: bool,
-    /// The shards that go on from the best surviving copy.
+    /// The shards that were recovered from the most up-to-date surviving replica.
     pub recovered: Vec<usize>,
-    /// The shards of which no copy was found. They start empty.
+    /// The shards with no surviving replica. They start empty.
     pub emptied: Vec<usize>,
 }
 
@@ -141,7 +142,7 @@ impl ReplicationKind {
         }
     }
 
-    /// Returns the words with which its commands begin.
+    /// Returns the prefix of the CLI commands for this kind.
     pub(crate) const fn command(self) -> &'static str {
         match self {
             Self::Store => "aether kv",

@@ -16,17 +16,18 @@ pub struct Shardmaps {
 pub struct Shardmap {
     /// The map's name.
     pub name: String,
-    /// Why the map has stopped on this node, if it has. The rest is empty then.
+    /// Why the map has stopped on this node, if it has. The other fields are then empty.
     pub error: Option<String>,
-    /// The number of changes to its table, or 0 until this node has heard from the others.
+    /// Number of changes to the shard table; 0 until this node has heard from the other nodes.
     pub epoch: u64,
-    /// The number of nodes that are to hold each shard.
+    /// The target number of replicas per shard.
     pub replicas: u8,
-    /// Whether nothing is being moved or split, and every node that answers has its share.
+    /// Whether no shard is being moved or split, and every reachable node has its share of the
+    /// shards.
     pub is_settled: bool,
     /// The nodes.
     pub nodes: Vec<ShardmapNode>,
-    /// The shards, by their numbers.
+    /// The shards, indexed by shard number.
     pub shards: Vec<ShardmapShard>,
 }
 
@@ -36,54 +37,54 @@ pub struct ShardmapNode {
     /// The node's peer id.
     #[schema(value_type = String)]
     pub peer: PeerId,
-    /// The number of shards that it has or is fetching.
+    /// Number of shards that the node holds or is fetching.
     pub shards: usize,
-    /// Whether it is being drained.
+    /// Whether the node is being drained.
     pub is_draining: bool,
-    /// Whether it is this node.
+    /// Whether this is the node that sent the response.
     pub is_self: bool,
-    /// Whether it answers, and runs its copy of the table.
+    /// Whether the node responds and is running its replica of the shard table.
     pub is_up: bool,
 }
 
 /// A shard of a map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardmapShard {
-    /// The first of its points, of the 2³² that keys are hashed to.
+    /// The shard's first hash slot. Keys are hashed to 2³² slots.
     pub start: u64,
-    /// The point after its last.
+    /// The end of the shard's range of hash slots, exclusive.
     pub end: u64,
-    /// The nodes that have it, and are to keep it.
+    /// The nodes that hold the shard and will keep it.
     #[schema(value_type = Vec<String>)]
     pub replicas: Vec<PeerId>,
-    /// The nodes that are fetching it.
+    /// The nodes that are fetching the shard.
     #[schema(value_type = Vec<String>)]
     pub joining: Vec<PeerId>,
-    /// The nodes that are handing it over.
+    /// The nodes that are handing the shard over.
     #[schema(value_type = Vec<String>)]
     pub leaving: Vec<PeerId>,
-    /// The shard from which it is still taking over keys, if any.
+    /// The parent shard from which this shard is still taking over keys, if any.
     pub splitting_from: Option<usize>,
 }
 
 /// A request to create a sharded map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NewShardmap {
-    /// The name: 1 to 48 of `a-z A-Z 0-9 . _ -`.
+    /// The name: 1 to 48 characters from `a-z A-Z 0-9 . _ -`.
     pub name: String,
-    /// The number of shards at the start, 1 to 256. Default: 16.
+    /// The initial number of shards, 1 to 256. Default: 16.
     pub shards: Option<u32>,
     /// The number of nodes that hold each shard, 1 to 9. Default: 3.
     pub replicas: Option<u8>,
-    /// The bytes at which a shard splits by itself. Default: 1 GiB.
+    /// The size in bytes at which a shard is split automatically. Default: 1 GiB.
     pub split_size: Option<u64>,
 }
 
 /// A page of a sharded map's keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardmapKeys {
-    /// The keys that are text. Those with one tag are in ascending order.
+    /// The keys, omitting those that aren't UTF-8. Keys with the same tag are in ascending order.
     pub keys: Vec<String>,
-    /// Whether more may follow after the last.
+    /// Whether another page may follow.
     pub more: bool,
 }

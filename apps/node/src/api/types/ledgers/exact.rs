@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 /// An amount in a request.
 #[derive(ToSchema)]
 #[schema(as = Amount)]
-#[expect(dead_code, reason = "it describes what `Amount` reads")]
+#[expect(dead_code, reason = "only describes the schema that `Amount` accepts")]
 #[serde(untagged)]
 pub(crate) enum Given {
     /// A number. From JavaScript, this is exact only up to 2^53.
@@ -44,14 +44,16 @@ impl<'de> Visitor<'de> for BalancesVisitor {
     type Value = BTreeMap<Address, u64>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("amounts by addresses")
+        f.write_str("a map from addresses to amounts")
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut from: M) -> Result<Self::Value, M::Error> {
         let mut all = BTreeMap::new();
         while let Some((address, Amount(amount))) = from.next_entry()? {
             if all.insert(address, amount).is_some() {
-                return Err(M::Error::custom(format!("{address} is there twice: add both up")));
+                return Err(M::Error::custom(format!(
+                    "duplicate address {address}: sum its amounts"
+                )));
             }
         }
         Ok(all)
