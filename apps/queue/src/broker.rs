@@ -217,8 +217,9 @@ impl Broker {
         let mut _tasks = JoinSet::new();
         let runtime = node.runtime().clone();
         _tasks.spawn_on(Arc::clone(&batcher).run(group.clone()), &runtime);
-        let chores = maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
-        _tasks.spawn_on(chores, &runtime);
+        let maintenance =
+            maintenance::run(group.clone(), Arc::clone(&signals), Arc::clone(&batcher));
+        _tasks.spawn_on(maintenance, &runtime);
         let inner = Inner {
             group,
             signals,

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub enum Error {
     /// Something of this kind and name is missing.
-    #[error("there is no {0} {1}")]
+    #[error("{0} {1} not found")]
     NotFound(Kind, String),
     /// Something of this kind and name exists with other settings.
-    #[error("{0} {1} exists with other settings: update it, or choose another name")]
+    #[error("{0} {1} already exists with different settings: update it, or choose another name")]
     Exists(Kind, String),
     /// The request is wrong, for this reason.
     #[error("{0}")]
@@ -38,10 +38,10 @@ pub enum Error {
     #[error("the broker is full: delete messages or dead tasks, or raise its quota")]
     NoSpace,
     /// Too many requests wait at this node.
-    #[error("too many requests wait for the broker: try again in a second")]
+    #[error("the broker is busy, too many pending requests: try again in a second")]
     Busy,
     /// No answer came, for this reason. **The outcome of a write is unknown.**
-    #[error("the broker has not answered: {0}")]
+    #[error("the broker is unavailable: {0}")]
     Unavailable(String),
 }
 
@@ -57,7 +57,7 @@ impl From<Exhausted> for Error {
 /// The kinds of things in a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Kind {
     Stream,
     Consumer,
@@ -77,7 +77,7 @@ impl fmt::Display for Kind {
 /// A rule of streams that a request breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Rule {
     #[error("subjects overlap with an existing stream")]
     Overlap,
@@ -101,11 +101,11 @@ pub enum Rule {
     DenyRollup,
     #[error("per-message TTL is disabled")]
     DenyTtl,
-    #[error("a work queue's consumers must acknowledge each message")]
+    #[error("a consumer of a work queue stream must use the explicit ack policy")]
     WorkQueueAck,
-    #[error("a work queue's consumers must deliver all messages")]
+    #[error("a consumer of a work queue stream must use the deliver policy all")]
     WorkQueueStart,
-    #[error("a work queue has one consumer for a subject: share that among the workers")]
+    #[error("filters overlap with another consumer of this work queue stream: share that consumer")]
     WorkQueueOverlap,
 }
 
@@ -129,7 +129,9 @@ impl From<SubmitError> for Error {
         match error {
             SubmitError::Busy => Self::Busy,
             SubmitError::Refused { reason } => Self::Invalid(reason),
-            SubmitError::Expired => Self::Unavailable("a majority of its voters must be up".into()),
+            SubmitError::Expired => {
+                Self::Unavailable("timed out waiting for a majority of its voters".into())
+            }
             SubmitError::Store(cause) => Self::Unavailable(cause.to_string()),
             error => Self::Unavailable(error.to_string()),
         }
@@ -139,6 +141,11 @@ impl From<SubmitError> for Error {
 /// Fails with [`Error::Invalid`] unless a condition holds.
 pub(crate) fn require(holds: bool, reason: &str) -> Result<(), Error> {
     if holds { Ok(()) } else { Err(Error::Invalid(reason.to_owned())) }
+}
+
+/// Like [`require`], but builds the message only on failure.
+pub(crate) fn require_with(holds: bool, reason: impl FnOnce() -> String) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(Error::Invalid(reason())) }
 }
 
 pub(crate) fn missing(kind: Kind, name: &(impl ToString + ?Sized)) -> Error {

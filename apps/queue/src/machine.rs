@@ -48,7 +48,7 @@ use self::{
 use crate::error::Error;
 
 /// The key that is raised when the leader may have a chore sooner than it knew.
-pub(crate) const CHORES: &[u8] = b"T";
+pub(crate) const MAINTENANCE: &[u8] = b"T";
 
 /// An entry of the broker's log: a sequence of [`Op`]s in CBOR (RFC 8742).
 pub(crate) type Command = Bytes;
@@ -65,7 +65,9 @@ impl StateMachine for Machine {
         let mut ops = Vec::new();
         while decoder.position() < command.len() {
             // Skipping one would make this member's state differ from the others'.
-            ops.push(decoder.decode().expect("the log is of a later release: upgrade this node"));
+            ops.push(decoder.decode().expect(
+                "failed to decode a log entry written by a newer release: upgrade this node",
+            ));
         }
         apply(state, context.time, ops, &mut |key| self.0.raise(key, context.height))
     }

@@ -7,14 +7,14 @@ use aether_mesh::Clock;
 use crate::broker::{Broker, BrokerSlot};
 
 pub(crate) const REASON: &str =
-    "this node is in no broker: see `aether queue create` and `aether queue join`";
+    "this node is not a member of a broker: run `aether queue create` or `aether queue join`";
 
 /// Logs why a door can't serve its clients, at most once a minute: they keep asking.
-pub(crate) fn warn(door: &str) {
+pub(crate) fn warn(listener: &str) {
     static LAST_MINUTE: AtomicU64 = AtomicU64::new(0);
     let minute = Clock::wall_millis() / 60_000;
     if LAST_MINUTE.swap(minute, Relaxed) != minute {
-        tracing::warn!(door, "clients can't push or take jobs, because {REASON}");
+        tracing::warn!(door = listener, "clients can't push or fetch jobs: {REASON}");
     }
 }
 
@@ -26,7 +26,7 @@ impl BrokerSlot {
             if let Some(broker) = self.get() {
                 return broker;
             }
-            changes.changed().await.expect("the slot holds a sender");
+            changes.changed().await.expect("the slot keeps the channel open");
         }
     }
 }

@@ -114,8 +114,8 @@ impl fmt::Display for ConsumerStall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Paused => "paused",
-            Self::Unacked => "at max_ack_pending: it waits for acknowledgements",
-            Self::Delayed => "what is left was given back, for later",
+            Self::Unacked => "max_ack_pending reached: waiting for acknowledgements",
+            Self::Delayed => "all remaining messages are delayed for redelivery",
         })
     }
 }

@@ -31,7 +31,7 @@ mod reader;
 pub use self::{consumer::Consumer, reader::Reader};
 use crate::{
     broker::{self, Broker, Pending},
-    error::{Error, require},
+    error::{Error, require_with},
     machine::{
         log::Log,
         op::{Mode, Op, Reply, StreamOp},
@@ -124,7 +124,7 @@ impl Stream {
     ) -> Result<T, Error> {
         let name = self.name.clone();
         self.broker
-            .scan(move |rows| find(rows, &name).and_then(|found| ask(rows, found.0, found.1)))
+            .scan(move |rows| find(rows, &name).and_then(|(stream, log)| ask(rows, stream, log)))
             .await
     }
 
@@ -136,7 +136,9 @@ impl Stream {
     ) -> impl Future<Output = Result<Published, Error>> + use<> {
         let pending = self.submit(StreamOp::Publish(message));
         async {
-            let Reply::Published(published) = pending.await? else { unreachable!("a publish") };
+            let Reply::Published(published) = pending.await? else {
+                unreachable!("a publish gets a `Published` reply")
+            };
             Ok(published)
         }
     }
@@ -183,7 +185,9 @@ impl Stream {
     /// Removes the messages that match a pattern, and returns how many. Unless that is all of them,
     /// it takes steps: others may see a part done, and an error may leave it so.
     pub async fn purge(&self, pattern: &str, keep: Keep) -> Result<u64, Error> {
-        require(is_storable(pattern), "the pattern is no subject: write > for all")?;
+        require_with(is_storable(pattern), || {
+            format!("invalid subject pattern {pattern:?}: use > to match all subjects")
+        })?;
         let filters = Vec::from_iter((pattern != ">").then(|| pattern.to_owned()));
         let pattern = pattern.to_owned();
         let own = filters.clone();
@@ -206,8 +210,10 @@ impl Stream {
         let mut rest = Some(0);
         while let Some(from) = rest {
             let purge = self.submit(StreamOp::Purge { filters: filters.clone(), from, below });
-            let Reply::Purged(count, next) = purge.await? else { unreachable!("a purge") };
-            total = total + count;
+            let Reply::Purged(count, next) = purge.await? else {
+                unreachable!("a purge gets a `Purged` reply")
+            };
+            total += count;
             rest = next;
         }
         Ok(total)

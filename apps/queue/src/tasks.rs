@@ -85,7 +85,9 @@ impl Broker {
     pub(crate) fn run(&self, op: TaskOp) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
         let pending = self.submit(&Op::Task(op));
         async {
-            let Reply::Task(reply) = pending.await? else { unreachable!("it was for tasks") };
+            let Reply::Task(reply) = pending.await? else {
+                unreachable!("a task operation gets a task reply")
+            };
             Ok(reply)
         }
     }
@@ -113,15 +115,15 @@ impl Broker {
 
 impl TaskReply {
     pub(crate) fn pushed(self) -> Result<Pushed, Error> {
-        if let Self::Pushed(pushed) = self { Ok(pushed) } else { Err(gateway::garbled()) }
+        if let Self::Pushed(pushed) = self { Ok(pushed) } else { Err(gateway::undecodable()) }
     }
 
     pub(crate) fn tasks(self) -> Result<Vec<Task>, Error> {
-        if let Self::Tasks(tasks) = self { Ok(tasks) } else { Err(gateway::garbled()) }
+        if let Self::Tasks(tasks) = self { Ok(tasks) } else { Err(gateway::undecodable()) }
     }
 
     pub(crate) fn signal(self) -> Result<Signal, Error> {
-        if let Self::Signal(signal) = self { Ok(signal) } else { Err(gateway::garbled()) }
+        if let Self::Signal(signal) = self { Ok(signal) } else { Err(gateway::undecodable()) }
     }
 }
 
@@ -154,7 +156,7 @@ impl Tasks {
 
     /// Returns a task when it is completed, cancelled or dead, or else after some time.
     pub async fn wait(&self, id: u64, wait: Duration) -> Result<Task, Error> {
-        self.ask(Request::Get(id, wait)).await?.pop().ok_or_else(gateway::garbled)
+        self.ask(Request::Get(id, wait)).await?.pop().ok_or_else(gateway::undecodable)
     }
 
     /// Waits, without a timeout, until a task is completed, cancelled or dead.

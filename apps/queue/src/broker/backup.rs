@@ -108,7 +108,7 @@ impl<R: Read + Seek> Backup<R> {
 
 /// Moves the counters on by more than the broker can have counted since the backup, if the row is
 /// the one that has them. Each restore of one backup thus starts beyond the earlier ones.
-fn advance((key, value): Row, now: u64) -> Row {
+fn advance(key: Vec<u8>, value: Vec<u8>, now: u64) -> Row {
     if key != META {
         return (key, value);
     }
@@ -128,7 +128,9 @@ fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option
     while rows.peek().is_some() {
         let mut part = minicbor::Encoder::new(Vec::new());
         while let Some((key, value)) = rows.next_if(|_| part.writer().len() < FULL_PART) {
-            part.bytes(&key).and_then(|part| part.bytes(&value)).expect("memory can be written");
+            part.bytes(&key)
+                .and_then(|part| part.bytes(&value))
+                .expect("writing to a Vec never fails");
         }
         send(encoder.part(part.writer()))?;
     }
@@ -185,7 +187,7 @@ impl Broker {
         let now = Clock::wall_millis();
         let rows = std::iter::from_fn(move || read_rows(&mut parts).transpose());
         let rows = rows.fuse().flat_map(move |part| match part {
-            Ok(rows) => rows.into_iter().map(|row| Ok(advance(row, now))).collect(),
+            Ok(rows) => rows.into_iter().map(|(key, value)| Ok(advance(key, value, now))).collect(),
             Err(error) => vec![Err(io::Error::other(error))],
         });
         let restore =

@@ -22,10 +22,14 @@ use crate::{
     },
 };
 
-/// The operations and the bytes at which a command is full.
-const FULL: (usize, usize) = (2048, 2 << 20);
-/// The maximum operations and bytes that wait. On a small node the bytes are fewer.
-const MAX_WAITING: (usize, usize) = (1 << 16, 64 << 20);
+/// The maximum number of operations in a command.
+const MAX_COMMAND_OPS: usize = 2048;
+/// The size at which a command takes no more operations. Also the maximum size of one operation.
+const FULL_COMMAND_BYTES: usize = 2 << 20;
+/// The maximum number of queued operations.
+const MAX_QUEUED_OPS: usize = 1 << 16;
+/// The maximum total size of queued operations. A node with little memory uses a lower limit.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// The bytes that one fetch or lease returns at most.
 const MAX_FETCHED: usize = 2 << 20;
 
@@ -62,10 +66,17 @@ impl Future for Pending {
     }
 }
 
+#[derive(Debug)]
+struct Item {
+    /// The encoded operation. Empty for a barrier.
+    bytes: Vec<u8>,
+    answer: Answer,
+    is_fetch: bool,
+}
+
 #[derive(Debug, Default)]
 struct Queue {
-    /// Encoded operations, and whether each is a fetch. An empty one is a barrier.
-    items: VecDeque<(Vec<u8>, Answer, bool)>,
+    items: VecDeque<Item>,
     bytes: usize,
     is_busy: bool,
     is_closed: bool,
@@ -95,17 +106,20 @@ impl Batcher {
     pub(super) fn enqueue(&self, op: Option<&Op>) -> Pending {
         let (answer, reply) = oneshot::channel();
         let bytes = op.map(encode).unwrap_or_default();
-        let max_bytes = MAX_WAITING.1.min(Budget::global().capacity() / 4);
+        let max_bytes = MAX_QUEUED_BYTES.min(Budget::global().capacity() / 4);
         let mut queue = self.lock();
         if op.is_none() && !queue.is_busy {
+            // Nothing is queued or in flight, so the barrier has nothing to wait for.
             let _ = answer.send(Ok(Reply::Done));
-        } else if bytes.len() > FULL.1 {
-            let _ = answer.send(Err(Error::Invalid("a message or task has at most 1 MiB".into())));
-        } else if queue.items.len() >= MAX_WAITING.0 || queue.bytes >= max_bytes {
+        } else if bytes.len() > FULL_COMMAND_BYTES {
+            let reason =
+                format!("message or task too large: {} bytes, the limit is 1 MiB", bytes.len());
+            let _ = answer.send(Err(Error::Invalid(reason)));
+        } else if queue.items.len() >= MAX_QUEUED_OPS || queue.bytes >= max_bytes {
             let _ = answer.send(Err(Error::Busy));
         } else if !queue.is_closed {
             queue.bytes += bytes.len();
-            queue.items.push_back((bytes, answer, op.is_some_and(is_fetch)));
+            queue.items.push_back(Item { bytes, answer, is_fetch: op.is_some_and(is_fetch) });
             if !std::mem::replace(&mut queue.is_busy, true) {
                 self.filled.notify_one();
             }
@@ -118,18 +132,18 @@ impl Batcher {
     fn take(&self) -> (Vec<u8>, Vec<(bool, Answer)>, usize) {
         let mut queue = self.lock();
         let mut answers = Vec::new();
-        let mut command = Vec::with_capacity(queue.bytes.min(FULL.1));
+        let mut command = Vec::with_capacity(queue.bytes.min(FULL_COMMAND_BYTES));
         let mut fetches = 0;
-        while answers.len() < FULL.0
+        while answers.len() < MAX_COMMAND_OPS
             && fetches < max_fetches()
-            && command.len() < FULL.1
-            && let Some((bytes, answer, is_fetch)) = queue.items.pop_front()
+            && command.len() < FULL_COMMAND_BYTES
+            && let Some(Item { bytes, answer, is_fetch }) = queue.items.pop_front()
         {
             fetches += usize::from(is_fetch);
             command.extend_from_slice(&bytes);
             answers.push((!bytes.is_empty(), answer));
         }
-        queue.bytes = queue.bytes - command.len();
+        queue.bytes -= command.len();
         queue.is_busy = !answers.is_empty();
         (command, answers, queue.items.len())
     }
@@ -172,8 +186,9 @@ impl Batcher {
     /// Fails a command, and the items that have waited as long.
     fn fail(&self, answers: Vec<(bool, Answer)>, older: usize, error: &Error) {
         let queue = &mut *self.lock();
-        let older = queue.items.drain(..older).inspect(|(bytes, ..)| queue.bytes -= bytes.len());
-        let all = answers.into_iter().map(|item| item.1).chain(older.map(|item| item.1));
+        let older = queue.items.drain(..older).inspect(|item| queue.bytes -= item.bytes.len());
+        let all =
+            answers.into_iter().map(|(_, answer)| answer).chain(older.map(|item| item.answer));
         all.for_each(|answer| _ = answer.send(Err(error.clone())));
     }
 }

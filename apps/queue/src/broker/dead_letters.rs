@@ -45,8 +45,8 @@ pub(super) fn bound(rows: &dyn Rows) -> Option<Op> {
     // A quota that all else fills already may be a slip, and no letter's loss would make room.
     let would_help = meta.size - log.bytes < meta.quota;
     let is_too_high = |max| max > highest_max_bytes(meta.quota) && would_help;
-    let is_due = stream.config.max_bytes.is_none_or(is_too_high);
-    is_due.then(|| update(with_defaults(stream.config, meta.quota)))
+    let needs_limit = stream.config.max_bytes.is_none_or(is_too_high);
+    needs_limit.then(|| update(with_defaults(stream.config, meta.quota)))
 }
 
 /// Returns the operation that raises the default limit along with the quota.

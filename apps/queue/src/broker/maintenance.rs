@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::{batcher::Batcher, dead_letters};
 use crate::{
     machine::{
-        CHORES, Machine,
+        MAINTENANCE, Machine,
         op::Op,
         rows::{Key, Rows},
         signals::Signals,
@@ -24,7 +24,7 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(5);
 /// The interval of ticks while the log's time is ahead of this clock, in milliseconds. Each moves
 /// it on by half of that: leases still end, and the clock catches up.
-const CRAWL: u64 = 250;
+const SLOW_TICK_MS: u64 = 250;
 
 pub(super) async fn run(group: RaftGroup<Machine>, signals: Arc<Signals>, batcher: Arc<Batcher>) {
     while round(&group, &signals, &batcher).await.is_ok() {}
@@ -44,12 +44,12 @@ async fn round(
     drop(snapshot);
     if meta.next_due <= now.max(meta.time) {
         ops.push(Op::Tick(now));
-    } else if meta.time > now + CRAWL && meta.next_due < u64::MAX && ops.is_empty() {
-        sleep(Duration::from_millis(CRAWL)).await;
-        ops.push(Op::Tick(meta.time + CRAWL / 2));
+    } else if meta.time > now + SLOW_TICK_MS && meta.next_due < u64::MAX && ops.is_empty() {
+        sleep(Duration::from_millis(SLOW_TICK_MS)).await;
+        ops.push(Op::Tick(meta.time + SLOW_TICK_MS / 2));
     }
     if ops.is_empty() {
-        let keys = [CHORES, CATALOG].map(|key| Key(key.to_vec()));
+        let keys = [MAINTENANCE, CATALOG].map(|key| Key(key.to_vec()));
         let due = Duration::from_millis(meta.next_due - now);
         let _ = timeout(due, signals.changed(group, &keys, index)).await;
     } else {

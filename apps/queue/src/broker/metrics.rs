@@ -21,20 +21,34 @@ use crate::{
 
 /// The maximum queues, streams and consumers of a broker that are shown.
 const MAX_SHOWN: usize = 1000;
-const FAMILIES: [(&str, &str, MetricType); 12] = [
-    ("bytes", "Bytes of all messages and tasks", Gauge),
-    ("quota_bytes", "Size at which new messages and tasks are refused", Gauge),
-    ("workers", "Workers that were heard of within a minute", Gauge),
-    ("tasks", "Tasks in each state", Gauge),
-    ("oldest_seconds", "Time for which the next task has been ready", Gauge),
-    ("pushed", "Tasks that were pushed", Counter),
-    ("completed", "Tasks that were completed", Counter),
-    ("failed", "Attempts that failed or ran out of time", Counter),
-    ("stream_messages", "Messages in a stream", Gauge),
-    ("consumer_pending", "Messages that a consumer has yet to deliver", Gauge),
-    ("consumer_unacked", "Messages that wait for an acknowledgement", Gauge),
-    ("consumer_dead", "Messages that have become dead letters", Counter),
+const FAMILIES: [Family; 12] = [
+    gauge("bytes", "Bytes of all messages and tasks"),
+    gauge("quota_bytes", "Size at which new messages and tasks are rejected"),
+    gauge("workers", "Workers seen within the last minute"),
+    gauge("tasks", "Tasks in each state"),
+    gauge("oldest_seconds", "Time the next task has been waiting for a worker"),
+    counter("pushed", "Tasks that were pushed"),
+    counter("completed", "Tasks that were completed"),
+    counter("failed", "Attempts that failed or timed out"),
+    gauge("stream_messages", "Messages in a stream"),
+    gauge("consumer_pending", "Messages that a consumer has yet to deliver"),
+    gauge("consumer_unacked", "Messages delivered but not yet acknowledged"),
+    counter("consumer_dead", "Messages that have become dead letters"),
 ];
+
+struct Family {
+    name: &'static str,
+    help: &'static str,
+    kind: MetricType,
+}
+
+const fn gauge(name: &'static str, help: &'static str) -> Family {
+    Family { name, help, kind: Gauge }
+}
+
+const fn counter(name: &'static str, help: &'static str) -> Family {
+    Family { name, help, kind: Counter }
+}
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -63,26 +77,26 @@ fn sample(broker: &str, rows: &dyn Rows, samples: &mut Vec<(&'static str, Labels
     add("quota_bytes", &[], meta.quota);
     add("workers", &[], meta.workers);
     for row in rows.all::<QueueRow>(b'q').take(MAX_SHOWN) {
-        let it = QueueStatus::of(rows, row, |_| true);
-        let queue = ("queue", &*it.name);
+        let status = QueueStatus::of(rows, row, |_| true);
+        let queue = ("queue", &*status.name);
         let states = "ready waiting delayed leased dead";
-        let counts = [it.ready, it.waiting, it.delayed, it.leased, it.dead];
+        let counts = [status.ready, status.waiting, status.delayed, status.leased, status.dead];
         for (state, count) in states.split(' ').zip(counts) {
             add("tasks", &[queue, ("state", state)], count);
         }
-        add("oldest_seconds", &[queue], it.oldest.as_secs());
-        add("pushed", &[queue], it.pushed);
-        add("completed", &[queue], it.completed);
-        add("failed", &[queue], it.failed);
+        add("oldest_seconds", &[queue], status.oldest.as_secs());
+        add("pushed", &[queue], status.pushed);
+        add("completed", &[queue], status.completed);
+        add("failed", &[queue], status.failed);
     }
     for row in rows.all::<StreamRow>(b's').take(MAX_SHOWN) {
         let stream = ("stream", &*row.name);
         add("stream_messages", &[stream], StreamStatus::of(rows, row.clone()).messages);
-        for it in ConsumerStatus::all(rows, &row).take(room) {
-            let labels = [stream, ("consumer", &it.name)];
-            add("consumer_pending", &labels, it.pending);
-            add("consumer_unacked", &labels, it.unacked);
-            add("consumer_dead", &labels, it.dead);
+        for status in ConsumerStatus::all(rows, &row).take(room) {
+            let labels = [stream, ("consumer", &status.name)];
+            add("consumer_pending", &labels, status.pending);
+            add("consumer_unacked", &labels, status.unacked);
+            add("consumer_dead", &labels, status.dead);
             room -= 1;
         }
     }
@@ -96,10 +110,10 @@ impl Collector for Brokers {
             let broker = Broker(inner, super::Reads::Stale);
             let _ = broker.local(|rows| sample(broker.name(), rows, &mut samples));
         }
-        for (family, help, kind) in FAMILIES {
+        for Family { name: family, help, kind } in FAMILIES {
             let name = format!("aether_queue_{family}");
             let mut metric = encoder.encode_descriptor(&name, help, None, kind)?;
-            for (_, labels, value) in samples.iter().filter(|sample| sample.0 == family) {
+            for (_, labels, value) in samples.iter().filter(|(name, ..)| *name == family) {
                 let mut series = metric.encode_family(labels)?;
                 match kind {
                     Counter => series.encode_counter::<Labels, _, u64>(value, None)?,

@@ -14,10 +14,10 @@ use crate::{
 };
 
 /// The number of the streams, and of the queues, that are named.
-const NAMED: usize = 3;
+const MAX_LISTED: usize = 3;
 /// The milliseconds for which a description is used again. Making one reads a row for each stream
 /// and queue, and a full broker may refuse thousands of writes a second.
-const REUSED: u64 = 2000;
+const CACHE_MS: u64 = 2000;
 
 /// The last description, and its time.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Usage(Mutex<(String, u64)>);
 /// Lists the largest of some things, each with its amount.
 fn largest(mut all: Vec<(String, u64)>, unit: &str) -> String {
     all.sort_by_key(|(_, amount)| Reverse(*amount));
-    let named = all.iter().take(NAMED).filter(|(_, amount)| *amount > 0);
+    let named = all.iter().take(MAX_LISTED).filter(|(_, amount)| *amount > 0);
     named.map(|(name, amount)| format!("{name} ({amount} {unit})")).collect::<Vec<_>>().join(", ")
 }
 
@@ -37,7 +37,7 @@ fn describe(rows: &dyn Rows) -> String {
     let tasks = |queue: QueueRow| (queue.name.clone(), queue.depth() + queue.dead.len);
     let queues = largest(rows.all(b'q').map(tasks).collect(), "tasks");
     let meta = rows.meta();
-    let mut text = format!("it holds {} of {} bytes", meta.size, meta.quota);
+    let mut text = format!("{} of {} bytes used", meta.size, meta.quota);
     for (title, list) in [("largest streams", streams), ("longest queues", queues)] {
         if !list.is_empty() {
             text += &format!("; {title}: {list}");
@@ -54,7 +54,7 @@ impl Broker {
             return error.to_string();
         }
         let (text, time) = &mut *self.0.usage.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if Clock::wall_millis().abs_diff(*time) > REUSED {
+        if Clock::wall_millis().abs_diff(*time) > CACHE_MS {
             let Ok(new) = self.local(describe) else { return error.to_string() };
             *text = new;
             *time = Clock::wall_millis();

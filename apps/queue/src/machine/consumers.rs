@@ -115,7 +115,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn progress(&mut self, id: u64) -> &mut Progress {
-        self.progress.edit(self.rows, &id).as_mut().expect("a consumer has its progress")
+        self.progress.edit(self.rows, &id).as_mut().expect("every consumer has progress")
     }
 
     pub(super) fn run_on_consumer(
@@ -139,12 +139,17 @@ impl Tx<'_> {
             (ConsumerOp::Put(_, _, Mode::Create), Some(_)) => {
                 return Err(Error::Exists(Kind::Consumer, name));
             }
-            (ConsumerOp::Put(new, ..), old) => self.put_consumer(stream, name, old, *new)?,
+            (ConsumerOp::Put(new, ..), old) => {
+                let (config, cursor) = *new;
+                self.put_consumer(stream, name, old, config, cursor)?;
+            }
             (_, None) => return Err(missing(Kind::Consumer, &name)),
             (ConsumerOp::Fetch { most, max_bytes }, Some(consumer)) => {
                 return Ok(self.fetch(stream, &consumer, most.into(), max_bytes));
             }
-            (ConsumerOp::Ack(receipt, ack), Some(it)) => self.ack(stream, &it, receipt, ack)?,
+            (ConsumerOp::Ack(receipt, ack), Some(consumer)) => {
+                self.ack(stream, &consumer, receipt, ack)?
+            }
             (ConsumerOp::Delete, Some(consumer)) => self.delete_consumer(stream, &consumer),
             (ConsumerOp::Touch, Some(_)) => {}
         }
@@ -156,7 +161,8 @@ impl Tx<'_> {
         stream: &StreamRow,
         name: String,
         old: Option<Rc<ConsumerRow>>,
-        (config, mut cursor): (ConsumerConfig, Cursor),
+        config: ConsumerConfig,
+        mut cursor: Cursor,
     ) -> Result<(), Error> {
         check_name(&name)?;
         config.check()?;
@@ -170,10 +176,10 @@ impl Tx<'_> {
         } else if stream.consumers.len() as u64 >= max {
             return Err(Rule::MaxConsumers.into());
         }
-        let others =
-            stream.consumers.iter().filter(|entry| *entry.0 != name).flat_map(|entry| &entry.1.1);
+        let others = stream.consumers.iter().filter(|(other, _)| **other != name);
+        let others = others.flat_map(|(_, (_, filters))| filters);
         let fits = others.chain(&config.filters).map(String::len).sum::<usize>() <= MAX_FILTERS;
-        require(fits, "the filters of a stream's consumers have at most 1 MiB together")?;
+        require(fits, "consumer filters too large: the limit is 1 MiB per stream")?;
         let log = self.log(stream).clone();
         let now = self.now();
         let is_refiltered = old.as_ref().is_none_or(|old| old.config.filters != config.filters);

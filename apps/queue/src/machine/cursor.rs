@@ -76,7 +76,7 @@ impl Cursor {
             end = end.max(row.last + 1);
             self.pending += match row.first.max(log.first) < self.next {
                 _ if self.horizon > 0 => 1,
-                true => log.index(rows, &subject, (self.next, row.last + 1)).count() as u64,
+                true => log.index(rows, &subject, self.next..row.last + 1).count() as u64,
                 false => row.count,
             };
         }
@@ -95,7 +95,7 @@ impl Cursor {
                 self.next = sequence;
             }
             self.end = sequence + 1;
-            self.pending = self.pending + 1;
+            self.pending += 1;
         }
         self.counted = sequence;
     }
@@ -119,7 +119,7 @@ impl Cursor {
         let Message { sequence, subject, .. } = message;
         let is_last = || {
             let row = source.rows.load::<SubjectRow>(&(source.log.table, subject.clone()));
-            let later = (sequence + 1, self.horizon + 1);
+            let later = sequence + 1..self.horizon + 1;
             row.is_some_and(|row| row.last == *sequence)
                 || source.log.index(source.rows, subject, later).next().is_none()
         };

@@ -102,11 +102,12 @@ impl Batch {
 impl Tx<'_> {
     /// Replaces what is known of a delivery, and keeps the counts, the order and the timers.
     fn set_unacked(&mut self, id: u64, sequence: u64, old: Option<Unacked>, new: Option<Unacked>) {
-        let progress = self.progress.edit(self.rows, &id).as_mut().expect("it is a consumer");
+        let progress =
+            self.progress.edit(self.rows, &id).as_mut().expect("every consumer has progress");
         if progress.unacked == 0 {
             progress.floor = sequence;
         } else if new.is_none() && sequence == progress.floor {
-            self.unsettled.1.insert(id);
+            self.unsettled_floors.insert(id);
         }
         let recount = |count: &mut u64, is: fn(&Unacked) -> bool| {
             *count += u64::from(new.filter(is).is_some());
@@ -200,13 +201,15 @@ impl Tx<'_> {
         if most == 0 {
             return;
         }
-        let due = self.view().numbered(Key::table(progress.table, b'r'), progress.first_due, !0);
+        let due =
+            self.view().numbered(Key::table(progress.table, b'r'), progress.first_due, u64::MAX);
         let due: Vec<(u64, u64)> =
             due.take(most).map(|(key, value)| (last_number(&key), decode(&value))).collect();
         let log = self.log(stream).clone();
         for (position, sequence) in due {
             self.progress(id).first_due = position;
-            let old = progress.find(self.view(), sequence).expect("what is due is known");
+            let old =
+                progress.find(self.view(), sequence).expect("a due message is unacknowledged");
             // A consumer isn't told of removals that its present filters don't cover.
             let Some(message) = log.message(self.view(), sequence) else {
                 self.set_unacked(id, sequence, Some(old), None);
@@ -241,7 +244,9 @@ impl Tx<'_> {
         let found = progress.find(self.view(), sequence).filter(|entry| entry.time == time);
         let is_superseded = found.is_some_and(|entry| entry.deliveries != deliveries);
         if is_superseded && !matches!(ack, Ack::Done | Ack::Term) {
-            return Err(Error::Stale(format!("message {sequence} has been delivered again")));
+            return Err(Error::Stale(format!(
+                "stale acknowledgement: message {sequence} has been redelivered"
+            )));
         } else if sequence > progress.last {
             // It was an earlier consumer of this name that delivered it.
             return Err(missing(Kind::Consumer, &consumer.name));
@@ -255,7 +260,7 @@ impl Tx<'_> {
             Ack::Fenced | Ack::Done | Ack::Term => self.finish_delivery(stream, id, sequence, old),
             Ack::Nak(delay) => {
                 let phase = (!delay.is_zero()).then(|| Phase::Delayed(self.after(delay)));
-                self.retry(stream, consumer, (sequence, old), phase, "it was refused");
+                self.retry(stream, consumer, sequence, old, phase, "it was refused");
             }
             Ack::Progress => {
                 let phase = Phase::Out(self.after(consumer.config.wait(deliveries)));
@@ -269,9 +274,8 @@ impl Tx<'_> {
         let progress = *self.progress(id);
         let most = self.work_left() as usize + 1;
         let all = progress.unacked(self.view(), receipt.sequence).take(most);
-        for (sequence, old) in
-            all.take_while(|entry| entry.1.time <= receipt.time).collect::<Vec<_>>()
-        {
+        let covered: Vec<_> = all.take_while(|(_, entry)| entry.time <= receipt.time).collect();
+        for (sequence, old) in covered {
             self.progress(id).floor = sequence;
             self.finish_delivery(stream, id, sequence, old);
             self.spend(1);
@@ -302,7 +306,7 @@ impl Tx<'_> {
     /// Whether any consumer has yet to get or acknowledge a message.
     pub(super) fn is_due(&mut self, stream: &StreamRow, message: &Message) -> bool {
         stream.interested(&message.subject).any(|id| {
-            let progress = *self.progress.get(self.rows, &id).expect("it is a consumer");
+            let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
             message.sequence >= progress.cursor.next
                 || progress.find(self.view(), message.sequence).is_some()
         })
@@ -313,7 +317,8 @@ impl Tx<'_> {
         &mut self,
         stream: &StreamRow,
         consumer: &ConsumerRow,
-        (sequence, old): (u64, Unacked),
+        sequence: u64,
+        old: Unacked,
         phase: Option<Phase>,
         reason: &str,
     ) {
@@ -367,19 +372,13 @@ impl Tx<'_> {
                 let phase = Phase::Out(self.after(consumer.config.wait(old.deliveries).min(GRACE)));
                 return self.set_unacked(id, sequence, Some(old), Some(Unacked { phase, ..old }));
             }
-            self.retry(
-                &stream,
-                &consumer,
-                (sequence, old),
-                None,
-                "it was not acknowledged in time",
-            );
+            self.retry(&stream, &consumer, sequence, old, None, "it was not acknowledged in time");
         }
     }
 
     /// Tells a consumer that a message which passes its filters is removed.
     pub(super) fn on_removed(&mut self, id: u64, sequence: u64) {
-        let progress = *self.progress.get(self.rows, &id).expect("it is a consumer");
+        let progress = *self.progress.get(self.rows, &id).expect("every consumer has progress");
         if sequence >= progress.cursor.next {
             let cursor = &mut self.progress(id).cursor;
             // Up to the horizon it may not have been counted, and too few would end a watch early.

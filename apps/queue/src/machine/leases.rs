@@ -6,11 +6,12 @@ use super::{
     lists::End,
     op::{Demand, Order, Report},
     queues::QueueRow,
+    tasks::ClaimKind,
     timers::{GRACE, is_late},
     tx::{Tx, work},
 };
 use crate::{
-    error::{Error, Kind, missing, require},
+    error::{Error, Kind, missing, require, require_with},
     limits::MAX_PAYLOAD,
     model::{
         queue::QueueConfig,
@@ -21,7 +22,7 @@ use crate::{
 /// The maximum queues that a worker asks at once.
 pub(crate) const MAX_QUEUES: usize = 1024;
 /// The bytes after which a lease takes no further task.
-const FULL: usize = 1 << 20;
+const FULL_REPLY_BYTES: usize = 1 << 20;
 
 /// Returns the wait after an attempt. The jitter keeps tasks that failed together apart.
 fn backoff(config: &QueueConfig, task: &Task) -> Duration {
@@ -32,8 +33,11 @@ fn backoff(config: &QueueConfig, task: &Task) -> Duration {
 
 impl Demand {
     pub(crate) fn check(&self) -> Result<(), Error> {
-        require(self.most > 0, "ask for at least one task")?;
-        require((1..=MAX_QUEUES).contains(&self.queues.len()), "name 1 to 1,024 queues")?;
+        require(self.most > 0, "invalid lease request: ask for at least one task")?;
+        let count = self.queues.len();
+        require_with((1..=MAX_QUEUES).contains(&count), || {
+            format!("invalid lease request: {count} queues, expected 1 to 1,024")
+        })?;
         self.queues.iter().chain([&self.worker]).try_for_each(|name| check_name(name))
     }
 }
@@ -43,7 +47,8 @@ impl Tx<'_> {
         demand.check()?;
         let mut tasks = Vec::new();
         let mut bytes = 0;
-        while tasks.len() < demand.most as usize && bytes < FULL && self.work_left() > 0 {
+        while tasks.len() < demand.most as usize && bytes < FULL_REPLY_BYTES && self.work_left() > 0
+        {
             let next = demand.queues.iter().filter_map(|name| {
                 let lane = self.queues.get(self.rows, name)?.startable()?;
                 Some((Reverse(lane.priority), lane.list.head, name))
@@ -90,7 +95,7 @@ impl Tx<'_> {
         task.attempts = task.attempts.saturating_add(1);
         task.history.leases += 1;
         if task.spec.unique.as_ref().is_some_and(|unique| unique.until_start) {
-            self.free_claim(id, 1);
+            self.free_claim(id, ClaimKind::UniqueKey);
         }
         self.task(id).clone().whole(self.view())
     }
@@ -107,7 +112,9 @@ impl Tx<'_> {
         let state = row.task.state;
         let is_latest = row.task.token == token;
         match (&report, state) {
-            _ if !is_latest => return Err(Error::Stale(format!("task {id} has another lease"))),
+            _ if !is_latest => {
+                return Err(Error::Stale(format!("stale lease: task {id} has been leased again")));
+            }
             (Report::Complete(_), TaskState::Completed) => return Ok(()),
             // The work is done, and nobody has begun it again.
             (Report::Complete(_), _) if row.is_awaited => {}
@@ -117,7 +124,9 @@ impl Tx<'_> {
         self.with_queue_of(id, |tx, queue| {
             match report {
                 Report::Complete(result) => {
-                    require(result.len() <= MAX_PAYLOAD, "a result has at most 1 MiB")?;
+                    require_with(result.len() <= MAX_PAYLOAD, || {
+                        format!("result too large: {} bytes, the limit is 1 MiB", result.len())
+                    })?;
                     queue.completed += 1;
                     tx.conclude(queue, id, Some(result));
                 }
@@ -130,12 +139,13 @@ impl Tx<'_> {
                     let due = tx.after(delay);
                     let row = tx.task(id);
                     row.is_awaited = false;
-                    row.task.attempts = row.task.attempts - 1;
+                    row.task.attempts -= 1;
                     row.task.history.releases += 1;
                     tx.enqueue(queue, id, due, End::Front);
                 }
                 Report::Amend(priority, notes) => {
-                    require(notes.len() <= 64, "these notes are not charged, and must be short")?;
+                    // These notes don't count against the quota, so they must be short.
+                    require(notes.len() <= 64, "task notes too large: the limit is 64 bytes")?;
                     let spec = &mut tx.task(id).task.spec;
                     spec.priority = priority;
                     if spec.is_global.is_none() {

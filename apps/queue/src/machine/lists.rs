@@ -16,7 +16,7 @@ use super::{
 use crate::model::task::TaskState;
 
 /// The keys that one timer looks at.
-const STEP: usize = 1024;
+const KEYS_PER_TIMER: usize = 1024;
 
 /// The ids of a list's first and last task, or 0.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
@@ -73,8 +73,8 @@ fn list<'a>(queue: &'a mut QueueRow, key: &'a mut KeyRow, row: &TaskRow) -> Opti
         TaskState::Dead => &mut queue.dead,
         TaskState::Waiting => &mut key.waiting,
         TaskState::Ready => {
-            let is_its = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
-            let at = queue.lanes.iter().position(is_its).unwrap_or_else(|| {
+            let is_its_lane = |lane: &Lane| (lane.priority, lane.is_keyed) == (priority, is_keyed);
+            let at = queue.lanes.iter().position(is_its_lane).unwrap_or_else(|| {
                 let list = List::default();
                 let served = queue.started;
                 queue.lanes.push(Lane { priority, is_keyed, list, served });
@@ -113,7 +113,10 @@ impl Tx<'_> {
         let Some(list) = list(queue, key, row) else { return };
         list.len += 1;
         match end {
-            _ if list.len == 1 => (list.head, list.tail) = (id, id),
+            _ if list.len == 1 => {
+                list.head = id;
+                list.tail = id;
+            }
             End::Front => {
                 row.next = list.head;
                 self.task(std::mem::replace(&mut list.head, id)).previous = id;
@@ -137,6 +140,7 @@ impl Tx<'_> {
         let needs_slot = match to {
             _ if name.is_none() => false,
             TaskState::Leased => true,
+            // With a concurrency of 1, a retried task keeps its slot to preserve the key's order.
             TaskState::Ready | TaskState::Delayed => row.has_slot && limits.concurrency == Some(1),
             _ => false,
         };
@@ -172,7 +176,7 @@ impl Tx<'_> {
             row.task.since = now;
             row.has_slot = true;
             key.first = id;
-            key.slots = key.slots + 1;
+            key.slots += 1;
             self.link(queue, &mut key, id, End::Back);
         }
         let is_unused = key.waiting.len + key.slots == 0;
@@ -182,7 +186,8 @@ impl Tx<'_> {
         let due = (is_next && allowed > now).then_some(allowed);
         let due = due.or_else(|| is_unused.then(|| key.pace.end()));
         if let Some(due) = due.filter(|due| key.alarm.set(*due)) {
-            self.set_timer(due, Timer::Key(name.0.clone(), name.1.clone()));
+            let (queue_name, key_name) = name.clone();
+            self.set_timer(due, Timer::Key(queue_name, key_name));
         }
         self.keys.set(name, Some(key));
     }
@@ -193,10 +198,10 @@ impl Tx<'_> {
         let prefix = Key::new(b'k').name(queue);
         let start = prefix.clone().bytes(from.as_bytes());
         let end = prefix.clone().bytes(&[u8::MAX]);
-        let some: Vec<_> = self.view().range(&start, &end).take(STEP + 1).collect();
+        let some: Vec<_> = self.view().range(&start, &end).take(KEYS_PER_TIMER + 1).collect();
         for (at, (name, bytes)) in some.into_iter().enumerate() {
             let name = String::from_utf8_lossy(&name[prefix.len()..]).into_owned();
-            if at == STEP {
+            if at == KEYS_PER_TIMER {
                 return self.set_timer(0, Timer::Keys(queue.clone(), name));
             }
             self.spend(2);

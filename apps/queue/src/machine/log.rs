@@ -1,5 +1,7 @@
 //! A stream's messages, and finding them by number, time and subject.
 
+use std::ops::Range;
+
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -60,7 +62,10 @@ fn last_by(mut from: u64, mut below: u64, first: impl Fn(u64, u64) -> Option<u64
     while from < below {
         let middle = from + (below - from) / 2;
         match first(middle, below) {
-            Some(found) => (last, from) = (Some(found), found + 1),
+            Some(found) => {
+                last = Some(found);
+                from = found + 1;
+            }
             None => below = middle,
         }
     }
@@ -85,9 +90,9 @@ impl Log {
         &self,
         rows: &'a dyn Rows,
         subject: &str,
-        (from, below): (u64, u64),
+        range: Range<u64>,
     ) -> impl Iterator<Item = u64> + use<'a> {
-        let keys = rows.numbered(self.index_key(subject), from.max(self.first), below);
+        let keys = rows.numbered(self.index_key(subject), range.start.max(self.first), range.end);
         keys.map(|(key, _)| last_number(&key))
     }
 
@@ -103,7 +108,7 @@ impl Log {
         match filters {
             _ if from >= below => Box::new(std::iter::empty()),
             [subject] if is_literal(subject.as_bytes()) => {
-                let numbers = self.index(rows, subject, (from, below));
+                let numbers = self.index(rows, subject, from..below);
                 Box::new(numbers.filter_map(|sequence| self.message(rows, sequence)))
             }
             _ => {
@@ -127,7 +132,7 @@ impl Log {
 
     /// Returns the number of a subject's last message.
     pub(crate) fn last_of(&self, rows: &dyn Rows, subject: &str, row: SubjectRow) -> Option<u64> {
-        let first = |from, below| self.index(rows, subject, (from, below)).next();
+        let first = |from, below| self.index(rows, subject, from..below).next();
         let exact = rows.get(&self.index_key(subject).number(row.last)).map(|_| row.last);
         exact.or_else(|| last_by(row.first, row.last, first))
     }

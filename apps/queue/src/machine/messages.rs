@@ -13,7 +13,7 @@ use super::{
     tx::{Tx, millis, work},
 };
 use crate::{
-    error::{Error, Kind, Rule, missing, require},
+    error::{Error, Kind, Rule, missing, require, require_with},
     limits::MAX_PAYLOAD,
     model::{
         message::{Message, NewMessage, Published, Rollup},
@@ -28,7 +28,7 @@ const MAX_COMPARED: usize = 1024;
 const MIN_REMOVALS: u64 = 64;
 
 /// The size up to which a message may replace a smaller one in a full broker.
-const MARKER: u64 = 512;
+const MAX_MARKER_BYTES: u64 = 512;
 
 /// A removal of many messages, which continues in timers.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -55,9 +55,12 @@ impl Sweep {
 fn check(stream: &StreamRow, new: &NewMessage) -> Result<(), Error> {
     let config = &stream.config;
     let len = new.headers.len() + new.payload.len();
-    require(is_storable(&new.subject), "a subject is up to 2 KiB of words between dots")?;
-    require(passes(&config.subjects, &new.subject), "the stream doesn't have this subject")?;
-    require(new.id.as_ref().is_none_or(|id| id.len() <= 1024), "an id has at most 1 KiB")?;
+    require(is_storable(&new.subject), "invalid subject: use up to 2 KiB of dot-separated tokens")?;
+    require_with(passes(&config.subjects, &new.subject), || {
+        format!("subject {:?} doesn't match the subjects of stream {}", new.subject, stream.name)
+    })?;
+    let id_fits = new.id.as_ref().is_none_or(|id| id.len() <= 1024);
+    require(id_fits, "message id too long: the limit is 1 KiB")?;
     let broken = [
         (config.is_sealed, Rule::Sealed),
         (len > MAX_PAYLOAD, Rule::MaxMessageSize),
@@ -65,7 +68,10 @@ fn check(stream: &StreamRow, new: &NewMessage) -> Result<(), Error> {
         (new.rollup.is_some() && !config.allow_rollup, Rule::DenyRollup),
         (new.ttl.is_some() && !config.allow_ttl, Rule::DenyTtl),
     ];
-    broken.into_iter().find(|(is, _)| *is).map_or(Ok(()), |(_, rule)| Err(rule.into()))
+    broken
+        .into_iter()
+        .find(|(is_broken, _)| *is_broken)
+        .map_or(Ok(()), |(_, rule)| Err(rule.into()))
 }
 
 impl Tx<'_> {
@@ -131,7 +137,8 @@ impl Tx<'_> {
             self.subjects.flush(self.rows, |_, _| {});
             let compared = log.candidates(self.view(), pattern).take(MAX_COMPARED + 1).count();
             self.spend(3 * compared as u64);
-            require(compared <= MAX_COMPARED, "the condition spans more than 1,024 subjects")?;
+            let reason = "the expected-last-sequence pattern covers more than 1,024 subjects";
+            require(compared <= MAX_COMPARED, reason)?;
             log.last_matching(self.view(), pattern)
         };
         match last.unwrap_or(0) {
@@ -179,7 +186,9 @@ impl Tx<'_> {
         let freed = freed.or_else(|| {
             log.next(self.view(), 0).filter(|_| is_too_many).map(|oldest| oldest.size())
         });
-        room.or_else(|full| freed.filter(|freed| size <= MARKER.max(*freed)).map(drop).ok_or(full))
+        room.or_else(|full| {
+            freed.filter(|freed| size <= MAX_MARKER_BYTES.max(*freed)).map(drop).ok_or(full)
+        })
     }
 
     /// Adds a message that has the next sequence number, and removes what then exceeds the limits.
@@ -190,7 +199,7 @@ impl Tx<'_> {
             self.progress(id).cursor.count(sequence);
             is_kept = true;
         }
-        let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log");
+        let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("every stream has a log");
         log.last = sequence;
         log.last_time = time;
         if log.messages == 0 {
@@ -199,15 +208,15 @@ impl Tx<'_> {
         if !is_kept {
             return;
         }
-        log.messages = log.messages + 1;
-        log.bytes = log.bytes + message.size();
+        log.messages += 1;
+        log.bytes += message.size();
         self.meta.size += message.size();
         self.rows.write(&log.message_key(sequence), message);
         self.rows.set(&log.index_key(subject).number(sequence), Some(Vec::new()));
         let row = self.subjects.edit(self.rows, &(log.table, subject.clone()));
         log.subjects += u64::from(row.is_none());
         let row = row.get_or_insert(SubjectRow { count: 0, first: sequence, last: 0 });
-        row.count = row.count + 1;
+        row.count += 1;
         row.last = sequence;
         let is_excess = stream.config.max_per_subject.is_some_and(|max| row.count > max);
         if is_excess && let Some(oldest) = self.first_of(stream, subject) {
@@ -220,7 +229,7 @@ impl Tx<'_> {
     fn first_of(&mut self, stream: &StreamRow, subject: &str) -> Option<Message> {
         let row = self.subject(stream, subject);
         let log = self.log(stream).clone();
-        let scan = || log.index(self.view(), subject, (row.first, row.last + 1)).next();
+        let scan = || log.index(self.view(), subject, row.first..row.last + 1).next();
         let exact = log.message(self.view(), row.first);
         let first = exact.or_else(|| log.message(self.view(), scan()?))?;
         let id = (log.table, subject.to_owned());
@@ -233,9 +242,9 @@ impl Tx<'_> {
         let Message { sequence, ref subject, .. } = *message;
         self.spend(work(message.size()));
         stream.interested(subject).for_each(|id| self.on_removed(id, sequence));
-        let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log");
-        log.messages = log.messages - 1;
-        log.bytes = log.bytes - message.size();
+        let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("every stream has a log");
+        log.messages -= 1;
+        log.bytes -= message.size();
         self.meta.size -= message.size();
         self.rows.set(&log.message_key(sequence), None);
         self.rows.set(&log.index_key(subject).number(sequence), None);
@@ -247,7 +256,7 @@ impl Tx<'_> {
             log.first = log.last + 1;
         } else if sequence == log.first {
             log.first += 1;
-            self.unsettled.0.insert(stream.id);
+            self.unsettled_logs.insert(stream.id);
         }
     }
 
@@ -265,7 +274,8 @@ impl Tx<'_> {
         let max_age = config.max_age.filter(|_| checks_age && !config.is_sealed).map(millis);
         for removed in 0.. {
             let is_spent = removed >= MIN_REMOVALS && self.work_left() == 0;
-            let log = self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log");
+            let log =
+                self.logs.edit(self.rows, &stream.id).as_mut().expect("every stream has a log");
             let is_over = config.max_messages.is_some_and(|max| log.messages > max)
                 || config.max_bytes.is_some_and(|max| log.bytes > max);
             let may_go = is_over || max_age.is_some();

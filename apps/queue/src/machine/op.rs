@@ -186,7 +186,7 @@ impl Tx<'_> {
             }
             Op::SetQuota(bytes) => {
                 self.meta.quota = bytes;
-                self.raised.push(super::CHORES.to_vec());
+                self.raised.push(super::MAINTENANCE.to_vec());
             }
             Op::Stream(name, op) => return self.run_on_stream(name, op),
             Op::Task(op) => return self.run_on_tasks(op).map(Reply::Task),

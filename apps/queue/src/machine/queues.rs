@@ -20,11 +20,11 @@ use crate::{
 
 const MAX_QUEUES: u64 = 50_000;
 /// The starts for which a lane may be passed over before it gets one out of turn.
-const PATIENCE: u64 = 15;
+const MAX_SKIPS: u64 = 15;
 /// The time after which an empty queue with default settings is forgotten, in milliseconds.
-const IDLE: u64 = 24 * 3600 * 1000;
+const IDLE_MS: u64 = 24 * 3600 * 1000;
 /// The time by which starts may run ahead of their rate, in microseconds.
-const BURST: u64 = 100_000;
+const BURST_MICROS: u64 = 100_000;
 
 /// The ready tasks of one priority: those without a key, or the first of each key.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
@@ -52,14 +52,14 @@ impl Pace {
 
     /// Forgives what was charged under a lower rate.
     pub(super) fn cap(&mut self, limits: Limits, now: u64) {
-        let mut most = Self(now.saturating_mul(1000).saturating_add(BURST));
+        let mut most = Self(now.saturating_mul(1000).saturating_add(BURST_MICROS));
         most.charge(limits, now);
         self.0 = self.0.min(most.0);
     }
 
     /// Returns the time from which the next start is allowed, in milliseconds.
     pub(super) fn next(self, limits: Limits) -> u64 {
-        limits.interval.map_or(0, |_| self.0.saturating_sub(BURST).div_ceil(1000))
+        limits.interval.map_or(0, |_| self.0.saturating_sub(BURST_MICROS).div_ceil(1000))
     }
 
     /// Returns the time from which it is as if nothing had started, in milliseconds.
@@ -120,7 +120,7 @@ impl QueueRow {
     /// Returns the lane whose turn it is, whatever the limits.
     pub(crate) fn next_lane(&self) -> Option<&Lane> {
         let longest = self.lanes.iter().min_by_key(|lane| lane.served)?;
-        match self.started - longest.served.max(self.relented) >= PATIENCE {
+        match self.started - longest.served.max(self.relented) >= MAX_SKIPS {
             true => Some(longest),
             false => self.lanes.iter().max_by_key(|lane| (lane.priority, Reverse(lane.served))),
         }
@@ -135,7 +135,7 @@ impl QueueRow {
     /// Notes the start of a task, before that leaves its lane.
     pub(super) fn note_start(&mut self, id: u64, now: u64) {
         let top = self.lanes.iter().map(|lane| lane.priority).max();
-        self.started = self.started + 1;
+        self.started += 1;
         self.last_start = now;
         if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.list.head == id) {
             lane.served = self.started;
@@ -169,12 +169,12 @@ impl Tx<'_> {
     ) -> Result<T, Error> {
         if self.queues.get(self.rows, name).is_none() {
             check_name(name)?;
-            require(self.meta.queues < MAX_QUEUES, "a broker has at most 50,000 queues")?;
+            require(self.meta.queues < MAX_QUEUES, "too many queues: the limit is 50,000")?;
             self.meta.queues += 1;
             let new = QueueRow { name: name.clone(), last_push: self.now(), ..Default::default() };
             self.queues.set(name.clone(), Some(new));
         }
-        self.with_queue(name, change).expect("it exists now")
+        self.with_queue(name, change).expect("the queue was created above")
     }
 
     /// Updates what depends on the time, and sets the queue's alarm for the next such change.
@@ -185,7 +185,7 @@ impl Tx<'_> {
         queue.is_throttled = allowed > now;
         let is_unused = queue.depth() + queue.dead.len == 0;
         let forgotten = (is_unused && queue.config == QueueConfig::default())
-            .then(|| queue.last_push.saturating_add(IDLE));
+            .then(|| queue.last_push.saturating_add(IDLE_MS));
         let due = queue.paused_until.or(queue.is_throttled.then_some(allowed)).or(forgotten);
         if let Some(due) = due.filter(|due| queue.alarm.set(*due)) {
             self.set_timer(due, Timer::Queue(queue.name.clone()));
@@ -199,7 +199,7 @@ impl Tx<'_> {
                 && queue.depth() + queue.dead.len == 0
                 && queue.config == QueueConfig::default()
                 && queue.paused_until.is_none()
-                && now - queue.last_push >= IDLE
+                && now - queue.last_push >= IDLE_MS
         };
         if self.with_queue(name, is_forgotten) == Some(true) {
             self.queues.set(name.clone(), None);

@@ -122,12 +122,13 @@ pub(crate) fn last_number(key: &[u8]) -> u64 {
 
 pub(crate) fn encode(value: &impl Encode<()>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(128);
-    minicbor::encode(value, &mut bytes).expect("memory can be written");
+    minicbor::encode(value, &mut bytes).expect("writing to a Vec never fails");
     bytes
 }
 
 pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> T {
-    minicbor::decode(bytes).expect("a row is of a later release: upgrade this node")
+    minicbor::decode(bytes)
+        .expect("failed to decode a row written by a newer release: upgrade this node")
 }
 
 /// A kind of row that is found by an id.
@@ -212,7 +213,7 @@ impl<R: Row> Cache<R> {
         if !self.0.contains_key(id) {
             return self.0.entry(id.clone()).or_insert((rows.load(id), false));
         }
-        self.0.get_mut(id).expect("it was just found")
+        self.0.get_mut(id).expect("the key was checked above")
     }
 
     pub(super) fn get(&mut self, rows: &dyn Rows, id: &R::Id) -> Option<&R> {
@@ -236,7 +237,8 @@ impl<R: Row> Cache<R> {
         rows: &mut dyn RowsMut,
         mut written: impl FnMut(&[u8], Option<&R>),
     ) {
-        for (id, (row, _)) in std::mem::take(&mut self.0).into_iter().filter(|(_, slot)| slot.1) {
+        let slots = std::mem::take(&mut self.0).into_iter();
+        for (id, (row, _)) in slots.filter(|(_, (_, is_changed))| *is_changed) {
             let key = R::key(&id);
             rows.set(&key, row.as_ref().map(encode));
             written(&key, row.as_ref());

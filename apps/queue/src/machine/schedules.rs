@@ -42,9 +42,15 @@ impl Tx<'_> {
         };
         check_name(name)?;
         schedule.task.check()?;
-        require(schedule.task.len() <= 64 << 10, "a schedule's task has at most 64 KiB")?;
-        require(schedule.task.id.is_none(), "with an id, a schedule would push only one task")?;
-        require(schedule.cron.len() + schedule.zone.len() <= 1024, "the times are too long")?;
+        require(schedule.task.len() <= 64 << 10, "scheduled task too large: the limit is 64 KiB")?;
+        require(
+            schedule.task.id.is_none(),
+            "a scheduled task can't have an id: it would be pushed only once",
+        )?;
+        require(
+            schedule.cron.len() + schedule.zone.len() <= 1024,
+            "cron expression and time zone too long: the limit is 1 KiB",
+        )?;
         let row = match old {
             // Setting it again at each start of a program must not skip a time that is due.
             Some(old)
@@ -57,13 +63,18 @@ impl Tx<'_> {
             None => {
                 require(
                     self.meta.schedules < MAX_SCHEDULES,
-                    "a broker has 4,096 schedules at most",
+                    "too many schedules: the limit is 4,096",
                 )?;
                 self.meta.schedules += 1;
-                let name = name.clone();
-                let next = None;
-                let last = None;
-                ScheduleStatus { name, schedule, next, last, fired: 0, skipped: 0, plan: (0, 0) }
+                ScheduleStatus {
+                    name: name.clone(),
+                    schedule,
+                    next: None,
+                    last: None,
+                    fired: 0,
+                    skipped: 0,
+                    plan: (0, 0),
+                }
             }
         };
         self.ask_for_plan(row, self.now());

@@ -89,7 +89,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn log(&mut self, stream: &StreamRow) -> &mut Log {
-        self.logs.edit(self.rows, &stream.id).as_mut().expect("a stream has a log")
+        self.logs.edit(self.rows, &stream.id).as_mut().expect("every stream has a log")
     }
 
     pub(super) fn save_stream(&mut self, stream: StreamRow) -> Rc<StreamRow> {
@@ -124,12 +124,15 @@ impl Tx<'_> {
         check_name(&name)?;
         config.check()?;
         let is_reserved = config.subjects.iter().any(|subject| subject.starts_with("$DEAD."));
-        let is_right = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
+        let is_dead_letters = name == DEAD_LETTERS && config.subjects == [DEAD_SUBJECTS];
         let reason = "the name DEAD_LETTERS and the subjects $DEAD.> are reserved for the broker's \
                       dead letters: choose another name and other subjects";
-        require(is_right || !(is_reserved || name == DEAD_LETTERS), reason)?;
+        require(is_dead_letters || !(is_reserved || name == DEAD_LETTERS), reason)?;
         let is_open = !config.is_sealed && config.discard == Discard::Old;
-        require(is_open || !is_right, "dead letters need a place: their stream can't refuse any")?;
+        require(
+            is_open || !is_dead_letters,
+            "DEAD_LETTERS can't be sealed or set to discard new messages",
+        )?;
         let old = match (self.stream(&name), mode) {
             (Ok(old), _) if old.config == config => return Ok(()),
             (Ok(_), Mode::Create) => return Err(Error::Exists(Kind::Stream, name)),
@@ -137,13 +140,13 @@ impl Tx<'_> {
             (Err(error), Mode::Update) => return Err(error),
             (old, _) => old.ok(),
         };
-        if !is_right {
+        if !is_dead_letters {
             self.check_overlap(&name, &config.subjects)?;
         }
         let before = old.as_ref().map_or(0, |old| old.config.subjects.len());
         let more = config.subjects.len().saturating_sub(before) as u64;
         let fits = more == 0 || self.meta.patterns + more <= MAX_PATTERNS;
-        require(fits, "a broker's streams have at most 50,000 subjects: delete some")?;
+        require(fits, "too many stream subjects in this broker: the limit is 50,000")?;
         match old {
             Some(old) => self.update_stream(&old, config),
             None if config.is_sealed => require(false, "a new stream can't be sealed"),
@@ -162,7 +165,10 @@ impl Tx<'_> {
         let all = all.take(most as usize).inspect(|_| compared += 1);
         let is_taken = all.flatten().any(|other| other != name && other != DEAD_LETTERS);
         self.spend(compared);
-        require(compared < most, "too many of the subjects begin with a wildcard")?;
+        require(
+            compared < most,
+            "overlap check too expensive: too many subjects start with a wildcard",
+        )?;
         if is_taken { Err(Rule::Overlap.into()) } else { Ok(()) }
     }
 

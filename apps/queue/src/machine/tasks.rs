@@ -52,13 +52,20 @@ pub(crate) fn id_key(queue: &str, id: &str) -> Key {
     Key::new(b'n').bytes(b"i").name(queue).bytes(id.as_bytes())
 }
 
+/// What a task can claim, as an index into the result of [`claims`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ClaimKind {
+    Id = 0,
+    UniqueKey = 1,
+}
+
 /// Returns the keys by which a task claims its id, and its unique key.
 fn claims(spec: &TaskSpec) -> [Option<Key>; 2] {
     let scope = spec.is_global.map_or(&spec.queue[..], |()| "");
-    let unique = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
+    let unique_key = |key: &str| Key::new(b'n').bytes(b"u").name(&spec.queue).bytes(key.as_bytes());
     [
         spec.id.as_ref().map(|id| id_key(scope, id)),
-        spec.unique.as_ref().map(|unique| unique(&unique.key)),
+        spec.unique.as_ref().map(|unique| unique_key(&unique.key)),
     ]
 }
 
@@ -80,7 +87,7 @@ impl TaskRow {
 
 impl Tx<'_> {
     pub(super) fn task(&mut self, id: u64) -> &mut TaskRow {
-        self.tasks.edit(self.rows, &id).as_mut().expect("a list has only tasks that exist")
+        self.tasks.edit(self.rows, &id).as_mut().expect("every task in a list has a row")
     }
 
     /// Changes a task that is in a list, with its queue.
@@ -90,14 +97,15 @@ impl Tx<'_> {
         change: impl FnOnce(&mut Self, &mut QueueRow) -> T,
     ) -> T {
         let name = self.task(id).task.spec.queue.clone();
-        self.with_queue(&name, change).expect("a queue with tasks is not forgotten")
+        self.with_queue(&name, change).expect("a queue that has tasks is never deleted")
     }
 
     pub(super) fn push(&mut self, spec: TaskSpec) -> Result<Pushed, Error> {
         spec.check()?;
         let claims = claims(&spec);
         let now = self.now();
-        let holder = |key: &Key| self.view().read::<(u64, u64)>(key).filter(|claim| claim.1 > now);
+        let holder =
+            |key: &Key| self.view().read::<(u64, u64)>(key).filter(|(_, until)| *until > now);
         if let Some((id, _)) = claims.iter().flatten().find_map(holder) {
             return Ok(Pushed { id, is_duplicate: true });
         }
@@ -107,10 +115,10 @@ impl Tx<'_> {
             if queue.config.max_depth.is_some_and(|max| queue.depth() >= max) {
                 return Err(Error::Full(spec.queue));
             }
-            queue.pushed = queue.pushed + 1;
+            queue.pushed += 1;
             queue.last_push = now;
-            tx.meta.last_task = tx.meta.last_task + 1;
-            tx.meta.size = tx.meta.size + size;
+            tx.meta.last_task += 1;
+            tx.meta.size += size;
             let id = tx.meta.last_task;
             let ttl = spec.unique.as_ref().and_then(|unique| unique.ttl);
             for (key, until) in claims.iter().zip([None, ttl.map(|ttl| tx.after(ttl))]) {
@@ -141,8 +149,8 @@ impl Tx<'_> {
     }
 
     /// Frees a task's id (0) or unique key (1), unless another has claimed that since.
-    pub(super) fn free_claim(&mut self, id: u64, which: usize) {
-        if let Some(key) = claims(&self.task(id).task.spec)[which].take()
+    pub(super) fn free_claim(&mut self, id: u64, kind: ClaimKind) {
+        if let Some(key) = claims(&self.task(id).task.spec)[kind as usize].take()
             && self.view().read::<(u64, u64)>(&key).is_some_and(|(holder, _)| holder == id)
         {
             self.rows.set(&key, None);
@@ -152,17 +160,17 @@ impl Tx<'_> {
     pub(super) fn kill(&mut self, queue: &mut QueueRow, id: u64) {
         self.transition(queue, id, TaskState::Dead, End::Back);
         self.task(id).task.history.deaths += 1;
-        self.free_claim(id, 1);
+        self.free_claim(id, ClaimKind::UniqueKey);
     }
 
     /// Completes a task with a result, or cancels it without.
     pub(super) fn conclude(&mut self, queue: &mut QueueRow, id: u64, result: Option<Vec<u8>>) {
         let state = if result.is_some() { TaskState::Completed } else { TaskState::Cancelled };
         self.transition(queue, id, state, End::Back);
-        self.free_claim(id, 1);
+        self.free_claim(id, ClaimKind::UniqueKey);
         // Whole seconds, so that more tasks share a timer's row.
         let due = self.after(queue.config.retention).div_ceil(1000).saturating_mul(1000);
-        let row = self.tasks.edit(self.rows, &id).as_mut().expect("it was just moved");
+        let row = self.tasks.edit(self.rows, &id).as_mut().expect("the task was loaded above");
         if std::mem::take(&mut row.is_large) {
             self.rows.set(&payload_key(id), None);
         }
@@ -181,7 +189,7 @@ impl Tx<'_> {
 
     /// Deletes a task that is in no list.
     pub(super) fn forget(&mut self, id: u64) {
-        self.free_claim(id, 0);
+        self.free_claim(id, ClaimKind::Id);
         let TaskRow { size, is_large, .. } = *self.task(id);
         if is_large {
             self.rows.set(&payload_key(id), None);
@@ -211,7 +219,7 @@ impl Tx<'_> {
             (Action::Cancel, _) => self.with_queue_of(id, |tx, queue| tx.conclude(queue, id, None)),
             (Action::Discard, _) => {
                 self.with_queue_of(id, |tx, queue| tx.transition(queue, id, Cancelled, End::Back));
-                self.free_claim(id, 1);
+                self.free_claim(id, ClaimKind::UniqueKey);
                 self.forget(id);
             }
             (Action::Kill, _) => {

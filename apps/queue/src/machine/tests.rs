@@ -88,6 +88,6 @@ impl World {
             }
             self.apply(plans);
         }
-        panic!("timers set each other without end");
+        panic!("timers keep setting new timers");
     }
 }

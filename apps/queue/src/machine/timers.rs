@@ -99,6 +99,8 @@ impl Tx<'_> {
     }
 
     pub(super) fn set_task_timer(&mut self, id: u64, due: u64) {
+        // Timers can't be cancelled. Looking again each hour keeps a finished task from leaving one
+        // behind for long.
         match self.after(Duration::from_secs(3600)) {
             soon if due <= soon + 1000 => self.set_timer(due, Timer::Task(id)),
             soon => self.set_timer(soon, Timer::Distant(id, due)),
@@ -181,7 +183,11 @@ impl Tx<'_> {
                 }
             }
             Timer::Forget(key) => {
-                if self.view().read::<(u64, u64)>(&key).is_some_and(|entry| entry.1 <= self.now()) {
+                if self
+                    .view()
+                    .read::<(u64, u64)>(&key)
+                    .is_some_and(|(_, until)| until <= self.now())
+                {
                     self.rows.set(&key, None);
                 }
             }

@@ -38,8 +38,10 @@ pub(super) struct Tx<'a> {
     pub(super) keys: Cache<KeyRow>,
     pub(super) tasks: Cache<TaskRow>,
     pub(super) workers: Cache<WorkerStatus>,
-    /// The logs whose first message has gone, and the consumers whose first delivery has.
-    pub(super) unsettled: (BTreeSet<u64>, BTreeSet<u64>),
+    /// The streams whose first message was removed, so that `Log::first` needs an update.
+    pub(super) unsettled_logs: BTreeSet<u64>,
+    /// The consumers whose oldest delivery has ended, so that `Progress::floor` needs an update.
+    pub(super) unsettled_floors: BTreeSet<u64>,
     /// The new timers, by their time.
     pub(super) timers: BTreeMap<u64, Vec<Timer>>,
     /// Further keys that callers may wait for.
@@ -64,7 +66,8 @@ impl<'a> Tx<'a> {
             keys: Cache::default(),
             tasks: Cache::default(),
             workers: Cache::default(),
-            unsettled: Default::default(),
+            unsettled_logs: BTreeSet::new(),
+            unsettled_floors: BTreeSet::new(),
             timers: BTreeMap::new(),
             raised: Vec::new(),
             spent: 0,
@@ -109,13 +112,14 @@ impl<'a> Tx<'a> {
     }
 
     pub(super) fn finish(mut self, raise: &mut dyn FnMut(&[u8])) {
-        let (logs, consumers) = std::mem::take(&mut self.unsettled);
+        let logs = std::mem::take(&mut self.unsettled_logs);
+        let consumers = std::mem::take(&mut self.unsettled_floors);
         logs.into_iter().for_each(|stream| self.settle_log(stream));
         consumers.into_iter().for_each(|consumer| self.settle_floor(consumer));
         let due = self.meta.next_due;
         self.write_timers();
         if self.meta.next_due < due || !self.meta.unplanned.is_empty() {
-            raise(super::CHORES);
+            raise(super::MAINTENANCE);
         }
         self.logs.flush(self.rows, |key, _| raise(key));
         self.progress.flush(self.rows, |key, _| raise(key));

@@ -18,7 +18,7 @@ use crate::{
 /// The maximum workers in the registry. Further ones work without being listed.
 const MAX_WORKERS: u64 = 65_536;
 /// The silence after which a worker is forgotten, in milliseconds.
-const SILENCE: u64 = 60_000;
+const TIMEOUT_MS: u64 = 60_000;
 
 impl Row for WorkerStatus {
     type Id = String;
@@ -30,11 +30,11 @@ impl Row for WorkerStatus {
 
 impl Tx<'_> {
     /// Notes that a worker is alive, and returns it unless the registry is full.
-    fn hear_of(&mut self, name: &String) -> Option<&mut WorkerStatus> {
+    fn mark_seen(&mut self, name: &String) -> Option<&mut WorkerStatus> {
         let now = self.now();
         if self.workers.get(self.rows, name).is_none() && self.meta.workers < MAX_WORKERS {
             let new =
-                WorkerStatus { name: name.clone(), alarm: now + SILENCE, ..Default::default() };
+                WorkerStatus { name: name.clone(), alarm: now + TIMEOUT_MS, ..Default::default() };
             self.set_timer(new.alarm, Timer::Worker(name.clone()));
             self.workers.set(name.clone(), Some(new));
             self.meta.workers += 1;
@@ -45,7 +45,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn note_lease(&mut self, demand: &Demand) {
-        if let Some(worker) = self.hear_of(&demand.worker) {
+        if let Some(worker) = self.mark_seen(&demand.worker) {
             worker.last_lease = Some(worker.seen);
             worker.queues.clone_from(&demand.queues);
         }
@@ -57,9 +57,10 @@ impl Tx<'_> {
         queues: Vec<String>,
         about: String,
     ) -> Result<Signal, Error> {
-        require(queues.len() <= MAX_QUEUES && about.len() <= 1024, "a worker says too much")?;
+        let reason = "heartbeat too large: the limits are 1,024 queues and a 1 KiB description";
+        require(queues.len() <= MAX_QUEUES && about.len() <= 1024, reason)?;
         queues.iter().chain([name]).try_for_each(|name| check_name(name))?;
-        let Some(worker) = self.hear_of(name) else { return Ok(Signal::Run) };
+        let Some(worker) = self.mark_seen(name) else { return Ok(Signal::Run) };
         if !queues.is_empty() {
             worker.queues = queues;
         }
@@ -81,10 +82,13 @@ impl Tx<'_> {
         let now = self.meta.time;
         let place = self.workers.edit(self.rows, &name);
         let Some(worker) = place.as_mut().filter(|worker| worker.alarm <= now) else { return };
-        worker.alarm = worker.seen + SILENCE;
+        worker.alarm = worker.seen + TIMEOUT_MS;
         match worker.alarm {
             due if due > now => self.set_timer(due, Timer::Worker(name)),
-            _ => (*place, self.meta.workers) = (None, self.meta.workers - 1),
+            _ => {
+                *place = None;
+                self.meta.workers -= 1;
+            }
         }
     }
 }

@@ -58,11 +58,11 @@ impl Default for QueueConfig {
 
 impl QueueConfig {
     pub(crate) fn check(&self) -> Result<(), Error> {
-        require(self.max_attempts > 0, "a task needs at least one attempt")?;
-        require(!self.lease.is_zero(), "a lease can't be 0")?;
+        require(self.max_attempts > 0, "invalid max_attempts: must be at least 1")?;
+        require(!self.lease.is_zero(), "invalid lease duration: must be greater than 0")?;
         let is_stuck =
             [self.limits, self.key_limits].iter().any(|limits| limits.concurrency == Some(0));
-        require(!is_stuck, "a concurrency of 0 would start nothing: pause the queue instead")
+        require(!is_stuck, "invalid concurrency 0: to stop tasks from starting, pause the queue")
     }
 }
 
@@ -124,10 +124,10 @@ impl fmt::Display for Stall {
             Self::Paused => "paused",
             Self::Rate => "at its rate limit",
             Self::Concurrency => "at its concurrency limit",
-            Self::Keys => "each key with tasks is at its limits",
+            Self::Keys => "every key with tasks is at its rate or concurrency limit",
             Self::Delayed => "all tasks are delayed",
-            Self::NoWorker => "no worker asks for its tasks",
-            Self::IdleWorkers => "its workers have taken nothing for a minute: busy or stuck",
+            Self::NoWorker => "no worker is polling this queue",
+            Self::IdleWorkers => "no task leased for a minute: workers are busy or stuck",
         })
     }
 }

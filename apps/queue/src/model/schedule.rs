@@ -71,15 +71,15 @@ impl Schedule {
     }
 
     fn invalid(&self, error: &CronError) -> Error {
-        let form = "write minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`";
-        Error::Invalid(format!("{:?} is no schedule ({error}): {form}", self.cron))
+        let form = "expected minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`";
+        Error::Invalid(format!("invalid cron expression {:?} ({error}): {form}", self.cron))
     }
 
     fn in_zone(&self, millis: u64) -> Result<ZonedDateTime, Error> {
         let zone = &self.zone;
         let time = Timestamp::from_second((millis / 1000) as i64).and_then(|time| time.in_tz(zone));
         time.map_err(|_| {
-            Error::Invalid(format!("{zone:?} is no time zone: write one like Europe/Berlin"))
+            Error::Invalid(format!("unknown time zone {zone:?}: use a name such as Europe/Berlin"))
         })
     }
 
@@ -92,19 +92,19 @@ impl Schedule {
         let is_uneven =
             |field, whole: u32| step(field).is_some_and(|step| !whole.is_multiple_of(step));
         let warnings = [
-            (has_seconds, "with more than five fields, the first is the second, not the minute"),
+            (has_seconds, "with more than five fields, the first field is seconds, not minutes"),
             (
                 has_seconds && weekday.starts_with(|first: char| first.is_ascii_digit()),
                 "weekday 1 is Monday, not Sunday as in Quartz: write names such as MON",
             ),
             (
                 !is_any(day) && !is_any(weekday) && !weekday.starts_with('+'),
-                "a day counts if it matches the day of the month or the weekday: put + before the \
-                 weekday to require both",
+                "the schedule fires if either the day of the month or the weekday matches: put + \
+                 before the weekday to require both",
             ),
             (
                 is_uneven(minute, 60) || is_uneven(hour, 24),
-                "a step starts again with each hour or day, so some intervals differ from it",
+                "a step restarts every hour or day, so the intervals will be uneven",
             ),
         ];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
@@ -194,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_meant_otherwise_gets_a_warning() {
+    fn ambiguous_expressions_get_a_warning() {
         let preview = |cron| Schedule::new(cron, TaskSpec::default()).preview(0, 1).unwrap();
         for (cron, warning) in [
-            ("30 2 * * * *", "the first is the second"),
+            ("30 2 * * * *", "the first field is seconds"),
             ("0 30 2 ? * 1", "Quartz"),
             ("0 0 */2 * MON", "or the weekday"),
-            ("*/45 * * * *", "starts again"),
-            ("0 */5 * * *", "starts again"),
+            ("*/45 * * * *", "step restarts"),
+            ("0 */5 * * *", "step restarts"),
         ] {
             assert!(preview(cron).warnings.concat().contains(warning), "{cron}");
         }
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_comes_is_refused() {
+    fn invalid_and_impossible_schedules_are_rejected() {
         for (cron, zone) in [("0 0 30 2 *", "UTC"), ("daily", "UTC"), ("@daily", "Berlin")] {
             assert!(times(cron, zone, "2026-01-01T00:00:00Z").is_err(), "{cron} {zone}");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 
 use crate::{
-    error::{Error, require},
+    error::{Error, require, require_with},
     subjects::{any_overlap, is_storable, matches, overlaps},
 };
 
@@ -94,16 +94,20 @@ pub struct StreamConfig {
 /// Checks the name of a stream or consumer, which is to be one token of a subject.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let is_plain = is_storable(name) && !name.contains(['.', '*', '>', '/', '\\']);
-    require(is_plain && name.len() <= 255, r"a name has 1 to 255 bytes, and no space or . * > / \")
+    require_with(is_plain && name.len() <= 255, || {
+        format!(r"invalid name {name:?}: use 1 to 255 bytes without spaces or any of . * > / \")
+    })
 }
 
 pub(crate) fn check_patterns(patterns: &[String], notes: &str) -> Result<(), Error> {
-    require(patterns.len() <= MAX_SUBJECTS, "there are more than 256 subjects")?;
+    require_with(patterns.len() <= MAX_SUBJECTS, || {
+        format!("too many subjects: {}, the limit is {MAX_SUBJECTS}", patterns.len())
+    })?;
     if let Some(wrong) = patterns.iter().find(|pattern| !is_storable(pattern)) {
-        let form = "words between dots, where * stands for one and a last > for the rest";
-        return Err(Error::Invalid(format!("{wrong:?} is no subject: write {form}")));
+        let form = "dot-separated tokens, where * matches one token and a final > the rest";
+        return Err(Error::Invalid(format!("invalid subject {wrong:?}: expected {form}")));
     }
-    require(!any_overlap(patterns), "two of the subjects overlap")?;
+    require(!any_overlap(patterns), "invalid subjects: two of them overlap")?;
     require(notes.len() <= MAX_NOTES, "description and metadata exceed 128 KiB")
 }
 
@@ -115,24 +119,27 @@ impl StreamConfig {
     }
 
     pub(crate) fn check(&self) -> Result<(), Error> {
-        require(!self.subjects.is_empty(), "a stream needs a subject")?;
+        require(!self.subjects.is_empty(), "a stream needs at least one subject")?;
         check_patterns(&self.subjects, &self.notes)?;
         let is_api = |subject: &String| overlaps(subject, "$JS.API.CONSUMER.MSG.NEXT.*.*");
         require(!self.subjects.iter().any(is_api), "a stream's subjects can't overlap $JS.API")?;
         require(self.first_sequence < 1 << 62, "the first sequence number is too large")?;
         let limits = [self.max_messages, self.max_bytes, self.max_per_subject];
         let is_zero = limits.contains(&Some(0)) || self.max_age == Some(Duration::ZERO);
-        require(!is_zero, "a limit of 0 would keep no message")?;
+        require(!is_zero, "invalid limit 0: the stream would keep no messages")?;
         let is_limited = self.discard != Discard::NewPerSubject || self.max_per_subject.is_some();
         require(is_limited, "discarding new messages per subject needs a limit per subject")?;
-        require(!(self.allow_rollup && self.deny_purge), "a rollup purges, which is denied")
+        require(
+            !(self.allow_rollup && self.deny_purge),
+            "rollups can't be allowed while purges are denied",
+        )
     }
 
     pub(crate) fn check_change(&self, old: &Self) -> Result<(), Error> {
         let is_queue = |config: &Self| config.retention == Retention::WorkQueue;
         require(is_queue(self) == is_queue(old), "retention can't change from or to a work queue")?;
-        require(self.deny_delete >= old.deny_delete, "denied deletions can't be allowed again")?;
-        require(self.deny_purge >= old.deny_purge, "denied purges can't be allowed again")
+        require(self.deny_delete >= old.deny_delete, "deny_delete can't be turned off once set")?;
+        require(self.deny_purge >= old.deny_purge, "deny_purge can't be turned off once set")
     }
 }
 
@@ -221,7 +228,7 @@ impl ConsumerConfig {
         let has_wait = !self.ack_wait.is_zero() && !self.backoff.contains(&Duration::ZERO);
         require(has_wait, "ack_wait and backoff can't be 0")?;
         let delivers = self.max_ack_pending > 0 && self.max_deliver != Some(0);
-        require(delivers, "a limit of 0 would deliver nothing")
+        require(delivers, "max_ack_pending and max_deliver can't be 0")
     }
 
     /// Returns the time within which a delivery with this number must be acknowledged.

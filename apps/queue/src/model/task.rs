@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use minicbor::{Decode, Encode};
 
 use crate::{
-    error::{Error, require},
+    error::{Error, require, require_with},
     limits::MAX_PAYLOAD,
 };
 
@@ -68,7 +68,9 @@ pub(crate) fn brief(error: &str) -> &str {
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let is_plain =
         (1..=200).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
-    require(is_plain, "a name has 1 to 200 characters of ASCII, without spaces")
+    require_with(is_plain, || {
+        format!("invalid name {name:?}: use 1 to 200 ASCII characters without spaces")
+    })
 }
 
 impl TaskSpec {
@@ -115,11 +117,16 @@ impl TaskSpec {
     pub(crate) fn check(&self) -> Result<(), Error> {
         check_name(&self.queue)?;
         let len = self.payload.len() + self.notes.as_ref().map_or(0, String::len);
-        require(len <= MAX_PAYLOAD, "a task has at most 1 MiB: send a blob's id instead")?;
+        require_with(len <= MAX_PAYLOAD, || {
+            format!("task too large: {len} bytes, the limit is 1 MiB; send a blob id instead")
+        })?;
         let is_label = |label: &String| (1..=MAX_LABEL).contains(&label.len());
-        require(self.labels().all(is_label), "a task's kind, id and keys have 1 to 1,024 bytes")?;
-        require(self.max_attempts != Some(0), "a task needs at least one attempt")?;
-        require(self.lease != Some(Duration::ZERO), "a lease can't be 0")
+        require(self.labels().all(is_label), "invalid task kind, id or key: use 1 to 1,024 bytes")?;
+        require(self.max_attempts != Some(0), "invalid max_attempts: must be at least 1")?;
+        require(
+            self.lease != Some(Duration::ZERO),
+            "invalid lease duration: must be greater than 0",
+        )
     }
 }
 

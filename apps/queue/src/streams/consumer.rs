@@ -101,9 +101,9 @@ impl Consumer {
             Ok(spent.collect::<Vec<_>>())
         };
         for receipts in self.stream.broker.scan(find_spent).await?.chunks(MAX_IN_FLIGHT) {
-            let refuse = |receipt: &Receipt| ConsumerOp::Ack(*receipt, Ack::Nak(Duration::ZERO));
-            let replies =
-                join_all(receipts.iter().map(|receipt| self.submit(refuse(receipt)))).await;
+            // A nak of a message that has no deliveries left makes it a dead letter.
+            let nak = |receipt: &Receipt| ConsumerOp::Ack(*receipt, Ack::Nak(Duration::ZERO));
+            let replies = join_all(receipts.iter().map(|receipt| self.submit(nak(receipt)))).await;
             if let Some(error) =
                 replies.into_iter().filter_map(Result::err).find(Error::is_transient)
             {
@@ -149,7 +149,9 @@ impl Consumer {
         };
         loop {
             let fetch = self.submit(ConsumerOp::Fetch { most, max_bytes: u64::MAX });
-            let Reply::Fetched(deliveries, _) = fetch.await? else { unreachable!("a fetch") };
+            let Reply::Fetched(deliveries, _) = fetch.await? else {
+                unreachable!("a fetch gets a `Fetched` reply")
+            };
             if !deliveries.is_empty() || most == 0 {
                 return Ok(deliveries);
             }

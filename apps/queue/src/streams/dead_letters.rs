@@ -20,10 +20,10 @@ fn find_letter(rows: &dyn Rows, stream: &StreamRow, sequence: u64) -> Option<Mes
     let (_, log) = letters(rows)?;
     let pattern = DEAD_SUBJECTS.replace('>', &format!("{}.*", stream.name));
     // Earlier letters are those of another stream that had this name.
-    let range = (log.first_since(rows, stream.created), u64::MAX);
+    let from = log.first_since(rows, stream.created);
     let subjects = log.subjects(rows, &pattern);
     let mut numbers: Vec<u64> =
-        subjects.flat_map(|(subject, _)| log.index(rows, &subject, range)).collect();
+        subjects.flat_map(|(subject, _)| log.index(rows, &subject, from..u64::MAX)).collect();
     numbers.sort_unstable();
     // Messages die roughly in their order, so the search spreads from where this one belongs.
     let is_before =

@@ -4,7 +4,7 @@ use super::{Message, Stream, passes};
 use crate::{error::Error, model::stream::check_patterns};
 
 /// The bytes after which a page takes no further message.
-const FULL: u64 = 4 << 20;
+const FULL_PAGE_BYTES: u64 = 4 << 20;
 
 impl Stream {
     /// Returns the first `most` messages from a sequence number on that match a pattern, or fewer
@@ -25,7 +25,7 @@ impl Stream {
             for message in matching.take(most) {
                 bytes += message.size();
                 page.push(message);
-                if bytes >= FULL {
+                if bytes >= FULL_PAGE_BYTES {
                     break;
                 }
             }

@@ -52,8 +52,10 @@ fn service(broker: &str) -> String {
     format!("aether.queue.{broker}")
 }
 
-pub(super) fn garbled() -> Error {
-    Error::Invalid("the gateway and its client are of releases that don't match".to_owned())
+pub(super) fn undecodable() -> Error {
+    Error::Invalid(
+        "malformed gateway message: client and gateway run incompatible releases".to_owned(),
+    )
 }
 
 impl Broker {
@@ -72,9 +74,9 @@ impl Broker {
             let request = minicbor::decode(&call.value);
             let may_write = own_node.may_write(&call.caller);
             async move {
-                let Ok(request) = request else { return Ok(Err(garbled())) };
+                let Ok(request) = request else { return Ok(Err(undecodable())) };
                 if !may_write && !matches!(request, Request::Get(..)) {
-                    let reason = "changing tasks needs the role writer, and this node is a reader";
+                    let reason = "changing tasks needs the role writer, but this node is a reader";
                     return Ok(Err(Error::Invalid(reason.to_owned())));
                 }
                 Ok(answer(&broker, request).await.map(|reply| Bytes::from(encode(&reply))))
@@ -106,7 +108,9 @@ pub(super) async fn answer(broker: &Broker, request: Request) -> Result<TaskRepl
         Request::Run(op @ (Push(_) | Report(..) | Beat { .. } | Act(_, _, Action::Cancel))) => {
             broker.run(op).await
         }
-        Request::Run(_) => Err(Error::Invalid("only a member may do this".to_owned())),
+        Request::Run(_) => Err(Error::Invalid(
+            "operation not allowed through a gateway: call it on a member of the broker".to_owned(),
+        )),
         Request::Lease(demand, wait) => broker.lease(&demand, wait).await.map(TaskReply::Tasks),
         Request::Get(id, wait) => Ok(TaskReply::Tasks(vec![broker.task(id, wait).await?])),
     }
@@ -116,6 +120,7 @@ pub(super) fn call(
     client: &Client,
     request: &Request,
 ) -> impl Future<Output = Result<TaskReply, Error>> + use<> {
+    // A call is retried only if running it twice has the same effect as running it once.
     let (wait, may_repeat) = match request {
         Request::Run(TaskOp::Push(spec)) => (Duration::ZERO, spec.id.is_some()),
         Request::Run(TaskOp::Report(.., Report::Fail(..) | Report::Release(_))) => {
@@ -138,6 +143,6 @@ pub(super) fn call(
             Err(error) if is_read => return Err(Error::Unavailable(error.to_string())),
             Err(error) => return Err(Error::Unavailable(error.to_string()).of_write()),
         };
-        minicbor::decode(&reply).map_err(|_| garbled())
+        minicbor::decode(&reply).map_err(|_| undecodable())
     }
 }

@@ -42,6 +42,7 @@ impl Broker {
                 found = self.until(look) => found?,
             };
             let Some(_share) = self.0.demands.share(found, demand.most.into()) else {
+                // Requests in flight already cover the ready tasks: wait for them, then look again.
                 self.barrier().await?;
                 tokio::task::yield_now().await;
                 continue;
@@ -51,6 +52,7 @@ impl Broker {
                 return Ok(tasks);
             }
         }
+        // This member's copy may be behind, so an empty result needs a linearizable read.
         let has_any =
             self.local(look)?.is_break() || self.read(|rows| Ok(look(rows))).await?.is_break();
         if has_any { ask().await } else { Ok(Vec::new()) }

@@ -125,7 +125,8 @@ impl Worker {
     {
         let mut builder = runtime::Builder::new_multi_thread();
         let built = builder.thread_name("aether-worker").enable_all().build();
-        let built = built.map_err(|error| Error::Invalid(format!("no threads: {error}")))?;
+        let built = built
+            .map_err(|error| Error::Invalid(format!("failed to start worker threads: {error}")))?;
         let runtime = built.handle().clone();
         let _threads = Threads(Some(built));
         let signal = watch::Sender::new(Signal::Run);
@@ -137,19 +138,20 @@ impl Worker {
         let mut leasing = pin!(Fuse::terminated());
         let mut grace = pin!(Fuse::terminated());
         let mut is_stopping = false;
-        let mut told = signal.subscribe();
+        let mut signals = signal.subscribe();
         while !(is_stopping && leasing.is_terminated() && working.len() + reporting.len() == 0) {
+            // Unsent reports beyond one per slot take up slots, which bounds their backlog.
             let late_reports = reporting.len().saturating_sub(self.concurrency);
             let room = self.concurrency.saturating_sub(working.len() + late_reports);
             let may_lease = !is_stopping && *signal.borrow() == Signal::Run && room > 0;
             if may_lease && leasing.is_terminated() {
                 leasing.set(Box::pin(self.lease(room as u32)).fuse());
             }
-            let mut ends = false;
+            let mut should_stop = false;
             tokio::select! {
-                            () = &mut stop => ends = true,
+                            () = &mut stop => should_stop = true,
                             () = &mut beats => {}
-                            _ = told.changed() => ends = *told.borrow() == Signal::Terminate,
+                            _ = signals.changed() => should_stop = *signals.borrow() == Signal::Terminate,
                             () = &mut grace => late.send_modify(|is_late| *is_late = true),
                             leased = &mut leasing => for task in leased? {
             let lease = task.lease();
@@ -168,7 +170,7 @@ impl Worker {
                             }
                             Some(()) = reporting.next() => {}
                         }
-            if ends && !std::mem::replace(&mut is_stopping, true) {
+            if should_stop && !std::mem::replace(&mut is_stopping, true) {
                 grace.set(sleep(self.grace).fuse());
             }
         }
@@ -181,8 +183,8 @@ impl Worker {
             Timestamp::from_millisecond(Clock::wall_millis() as i64).unwrap_or(Timestamp::MAX);
         let about = format!("process {process} since {since}, {} at a time", self.concurrency);
         loop {
-            if let Ok(told) = self.tasks.beat(&self.name, &self.queues, &about).await {
-                signal.send_replace(told);
+            if let Ok(received) = self.tasks.beat(&self.name, &self.queues, &about).await {
+                signal.send_replace(received);
             }
             sleep(BEAT).await;
         }
@@ -191,7 +193,7 @@ impl Worker {
     async fn lease(&self, most: u32) -> Result<Vec<Task>, Error> {
         match self.tasks.lease(&self.name, &self.queues, most, POLL).await {
             Err(error) if error.is_transient() => {
-                tracing::warn!(%error, "a worker gets no tasks, and keeps trying");
+                tracing::warn!(%error, "failed to lease tasks, retrying");
                 sleep(POLL).await;
                 Ok(Vec::new())
             }
@@ -214,7 +216,9 @@ impl Worker {
                 pause = match Box::pin(self.tasks.renew(lease)).await {
                     Ok(()) => length / 3,
                     Err(error) if error.is_transient() => RETRY,
-                    Err(error) => break tracing::warn!(%error, "a worker gives up a task"),
+                    Err(error) => {
+                        break tracing::warn!(%error, "failed to renew a lease, abandoning the task");
+                    }
                 };
             }
         };
@@ -234,7 +238,9 @@ impl Worker {
                 self.tasks.fail(lease, "its result exceeds 1 MiB", Retry::Never).await
             }
             Outcome::Ended(Ok(result)) => self.tasks.complete(lease, &result[..]).await,
-            Outcome::Ended(Err(it)) => self.tasks.fail(lease, &it.message, it.retry).await,
+            Outcome::Ended(Err(failure)) => {
+                self.tasks.fail(lease, &failure.message, failure.retry).await
+            }
             Outcome::Interrupted => self.tasks.release(lease, Duration::ZERO).await,
             Outcome::Lost => Ok(()),
         };
@@ -242,7 +248,7 @@ impl Worker {
             match timeout(LAST_REPORT, send()).await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) if !error.is_transient() => {
-                    return tracing::warn!(%error, "a worker's report is refused");
+                    return tracing::warn!(%error, "the broker rejected a task's outcome");
                 }
                 _ if *late.borrow() => return,
                 _ => sleep(RETRY).await,

@@ -83,16 +83,16 @@ impl World {
             assert_eq!(log.last_matching(rows, subject), last);
         }
         for (id, _) in stream.consumers.values() {
-            let it = rows.load::<Progress>(id).unwrap();
+            let progress = rows.load::<Progress>(id).unwrap();
             let unacked: Vec<_> =
-                Progress { floor: 0, unacked: 1, ..it }.unacked(rows, !0).collect();
+                Progress { floor: 0, unacked: 1, ..progress }.unacked(rows, !0).collect();
             let count =
-                |is: fn(Phase) -> bool| unacked.iter().filter(|entry| is(entry.1.phase)).count();
-            assert_eq!(it.unacked, unacked.len() as u64);
-            assert_eq!(it.delayed, count(|phase| matches!(phase, Phase::Delayed(_))) as u64);
-            assert_eq!(it.due, count(|phase| matches!(phase, Phase::Due(_))) as u64);
-            assert_eq!(it.due, rows.under(Key::table(it.table, b'r')).count() as u64);
-            assert!(unacked.first().is_none_or(|first| first.0 == it.floor));
+                |is: fn(Phase) -> bool| unacked.iter().filter(|(_, entry)| is(entry.phase)).count();
+            assert_eq!(progress.unacked, unacked.len() as u64);
+            assert_eq!(progress.delayed, count(|phase| matches!(phase, Phase::Delayed(_))) as u64);
+            assert_eq!(progress.due, count(|phase| matches!(phase, Phase::Due(_))) as u64);
+            assert_eq!(progress.due, rows.under(Key::table(progress.table, b'r')).count() as u64);
+            assert!(unacked.first().is_none_or(|first| first.0 == progress.floor));
         }
         log.bytes
     }

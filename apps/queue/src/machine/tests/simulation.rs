@@ -106,28 +106,20 @@ impl Simulation {
                 TaskOp::Act(last.saturating_sub(self.below(12)), None, self.pick(&actions))
             }
             18 => TaskOp::Pause(queue, ms(self.below(200))),
-            _ => {
-                let limits = self.limits();
-                let key_limits = self.limits();
-                let retention = ms(self.below(2) * 900);
-                let lease = ms(300);
-                let backoff = ms(20);
-                let max_attempts = 1 + self.below(3) as u32;
-                let usual = QueueConfig::default();
-                TaskOp::Configure(
-                    queue,
-                    QueueConfig {
-                        lease,
-                        backoff,
-                        max_attempts,
-                        retention,
-                        limits,
-                        key_limits,
-                        ..usual
-                    },
-                )
-            }
+            _ => TaskOp::Configure(queue, self.queue_config()),
         })
+    }
+
+    fn queue_config(&mut self) -> QueueConfig {
+        QueueConfig {
+            limits: self.limits(),
+            key_limits: self.limits(),
+            retention: ms(self.below(2) * 900),
+            lease: ms(300),
+            backoff: ms(20),
+            max_attempts: 1 + self.below(3) as u32,
+            ..QueueConfig::default()
+        }
     }
 
     fn stream_config(&mut self, name: &str) -> StreamConfig {
@@ -224,7 +216,10 @@ impl Simulation {
                 (_, Ok(Reply::Task(TaskReply::Tasks(tasks)))) => {
                     for task in tasks {
                         assert!(self.leases.last().is_none_or(|last| last.token < task.token));
-                        assert!(!self.results.contains_key(&task.id), "it ran after its result");
+                        assert!(
+                            !self.results.contains_key(&task.id),
+                            "a completed task was leased again"
+                        );
                         assert!([1, 600].contains(&task.payload().len()));
                         self.leases.push(task);
                     }
@@ -237,14 +232,15 @@ impl Simulation {
                     assert_eq!(*self.results.entry(id).or_insert(token), token);
                 }
                 (Op::Stream(stream, StreamOp::Consumer(name, _)), Ok(Reply::Fetched(all, _))) => {
-                    for it in all {
+                    for delivery in all {
                         if name == STEADY {
-                            let earlier = self
-                                .seen
-                                .insert((stream.clone(), it.message.sequence), it.deliveries);
-                            assert_eq!(earlier.unwrap_or(0) + 1, it.deliveries);
+                            let earlier = self.seen.insert(
+                                (stream.clone(), delivery.message.sequence),
+                                delivery.deliveries,
+                            );
+                            assert_eq!(earlier.unwrap_or(0) + 1, delivery.deliveries);
                         }
-                        self.deliveries.push((stream.clone(), name.clone(), it));
+                        self.deliveries.push((stream.clone(), name.clone(), delivery));
                     }
                 }
                 _ => {}
@@ -319,16 +315,27 @@ fn random_histories_keep_the_invariants() {
         println!("seed {seed}");
         let world = World::default();
         let rng = ChaCha8Rng::seed_from_u64(seed);
-        let (leases, results, deliveries, seen) = Default::default();
-        let mut it = Simulation { world, rng, leases, results, deliveries, seen };
+        let mut simulation = Simulation {
+            world,
+            rng,
+            leases: Vec::new(),
+            results: BTreeMap::new(),
+            deliveries: Vec::new(),
+            seen: BTreeMap::new(),
+        };
         for _ in 0..200 {
-            let count = 1 + it.below(8);
-            let draw =
-                |_| if it.below(2) == 0 { it.task_op().map(Op::Task) } else { it.stream_op() };
+            let count = 1 + simulation.below(8);
+            let draw = |_| {
+                if simulation.below(2) == 0 {
+                    simulation.task_op().map(Op::Task)
+                } else {
+                    simulation.stream_op()
+                }
+            };
             let ops = (0..count).filter_map(draw).collect();
-            it.apply(ops);
-            it.world.elapsed += it.below(60);
+            simulation.apply(ops);
+            simulation.world.elapsed += simulation.below(60);
         }
-        it.end();
+        simulation.end();
     }
 }

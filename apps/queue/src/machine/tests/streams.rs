@@ -49,11 +49,12 @@ impl World {
     }
 
     fn try_publish(&mut self, message: NewMessage) -> Result<u64, Error> {
-        let Reply::Published(it) = self.run(Op::Stream("s".into(), StreamOp::Publish(message)))?
+        let Reply::Published(published) =
+            self.run(Op::Stream("s".into(), StreamOp::Publish(message)))?
         else {
             panic!()
         };
-        Ok(it.sequence)
+        Ok(published.sequence)
     }
 
     fn publish(&mut self, subjects: &str) {
@@ -77,7 +78,7 @@ impl World {
     }
 
     pub(super) fn messages(&self, stream: &str) -> Vec<Message> {
-        let log = find(self, &stream.to_owned()).map(|found| found.1).unwrap_or_default();
+        let log = find(self, &stream.to_owned()).map(|(_, log)| log).unwrap_or_default();
         log.scan(self, &[], (0, u64::MAX)).collect()
     }
 
@@ -104,7 +105,7 @@ fn an_id_holds_for_its_window_even_if_the_message_is_gone() {
 }
 
 #[test]
-fn a_message_comes_again_until_it_is_acknowledged() {
+fn a_message_is_redelivered_until_it_is_acknowledged() {
     let mut world = World::of_stream(|_| {});
     world.consume("c", |_| {}).unwrap();
     world.publish("ab");
@@ -135,7 +136,7 @@ fn a_message_whose_deliveries_are_spent_moves_to_the_dead_letters_in_one_entry()
     let last = world.fetch("c").remove(0);
     world.run(Op::SetQuota(1)).unwrap();
     world.ack("c", &last, Ack::Nak(ms(0))).unwrap();
-    let [letter] = &world.messages(DEAD_LETTERS)[..] else { panic!("one letter") };
+    let [letter] = &world.messages(DEAD_LETTERS)[..] else { panic!("expected one dead letter") };
     assert_eq!((&*letter.subject, &*letter.payload), ("$DEAD.s.c", &b"m"[..]));
     let told =
         ["Subject", "Deliveries", "Reason"].map(|name| letter.header(&format!("Aether-{name}")));
@@ -162,7 +163,8 @@ fn interest_keeps_a_message_until_its_last_consumer_is_done_or_gone() {
     world.consume("c", |_| {}).unwrap();
     world
         .consume("d", |config| {
-            (config.filters, config.inactive_threshold) = (vec!["s.b".into()], Some(ms(9)))
+            config.filters = vec!["s.b".into()];
+            config.inactive_threshold = Some(ms(9));
         })
         .unwrap();
     world.publish("ab");
@@ -183,7 +185,8 @@ fn a_work_queue_has_one_consumer_for_a_subject() {
 #[test]
 fn limits_remove_the_oldest_or_refuse_the_newest() {
     let mut world = World::of_stream(|config| {
-        (config.max_per_subject, config.max_age) = (Some(1), Some(ms(9)))
+        config.max_per_subject = Some(1);
+        config.max_age = Some(ms(9));
     });
     world.publish("aba");
     world.pass(5);
@@ -191,8 +194,10 @@ fn limits_remove_the_oldest_or_refuse_the_newest() {
     assert_eq!(world.kept(), [2, 3, 4]);
     world.pass(4);
     assert_eq!(world.kept(), [4]);
-    let mut world =
-        World::of_stream(|config| (config.max_messages, config.discard) = (Some(1), Discard::New));
+    let mut world = World::of_stream(|config| {
+        config.max_messages = Some(1);
+        config.discard = Discard::New;
+    });
     world.publish("a");
     assert_eq!(world.try_publish(NewMessage::new("s.b", "")), Err(Rule::MaxMessages.into()));
 }
@@ -257,7 +262,10 @@ fn neither_an_outage_nor_long_work_makes_a_consumer_inactive() {
 fn acknowledging_all_covers_any_number_even_if_the_last_is_gone() {
     let mut world = World::of_stream(|_| {});
     world
-        .consume("c", |config| (config.ack, config.max_ack_pending) = (AckPolicy::All, 9999))
+        .consume("c", |config| {
+            config.ack = AckPolicy::All;
+            config.max_ack_pending = 9999;
+        })
         .unwrap();
     world.apply(vec![Op::Stream("s".into(), StreamOp::Publish(NewMessage::new("s.a", ""))); 8900]);
     let fetch = on_consumer("s", "c", ConsumerOp::Fetch { most: 4400, max_bytes: u64::MAX });
@@ -281,7 +289,7 @@ fn an_acknowledgement_for_an_earlier_consumer_of_the_name_is_refused() {
 }
 
 #[test]
-fn a_full_broker_takes_what_replaces_as_much() {
+fn a_full_broker_accepts_small_replacements() {
     let mut world = World::of_stream(|config| config.max_per_subject = Some(1));
     world.publish("a");
     world.run(Op::SetQuota(1)).unwrap();
@@ -297,7 +305,10 @@ fn the_last_delivery_says_that_none_is_pending() {
     world.publish("abc");
     let filters = vec!["s.a".into(), "s.c".into()];
     world
-        .consume("c", |config| (config.filters, config.start) = (filters, Start::LastPerSubject))
+        .consume("c", |config| {
+            config.filters = filters;
+            config.start = Start::LastPerSubject;
+        })
         .unwrap();
     world.run(Op::Stream("s".into(), StreamOp::Remove(3))).unwrap();
     assert_eq!(world.fetch("c").iter().map(|delivery| delivery.pending).collect::<Vec<_>>(), [0]);

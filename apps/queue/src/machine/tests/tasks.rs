@@ -16,7 +16,7 @@ fn spec() -> TaskSpec {
 
 impl World {
     pub(super) fn on_tasks(&mut self, op: TaskOp) -> Result<TaskReply, Error> {
-        let Reply::Task(reply) = self.run(Op::Task(op))? else { panic!("it is for tasks") };
+        let Reply::Task(reply) = self.run(Op::Task(op))? else { panic!("expected a task reply") };
         Ok(reply)
     }
 
@@ -80,7 +80,7 @@ fn only_the_latest_lease_gives_the_result() {
 }
 
 #[test]
-fn a_late_result_counts_if_nobody_has_begun_again() {
+fn a_late_result_counts_unless_the_task_was_leased_again() {
     let mut world = World::default();
     world.push(spec());
     let slow = world.lease(1).remove(0);
@@ -215,7 +215,7 @@ fn keys_take_turns() {
 fn a_key_with_a_concurrency_of_one_keeps_its_order_through_failures() {
     let mut world = World::with(|config| config.key_limits.concurrency = Some(1));
     (0..2).for_each(|_| _ = world.push(spec().with_key("a")));
-    let [first] = &world.lease(9)[..] else { panic!("one at a time") };
+    let [first] = &world.lease(9)[..] else { panic!("expected exactly one task") };
     world.report(first, Report::Fail(String::new(), Retry::After(ms(50)))).unwrap();
     assert_eq!((world.ids(9), world.stall()), (vec![], Some(Stall::Keys)));
     world.pass(50);
@@ -272,7 +272,7 @@ fn a_cancelled_task_takes_no_result() {
 }
 
 #[test]
-fn what_is_full_refuses_and_what_is_paused_waits() {
+fn full_queues_reject_pushes_and_paused_queues_hold_tasks() {
     let mut world = World::with(|config| config.max_depth = Some(1));
     world.push(spec());
     assert_eq!(world.try_push(spec()), Err(Error::Full("q".into())));
