@@ -59,7 +59,7 @@ impl AuditEntry {
         }
     }
 
-    /// Returns `None` for a torn line, or one written by a later release.
+    /// Returns `None` for a truncated line, or one written by a later release.
     fn parse(line: &str) -> Option<Self> {
         let (what, rest) = line.split_once(' ')?;
         if what == "revocation" {
@@ -100,19 +100,20 @@ impl Admin {
             let genesis_file = Self::genesis_file(folder);
             anyhow::ensure!(
                 !genesis_file.exists(),
-                "{} exists: a mesh was founded there; choose another folder with --admin",
+                "{} already exists: the folder belongs to an existing mesh; choose another folder \
+                 with --admin",
                 genesis_file.display()
             );
         }
         let (key, spare_key) = (load_or_create_key(folder)?, load_or_create_key(spare)?);
         anyhow::ensure!(
             key.public() != spare_key.public(),
-            "the spare key needs a folder of its own"
+            "the spare key must be in a different folder than the admin key"
         );
         let admins = also.iter().copied().chain([key.public(), spare_key.public()]);
         let genesis = Genesis::closed(name, admins).map_err(|error| match error {
             GenesisError::Admins => {
-                anyhow::anyhow!("a mesh has at most 64 admins, the spare key's among them")
+                anyhow::anyhow!("too many admins: the limit is 64, including the spare key")
             }
             error => error.into(),
         })?;
@@ -137,7 +138,7 @@ impl Admin {
         }
         let text = fs::read_to_string(&file).with_context(|| {
             format!(
-                "no mesh was founded in {}; do so with `aether mesh new NAME`, or point to the \
+                "no mesh found in {}; create one with `aether mesh new NAME`, or select the admin \
                  folder with --admin",
                 folder.display()
             )
@@ -163,12 +164,15 @@ impl Admin {
                 return Err(error);
             }
             let mut file = OpenOptions::new().append(true).open(&path)?;
-            // The leading newline separates this line from a torn predecessor.
+            // The leading newline separates this line from a truncated previous line.
             file.write_all(format!("\n{}\n", signed.line()).as_bytes())?;
             file.sync_all()
         };
         if let Err(error) = write() {
-            output::note(&format!("can't record this in {}: {error}", path.display()));
+            output::note(&format!(
+                "failed to append to the admin record {}: {error}",
+                path.display()
+            ));
         }
     }
 
@@ -185,7 +189,7 @@ impl Admin {
 /// Loads the folder's key (created manually or by an interrupted founding), or generates one.
 fn load_or_create_key(folder: &Path) -> anyhow::Result<SecretKey> {
     let made = files::create_private_dir(folder);
-    made.with_context(|| format!("can't make the folder {}", folder.display()))?;
+    made.with_context(|| format!("failed to create the folder {}", folder.display()))?;
     let file = Admin::key_file(folder);
     match identity::load(&file) {
         Err(identity::IdentityError::Missing { .. }) => {

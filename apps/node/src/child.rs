@@ -13,11 +13,11 @@ use tokio::{process::Child, time::sleep};
 
 pub(crate) use self::group::{ProcessGroup, was_terminated};
 
-/// The time for which a program's output is still read after it has exited.
+/// How long a program's output is still read after it has exited.
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// Runs `reading` until it ends, or until shortly after the child has exited: a process that the
-/// child left in the background may hold its pipes open for ever.
+/// child left in the background may hold its pipes open forever.
 pub(crate) async fn read_until_exit<F: Future>(child: &mut Child, reading: F) -> Option<F::Output> {
     let exited = async {
         let _ = child.wait().await;
@@ -36,12 +36,12 @@ pub(crate) fn check_program(program: &OsStr) -> io::Result<()> {
     if path.file_name() != Some(program) {
         return group::check_executable(path);
     }
-    // Without PATH, the system has folders of its own to search.
+    // Without PATH, the system searches its default folders.
     let Some(folders) = env::var_os("PATH") else { return Ok(()) };
     let mut candidates = env::split_paths(&folders).map(|folder| folder.join(path));
     if candidates.any(|candidate| group::check_executable(&candidate).is_ok()) {
         return Ok(());
     }
-    let advice = "no such program is in PATH: check its name, or give its path";
+    let advice = "program not found in PATH: check its name, or give its path";
     Err(io::Error::new(io::ErrorKind::NotFound, advice))
 }

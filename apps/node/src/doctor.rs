@@ -120,29 +120,29 @@ fn peers(facts: &Facts) -> Finding {
     match (peers, facts.seeds.len()) {
         (0, 0) if !facts.needs_dns => info(
             "peers",
-            "nobody is connected, and there is no seed to begin with",
-            Some("if this isn't the mesh's first node, name another's address with --seed"),
+            "no peers are connected, and no seed is configured",
+            Some("if this isn't the mesh's first node, pass another node's address with --seed"),
         ),
         (0, seeds) => problem(
             "peers",
             &match seeds {
-                0 => "nobody is connected: no name leads to a node that is reached".to_owned(),
-                1 => "nobody is connected: the seed isn't reached".to_owned(),
-                seeds => format!("nobody is connected: none of {seeds} seeds is reached"),
+                0 => "no peers: no DNS name resolves to a reachable node".to_owned(),
+                1 => "no peers: the seed is unreachable".to_owned(),
+                seeds => format!("no peers: all {seeds} seeds are unreachable"),
             },
             Some(match !facts.seeds.is_empty() && facts.seeds.iter().all(is_udp) {
                 true => {
-                    "see that the seed runs and its port 4001 is open; UDP may be blocked here, so \
-                     name its address by TCP, too: /ip4/.../tcp/4001/p2p/..."
+                    "check that the seed is running and its port 4001 is open; UDP may be blocked \
+                     here, so also add its TCP address: /ip4/.../tcp/4001/p2p/..."
                 }
                 false => {
-                    "see that the seed runs, that it is in the same mesh, and that its port 4001 \
-                     is open; a firewall here may let out nothing but TCP to port 443, so have \
-                     the seed listen there, too"
+                    "check that the seed is running, is in the same mesh, and has port 4001 open; \
+                     a local firewall may allow only outbound TCP to port 443, so have the seed \
+                     listen on that port too"
                 }
             }),
         ),
-        (peers, _) => info("peers", &format!("{peers} connected, {relayed} by a relay"), None),
+        (peers, _) => info("peers", &format!("{peers} connected, {relayed} through a relay"), None),
     }
 }
 
@@ -151,8 +151,8 @@ fn ports(facts: &Facts) -> Option<Finding> {
     (!taken.is_empty()).then(|| {
         problem(
             "ports",
-            &format!("another program listens on {}", taken.join(", ")),
-            Some("stop it, or choose another port with network.listen"),
+            &format!("another program is listening on {}", taken.join(", ")),
+            Some("stop that program, or choose another port with network.listen"),
         )
     })
 }
@@ -160,27 +160,25 @@ fn ports(facts: &Facts) -> Option<Finding> {
 /// Describes a node's reachability for users.
 pub(crate) const fn reachability_text(reachability: Reachability) -> &'static str {
     match reachability {
-        Reachability::Public => "public: others reach this node directly",
+        Reachability::Public => "public: peers can connect to this node directly",
         Reachability::PortKeeping => {
-            "behind a firewall, or a NAT that keeps ports: others get through by hole punching"
+            "behind a firewall or a port-preserving NAT: peers connect by hole punching"
         }
         Reachability::Symmetric => {
-            "behind a symmetric NAT, which gives each connection another port: others need a relay"
+            "behind a symmetric NAT (a different port per connection): peers need a relay"
         }
-        Reachability::Unknown => {
-            "not known yet: it takes two peers outside of this network to tell"
-        }
+        Reachability::Unknown => "not known yet: detection needs two peers outside this network",
     }
 }
 
 fn reach(facts: &Facts) -> Finding {
     let Some(reachability) = facts.reachability else {
-        let says = "this node is set up for one network, and not for the Internet";
+        let says = "this node is configured for a local network, not for the Internet";
         return info("reach", says, Some("for the Internet, start it with --preset internet"));
     };
     if let Some(address) = facts.unreached.first() {
         let says = format!("this node has a public address, but a peer couldn't reach {address}");
-        return problem("reach", &says, Some("open that port in the firewall, inwards"));
+        return problem("reach", &says, Some("allow inbound traffic to that port in the firewall"));
     }
     let says = reachability_text(reachability);
     match reachability {
@@ -188,18 +186,18 @@ fn reach(facts: &Facts) -> Finding {
         Reachability::PortKeeping => info(
             "reach",
             says,
-            Some("to be reached at once, open port 4001 in it by UDP and TCP, inwards"),
+            Some("to accept direct connections, open inbound port 4001 for UDP and TCP"),
         ),
         Reachability::Symmetric => problem(
             "reach",
             says,
             Some(
-                "have the router forward port 4001 by UDP and TCP to this machine, and name the \
-                 address in network.external",
+                "forward UDP and TCP port 4001 on the router to this machine, and set \
+                 network.external to the public address",
             ),
         ),
         Reachability::Unknown if facts.outward.udp == Some(false) => {
-            info("reach", "others reach this node through a relay, as UDP is blocked", None)
+            info("reach", "UDP is blocked, so peers connect to this node through a relay", None)
         }
         Reachability::Unknown => info("reach", says, None),
     }
@@ -209,19 +207,19 @@ fn outward(facts: &Facts) -> Option<Finding> {
     if facts.outward.https_alone {
         return Some(problem(
             "firewall",
-            "a firewall lets nothing out but TCP to port 443",
+            "a firewall blocks all outbound traffic except TCP to port 443",
             Some(
-                "let UDP and TCP out to port 4001; or have public nodes listen on \
-                 /ip4/0.0.0.0/tcp/443, too, and begin with those",
+                "allow outbound UDP and TCP to port 4001, or have public nodes also listen on \
+                 /ip4/0.0.0.0/tcp/443 and use them as seeds",
             ),
         ));
     }
     Some(match facts.outward.udp? {
-        true => info("udp", "UDP gets through", None),
+        true => info("udp", "outbound UDP works", None),
         false => problem(
             "udp",
-            "UDP is blocked here: connections go by TCP, and hole punching hardly works",
-            Some("let UDP out, to port 4001 at least"),
+            "UDP is blocked here: connections use TCP, and hole punching rarely works",
+            Some("allow outbound UDP, at least to port 4001"),
         ),
     })
 }
@@ -229,36 +227,35 @@ fn outward(facts: &Facts) -> Option<Finding> {
 fn ip6(facts: &Facts) -> Option<Finding> {
     facts.reachability?;
     Some(match facts.has_ip6 {
-        true => info("ipv6", "this node has a public address by IPv6", None),
-        false => info("ipv6", "there is no IPv6 here, and no need for it", None),
+        true => info("ipv6", "this node has a public IPv6 address", None),
+        false => info("ipv6", "no IPv6 connectivity; it is not required", None),
     })
 }
 
 fn dns(facts: &Facts) -> Option<Finding> {
-    const ADVICE: &str =
-        "name one that answers in network.dns_server, or begin with addresses in place of names";
+    const ADVICE: &str = "set network.dns_server to a working server, or use IP addresses as seeds";
     let says = match facts.name_server {
         NameServer::Unasked => return None,
-        NameServer::Answers => return Some(info("dns", "the name server answers", None)),
-        NameServer::Missing => "this system has no name server, so names lead to no nodes",
-        NameServer::Silent => "the name server doesn't answer, so names lead to no nodes",
+        NameServer::Answers => return Some(info("dns", "the DNS server responds", None)),
+        NameServer::Missing => "no DNS server is configured, so names can't be resolved",
+        NameServer::Silent => "the DNS server is not responding, so names can't be resolved",
     };
     Some(match facts.needs_dns {
         true => problem("dns", says, Some(ADVICE)),
-        false => info("dns", &format!("{says}; this node needs none"), None),
+        false => info("dns", &format!("{says}; this node doesn't need DNS"), None),
     })
 }
 
 /// Checks for clock skew. The local clock counts as wrong if most others are ahead of it.
 fn clock(facts: &Facts) -> Option<Finding> {
     const ADVICE: &str =
-        "set it, best by NTP: messages that are 10 minutes off are taken by nobody";
+        "sync the clock with NTP: peers reject messages with 10 minutes of clock skew";
     let mut ahead = facts.ahead.clone();
     ahead.sort_unstable();
     let median = ahead.len().checked_sub(1).map_or(Duration::ZERO, |last| ahead[last / 2]);
     if median > MAX_LEAD {
         let by = output::duration(median.as_secs_f64());
-        let says = format!("this machine's clock is {by} behind those of most members, or more");
+        let says = format!("this machine's clock is at least {by} behind most members' clocks");
         return Some(problem("clock", &says, Some(ADVICE)));
     }
     let seconds = *facts.wrong_clocks.first()?;
@@ -266,9 +263,9 @@ fn clock(facts: &Facts) -> Option<Finding> {
     let side = if seconds > 0 { "ahead of" } else { "behind" };
     let says = match facts.wrong_clocks.len() {
         1 => format!("a peer's clock is {by} {side} this machine's"),
-        count => format!("{count} peers have other clocks: one is {by} {side} this machine's"),
+        count => format!("{count} peers have skewed clocks: one is {by} {side} this machine's"),
     };
-    Some(problem("clock", &says, Some("find out which is wrong, and set it, best by NTP")))
+    Some(problem("clock", &says, Some("find the wrong clock, and sync it with NTP")))
 }
 
 /// Observations of a relayed peer.
@@ -288,20 +285,20 @@ pub(crate) struct RelayFacts {
 pub(crate) fn why_relayed(facts: &RelayFacts) -> String {
     let is_symmetric = facts.own == Some(Reachability::Symmetric);
     let ports = match (is_symmetric, facts.is_symmetric == Some(true)) {
-        (true, true) => Some("both networks give each connection another port"),
-        (true, false) => Some("this network gives each connection another port"),
-        (false, true) => Some("the peer's network gives each connection another port"),
+        (true, true) => Some("both nodes are behind symmetric NATs"),
+        (true, false) => Some("this node is behind a symmetric NAT"),
+        (false, true) => Some("the peer is behind a symmetric NAT"),
         (false, false) => None,
     };
     let udp = (facts.udp == Some(false)).then_some("UDP is blocked here");
     let punching = match facts.failed {
-        _ if facts.own.is_none() => "hole punching is for --preset internet alone".to_owned(),
-        (0, _) => "hole punching wasn't tried yet".to_owned(),
+        _ if facts.own.is_none() => "hole punching requires --preset internet".to_owned(),
+        (0, _) => "hole punching has not been tried yet".to_owned(),
         (count, last) => {
             let ago = output::duration(last.unwrap_or_default().as_secs_f64());
             match count {
                 1 => format!("hole punching was tried once, {ago} ago"),
-                _ => format!("hole punching was tried {count} times, the last time {ago} ago"),
+                _ => format!("hole punching was tried {count} times, most recently {ago} ago"),
             }
         }
     };

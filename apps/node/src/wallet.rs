@@ -32,7 +32,10 @@ impl Wallet {
     fn file(&self, name: &str) -> anyhow::Result<PathBuf> {
         let is_letter = |one: char| one.is_ascii_alphanumeric() || one == '-' || one == '_';
         let is_name = !name.is_empty() && name.len() <= 64 && name.chars().all(is_letter);
-        ensure!(is_name, "{name:?} is no address, and no key's name: use 1 to 64 of a-z 0-9 - _");
+        ensure!(
+            is_name,
+            "invalid address or key name {name:?}: a name has 1 to 64 characters of a-z 0-9 - _"
+        );
         Ok(self.folder.join(name).with_extension(EXTENSION))
     }
 
@@ -43,10 +46,13 @@ impl Wallet {
 
     /// Generates a key and stores it, prompting for a password.
     pub(crate) fn generate(&self, name: &str) -> anyhow::Result<Address> {
-        ensure!(!self.has(name)?, "there is a key {name} already, and nothing replaces it");
-        let password = password("a password for the key: ")?;
+        ensure!(!self.has(name)?, "key {name} already exists and won't be overwritten");
+        let password = password("password for the new key: ")?;
         if std::env::var_os(PASSWORD).is_none() {
-            ensure!(password == self::password("once more: ")?, "that was another password");
+            ensure!(
+                password == self::password("repeat the password: ")?,
+                "the passwords don't match"
+            );
         }
         self.store(name, &identity::generate()?, &password, KdfParams::default())
     }
@@ -73,8 +79,8 @@ impl Wallet {
         let path = self.file(name)?;
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
-                "there is no key {name}; `aether ledger keys new {name}` makes one, and `keys \
-                 list` shows those that there are"
+                "key {name} not found; create it with `aether ledger keys new {name}`, or see \
+                 `aether ledger keys list`"
             ),
             read => read.with_context(|| format!("can't read {}", path.display()))?,
         };
@@ -84,7 +90,7 @@ impl Wallet {
     /// Decrypts the named key for signing.
     pub(crate) fn open(&self, name: &str) -> anyhow::Result<SecretKey> {
         let file = self.read(name)?;
-        let password = password(&format!("the password of the key {name}: "))?;
+        let password = password(&format!("password for key {name}: "))?;
         Ok(file.open(&password)?)
     }
 
@@ -94,7 +100,7 @@ impl Wallet {
             return Ok(address);
         }
         // Text with the address prefix was meant as an address.
-        ensure!(!who.contains("aeth1"), "the address {who} was mistyped: its checksum is wrong");
+        ensure!(!who.contains("aeth1"), "invalid address {who}: wrong checksum, check for typos");
         self.read(who).map(|file| address(&file))
     }
 
@@ -113,7 +119,7 @@ impl Wallet {
             {
                 match self.read(name) {
                     Ok(file) => keys.push((name.to_owned(), address(&file))),
-                    Err(error) => output::note(&format!("left out {}: {error:#}", path.display())),
+                    Err(error) => output::note(&format!("skipped {}: {error:#}", path.display())),
                 }
             }
         }
@@ -130,6 +136,6 @@ fn password(prompt: &str) -> anyhow::Result<String> {
     match std::env::var(PASSWORD) {
         Ok(password) => Ok(password),
         Err(_) if io::stdin().is_terminal() => Ok(rpassword::prompt_password(prompt)?),
-        Err(_) => bail!("nobody can be asked for the password here: set {PASSWORD}"),
+        Err(_) => bail!("can't prompt for a password without a terminal: set {PASSWORD}"),
     }
 }

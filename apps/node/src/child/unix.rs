@@ -20,32 +20,33 @@ use tokio::{
 
 use crate::output;
 
-/// The interval at which a group that was told to stop is checked for processes.
+/// How often a stopping group is checked for remaining processes.
 const POLL: Duration = Duration::from_millis(20);
 
 /// Reads a group's id, and kills that group unless a second line comes before the pipe closes.
 const WATCHDOG: &str = r#"trap '' HUP INT QUIT TERM; read id && ! read over && kill -9 "-$id""#;
 
-/// A program with the processes that it starts, which the terminal's Ctrl-C doesn't reach. All are
-/// killed when this is dropped or this process dies, unless they were [detached](Self::detach).
+/// A program and its descendants, isolated from the terminal's Ctrl-C. All are killed when this is
+/// dropped or this process dies, unless they were [detached](Self::detach).
 pub(crate) struct ProcessGroup {
     pub(crate) leader: Child,
-    /// `None` once nothing is to be killed.
+    /// The group's id; `None` once the group is stopped or detached.
     id: Option<Pid>,
-    /// The input of a shell that outlives this process. The kernel closes it however we die.
+    /// The watchdog shell's stdin. The kernel closes this pipe however this process exits.
     watchdog: Option<PipeWriter>,
 }
 
 fn spawn_watchdog() -> io::Result<Option<PipeWriter>> {
     static WARNING: Once = Once::new();
     let (reader, writer) = io::pipe()?;
-    // Not a copy of this program, which `killall -9` would take along.
+    // Use a shell, because `killall -9` would also kill a copy of this program.
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", WATCHDOG]).env_clear().process_group(0);
     match shell.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
         Ok(_) => Ok(Some(writer)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let warning = "/bin/sh is missing: if this process is killed, its programs go on";
+            let warning =
+                "/bin/sh not found: child programs will keep running if this process is killed";
             WARNING.call_once(|| output::note(warning));
             Ok(None)
         }
@@ -86,7 +87,7 @@ impl ProcessGroup {
         }
     }
 
-    /// Lets the remaining processes go on by themselves.
+    /// Leaves the remaining processes running.
     pub(crate) const fn detach(&mut self) {
         self.id = None;
     }

@@ -19,12 +19,12 @@ impl ProcessGroup {
         Ok(Self { leader })
     }
 
-    /// Kills the program, and waits up to `patience` for its end.
+    /// Kills the program, and waits up to `patience` for it to exit.
     pub(crate) async fn stop(&mut self, patience: Duration) {
         let _ = timeout(patience, self.leader.kill()).await;
     }
 
-    /// Lets the remaining processes go on by themselves, as they always do here.
+    /// Does nothing: on Windows, the remaining processes always keep running.
     pub(crate) const fn detach(&mut self) {}
 }
 

@@ -28,10 +28,10 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
     #[arg(default_value_if("domain", IsPresent, "0.0.0.0:443"))]
     http: String,
-    /// Address to redirect to HTTPS from; with --domain, 0.0.0.0:80 by default (cdn.redirect)
+    /// Address that redirects HTTP to HTTPS; with --domain, 0.0.0.0:80 by default (cdn.redirect)
     #[arg(long, value_name = "ADDR", default_value_if("domain", IsPresent, "0.0.0.0:80"))]
     redirect: Option<String>,
-    /// The Host that the origin sees: client, origin or auto (cdn.origin_host)
+    /// Host header to send to the origin: client, origin or auto (cdn.origin_host)
     #[arg(long, value_name = "WHOSE")]
     origin_host: Option<String>,
     /// File to log requests to (cdn.access_log)
@@ -40,16 +40,16 @@ pub(crate) struct Serve {
     /// Memory for the site's cache, such as 256MiB (cdn.memory)
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
-    /// Answer DNS for the site's names on this address, with near edges that are ready (edge.dns)
+    /// Serve DNS on this address, answering with nearby edges that are ready (edge.dns)
     #[arg(long, value_name = "ADDR")]
     dns: Option<String>,
-    /// Name to answer DNS for, besides those of --domain; may be repeated (edge.dns_names)
+    /// Name to serve DNS for, in addition to --domain; may be repeated (edge.dns_names)
     #[arg(long, value_name = "NAME")]
     dns_name: Vec<String>,
     /// Public IP address of this edge, for DNS answers; may be repeated (edge.addresses)
     #[arg(long, value_name = "IP")]
     address: Vec<String>,
-    /// Network whose clients DNS sends to this edge; may be repeated (edge.networks)
+    /// Client network that DNS should route to this edge; may be repeated (edge.networks)
     #[arg(long, value_name = "NETWORK")]
     near: Vec<String>,
     /// Latitude and longitude of this edge, such as 52.52,13.40 (edge.place)
@@ -100,20 +100,20 @@ pub(crate) enum Cdn {
 /// Commands of `aether cdn` that are sent to a running edge.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteCommand {
-    /// Show the site that the node serves, its edges, rules and figures, and the ticket for others
+    /// Show the site's edges, rules and statistics, and the ticket for adding edges
     Status(SiteArgs),
-    /// Show what each edge has stored of an address and for how long, or why it has nothing
+    /// Show whether each edge has cached a URL and for how long, or why it has not
     Explain {
         /// A URL of the site, or a path with its query, such as /a?b
         url: String,
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Have all edges answer with a maintenance page and status 503, and purge the site
+    /// Serve a maintenance page with status 503 on all edges, and purge the cache
     Maintenance {
         /// HTML file of at most 48 KiB [default: a plain page]
         page: Option<PathBuf>,
-        /// Serve the site again
+        /// End maintenance mode
         #[arg(long, conflicts_with = "page")]
         off: bool,
         #[command(flatten)]
@@ -137,21 +137,21 @@ pub(crate) enum SiteCommand {
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Set the rule for a part of the site: how long it is cached, its headers, where it leads
+    /// Set the rule for a path pattern: cache lifetime, headers, redirect or origin
     ///
-    /// It replaces the pattern's earlier rule; a pattern alone removes that. All rules that match a
-    /// path apply. Where they differ, the pattern with more fixed characters wins.
+    /// Replaces the pattern's existing rule; a pattern without options deletes the rule. All rules
+    /// that match a path apply. On a conflict, the pattern with more literal characters wins.
     Rule {
         #[command(flatten)]
         rule: RuleArgs,
         #[command(flatten)]
         place: SiteArgs,
     },
-    /// Make this edge unready and take it out of DNS, and wait until resolvers have forgotten it
+    /// Mark this edge as not ready, remove it from DNS, and wait for DNS caches to expire
     ///
-    /// It goes on serving whoever comes. A restart makes it ready again.
+    /// The edge keeps serving the requests that still arrive. A restart makes it ready again.
     Drain {
-        /// Take clients again
+        /// Stop draining, and mark the edge as ready again
         #[arg(long)]
         off: bool,
         #[command(flatten)]
@@ -185,7 +185,7 @@ pub(crate) enum SiteCommand {
 /// Commands of `aether cdn partner`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PartnerCommand {
-    /// Print a partner's ticket for `aether cdn run --site`, and invite it if it is new
+    /// Print a partner's ticket for `aether cdn run --site`, creating the partner if needed
     Add {
         /// A name of your choice
         name: String,
@@ -201,20 +201,20 @@ pub(crate) enum PartnerCommand {
     },
 }
 
-/// Arguments that make a rule.
+/// Arguments that define a rule.
 #[derive(Debug, Args)]
 pub(crate) struct RuleArgs {
-    /// Path prefix such as /static/, or a path in which * is any text, such as '*.m3u8'
+    /// Path prefix such as /static/, or a path in which * matches any text, such as '*.m3u8'
     pub(crate) pattern: String,
     /// Cache-Control value that replaces the origin's, such as max-age=86400 or no-store
     pub(crate) control: Option<String>,
-    /// Take this query parameter off, such as 'utm_*'; may be repeated
+    /// Strip this query parameter, such as 'utm_*'; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) ignore_query: Vec<String>,
-    /// Give responses this header; may be repeated
+    /// Set this header on responses; may be repeated
     #[arg(long, value_name = "NAME: VALUE")]
     pub(crate) set_header: Vec<String>,
-    /// Take this header off responses; may be repeated
+    /// Remove this header from responses; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) remove_header: Vec<String>,
     /// Redirect to this path or URL; $1 is what the first * matched, or the rest after a prefix

@@ -41,7 +41,7 @@ pub(crate) struct NewGroupArgs {
     /// Number of validators, including this node; 4 tolerate one failed or malicious node
     #[arg(long, value_name = "NODES", default_value_t = 4)]
     validators: u16,
-    /// Peer that may join as a validator; may be repeated. By default anyone with the ticket may
+    /// Peer that may join as a validator; may be repeated. Default: anyone with the ticket
     #[arg(long, value_name = "PEER")]
     allow: Vec<PeerId>,
     #[command(flatten)]
@@ -78,7 +78,7 @@ pub(crate) struct Position {
 }
 
 fn position(text: &str) -> Result<Position, String> {
-    let wrong = |_: ParseIntError| "say BLOCK/INDEX as a command printed it, such as 12/0";
+    let wrong = |_: ParseIntError| "expected BLOCK/INDEX as printed by a write, such as 12/0";
     let (height, index) = text.split_once('/').unwrap_or((text, "0"));
     let height = height.parse().map_err(wrong)?;
     Ok(Position { height, index: index.parse().map_err(wrong)? })
@@ -87,7 +87,7 @@ fn position(text: &str) -> Result<Position, String> {
 /// Commands of `aether group`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// Found a group, and print the ticket that others join with
+    /// Create a group, and print the ticket that others join with
     Create(NewGroupArgs),
     /// Join a group: as a validator if a slot is free when the group starts, or once elected
     Join {
@@ -250,7 +250,7 @@ pub(crate) enum Group {
         #[arg(long)]
         local: bool,
     },
-    /// Found a group from a snapshot file, and print its ticket
+    /// Create a group from a snapshot file, and print its ticket
     Restore {
         /// The snapshot file
         file: PathBuf,

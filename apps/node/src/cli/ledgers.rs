@@ -30,8 +30,8 @@ pub(crate) struct SignArgs {
 /// Arguments that configure stake-based validator selection.
 #[derive(Debug, Args)]
 pub(crate) struct StakingArgs {
-    /// Select validators by stake. This node starts as the only one, with a stake of one coin, to
-    /// which this account can add: an address or key name
+    /// Select validators by stake. This node starts as the only validator, with a stake of one coin
+    /// that belongs to this account: an address or key name
     #[arg(long, value_name = "WHO")]
     pub(crate) staked_by: Option<String>,
     /// Minimum stake of a validator
@@ -86,7 +86,7 @@ pub(crate) enum Ledger {
 /// Commands of `aether ledger` that don't start a node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LedgerCommand {
-    /// Found a ledger, and print the ticket that others join with: `aether group join TICKET`
+    /// Create a ledger, and print the ticket that others join with: `aether group join TICKET`
     Init {
         #[command(flatten)]
         new: NewGroupArgs,
@@ -94,7 +94,7 @@ pub(crate) enum LedgerCommand {
         #[arg(long, value_name = "WHO=COINS", value_parser = funds)]
         #[arg(required_unless_present = "accounts_of")]
         fund: Vec<(String, u64)>,
-        /// Start with this node's copy of the balances of another ledger, whose validators are lost
+        /// Copy the initial balances from this node's copy of a ledger that has lost its validators
         #[arg(long, value_name = "LEDGER")]
         accounts_of: Option<String>,
         /// Minimum fee per transaction
@@ -140,7 +140,7 @@ pub(crate) enum LedgerCommand {
         #[command(flatten)]
         signed: SignArgs,
     },
-    /// Stake coins to make a node a validator; the ledger must have been founded with staking
+    /// Stake coins to make a node a validator; the ledger must have been created with staking
     Stake {
         #[command(flatten)]
         args: GroupCallArgs,
@@ -271,11 +271,13 @@ pub(crate) enum Keys {
 }
 
 fn transaction(text: &str) -> Result<TransactionId, String> {
-    text.parse().map(TransactionId).map_err(|_| "a transaction's name has 64 digits".to_owned())
+    text.parse()
+        .map(TransactionId)
+        .map_err(|_| "invalid transaction id: expected 64 hex digits".to_owned())
 }
 
 fn funds(text: &str) -> Result<(String, u64), String> {
-    let wrong = || "say WHO=COINS, such as main=1000".to_owned();
+    let wrong = || "expected WHO=COINS, such as main=1000".to_owned();
     let (who, coins) = text.split_once('=').ok_or_else(wrong)?;
     Ok((who.to_owned(), coins.parse().map_err(|_| wrong())?))
 }

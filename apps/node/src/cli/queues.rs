@@ -11,7 +11,7 @@ use crate::api::{TaskState, WorkerSignal};
 /// Arguments of `aether queue`.
 #[derive(Debug, Args)]
 #[command(mut_args = |arg| arg.global(true))]
-// `check` says better than clap what is wrong with a lone `--key`.
+// `check` gives a better error than clap for `--key` without `--cert`.
 #[command(mut_arg("key", |arg| arg.requires(Resettable::Reset)))]
 pub(crate) struct Queue {
     #[command(flatten)]
@@ -21,13 +21,13 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Refuses `--key` without `--cert`, which is mostly meant as a task's key.
+    /// Rejects `--key` without `--cert`: the user probably meant `--task-key`.
     pub(super) fn check(&self) -> Result<(), clap::Error> {
         if !self.remote.has_lone_key() {
             return Ok(());
         }
-        let advice = "--key is the key file of a client certificate, and needs --cert; a task's \
-                      key is --task-key\n";
+        let advice = "--key is the key file of a client certificate and requires --cert; to set a \
+                      task's key, use --task-key\n";
         Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, advice))
     }
 }
@@ -35,34 +35,34 @@ impl Queue {
 /// Commands of `aether queue`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
-    /// Show what waits in queues and streams, and why it doesn't move
+    /// List queues and streams with their backlogs, and the reason for any stall
     List,
     /// Push a task, and print its number
     Push {
         #[command(flatten)]
         task: TaskArgs,
-        /// An id that makes it safe to push again
+        /// Idempotency key: pushing again with the same id creates no duplicate
         #[arg(long)]
         id: Option<String>,
-        /// Wait this long for its result, and print that; exits with 4 on timeout
+        /// Wait this long for the task's result and print it; exits with 4 on timeout
         #[arg(long, value_name = "TIME", value_parser = time)]
         wait: Option<Duration>,
     },
-    /// Run a program for each task: its stdin is the payload, and its stdout the result
+    /// Run a program for each task: the payload is its stdin, and its stdout is the result
     ///
-    /// A status other than 0 fails the attempt, with the end of stderr as the reason; 65 fails the
-    /// task for good. The program finds TASK_NUMBER, TASK_TOKEN, TASK_ATTEMPT and TASK_QUEUE in its
-    /// environment, and TASK_ID, TASK_KIND and TASK_KEY if the task has them. Ctrl-C or SIGTERM
-    /// lets running tasks finish; a second one gives them back.
+    /// A non-zero exit status fails the attempt, with the end of stderr as the error; status 65
+    /// fails the task permanently. The program's environment has TASK_NUMBER, TASK_TOKEN,
+    /// TASK_ATTEMPT and TASK_QUEUE, plus TASK_ID, TASK_KIND and TASK_KEY if the task has them.
+    /// Ctrl-C or SIGTERM lets running tasks finish; a second signal returns them to the queue.
     Work(WorkArgs),
     /// List a queue's tasks in one state, with their workers and errors
     Tasks {
         /// The queue
         queue: String,
-        /// Their state
+        /// Only tasks in this state
         #[arg(long, default_value = "ready")]
         state: TaskState,
-        /// The most that are listed
+        /// Maximum number of tasks to list
         #[arg(long, default_value_t = 100)]
         limit: u32,
     },
@@ -76,7 +76,7 @@ pub(crate) enum QueueCommand {
         /// The task's number
         task: u64,
     },
-    /// Make dead tasks ready again: all of a queue, or one
+    /// Retry all dead tasks of a queue, or a single dead task
     Redrive {
         /// The queue
         #[arg(required_unless_present = "task", conflicts_with = "task")]
@@ -85,12 +85,12 @@ pub(crate) enum QueueCommand {
         #[arg(long)]
         task: Option<u64>,
     },
-    /// Delete tasks: all of a queue in one state, or one
+    /// Delete all of a queue's tasks in one state, or a single task
     Discard {
         /// The queue
         #[arg(required_unless_present = "task", conflicts_with = "task", requires = "state")]
         queue: Option<String>,
-        /// Their state
+        /// Only tasks in this state
         #[arg(long, requires = "queue")]
         state: Option<TaskState>,
         /// The task's number
@@ -99,7 +99,7 @@ pub(crate) enum QueueCommand {
     },
     /// Change a queue's settings, and show them
     Configure(Box<QueueArgs>),
-    /// Start none of a queue's tasks
+    /// Pause a queue, so that no more of its tasks start
     Pause {
         /// The queue
         queue: String,
@@ -107,21 +107,21 @@ pub(crate) enum QueueCommand {
         #[arg(long = "for", value_name = "TIME", value_parser = time)]
         time: Option<Duration>,
     },
-    /// End a pause
+    /// Resume a paused queue
     Resume {
         /// The queue
         queue: String,
     },
-    /// List the workers that were heard of within a minute
+    /// List the workers seen within the last minute
     Workers,
-    /// Tell a worker to take no more tasks, to stop, or to go on
+    /// Tell a worker to stop taking tasks, to exit, or to resume
     Signal {
         /// The worker's name
         worker: String,
-        /// What it is told
+        /// The signal to send
         signal: WorkerSignal,
     },
-    /// Push a task at each of some times, once, whichever node leads; prints the next times
+    /// Push a task on a cron schedule, once per time across all nodes; prints the next times
     Schedule(ScheduleArgs),
     /// List the schedules
     Schedules,
@@ -137,63 +137,63 @@ pub(crate) enum QueueCommand {
     Broker(BrokerCommand),
 }
 
-/// The commands of `aether queue` on the broker itself.
+/// Commands of `aether queue` that manage the broker itself.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
     /// Create the broker that holds queues and streams, and print the ticket for other nodes
     Create {
-        /// Number of voters: 3 survive the loss of one, and 5 that of two
+        /// Number of voting members: 3 tolerate one failure, 5 tolerate two
         #[arg(long, default_value_t = 3)]
         members: u8,
-        /// Create it although the mesh has a broker; the two share nothing
+        /// Create a broker even if the mesh already has one; the two share nothing
         #[arg(long)]
         force: bool,
     },
-    /// Join a broker, as a voter if it lacks one and else as a learner, and wait to catch up
+    /// Join a broker, as a voter if one is needed or else as a learner, and wait to catch up
     Join {
         /// The ticket that `aether queue create` or `aether queue ticket` printed; - is stdin
         ticket: String,
-        /// Then remove this member, whose place a learner takes
+        /// After joining, remove this member; a learner is promoted to replace it
         #[arg(long, value_name = "PEER")]
         replace: Option<PeerId>,
         /// How long to wait; exits with 4 on timeout, and the node keeps trying
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
         timeout: Duration,
     },
-    /// Show the broker's size and doors, how each member is doing, and which may be stopped
+    /// Show the broker's size, listeners and member health, and which members are safe to stop
     Status,
     /// Print a ticket for joining the broker; its holder can read and change everything
     Ticket,
-    /// Remove a member; a learner takes a voter's place
+    /// Remove a member; if it was a voter, a learner is promoted to replace it
     Remove {
         /// The member's peer id
         peer: PeerId,
     },
-    /// Hand the leadership to a voter
+    /// Transfer leadership to another voter
     MoveLeader {
         /// The voter's peer id
         peer: PeerId,
     },
     /// Leave the broker, and delete this node's copy
     Leave {
-        /// Don't tell the others, and delete the copy even if it is the last
+        /// Don't notify the other members, and delete the copy even if it is the last one
         #[arg(long)]
         force: bool,
     },
-    /// Set the size at which new messages and tasks are refused
+    /// Set the broker's size limit, at which new messages and tasks are rejected
     Quota {
-        /// The size, such as 500MB or 16GiB; a new broker has 8 GiB
+        /// The size, such as 500MB or 16GiB; a new broker's limit is 8 GiB
         #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
     },
-    /// Save all streams, queues and schedules to a file, which only a complete backup replaces
+    /// Save all streams, queues and schedules; an existing file is replaced only on success
     ///
-    /// Without a majority it saves this node's copy, and warns that it may lack the latest writes.
+    /// Without a quorum, saves this node's copy and warns that recent writes may be missing.
     Backup {
         /// The file; - is stdout
         file: PathBuf,
     },
-    /// Check a backup, and show what it holds; needs no node
+    /// Verify a backup and summarize its contents; needs no running node
     Verify {
         /// The backup
         file: PathBuf,
@@ -202,18 +202,18 @@ pub(crate) enum BrokerCommand {
     Restore {
         /// The backup, on the node's machine
         file: PathBuf,
-        /// Number of voters: 3 survive the loss of one, and 5 that of two
+        /// Number of voting members: 3 tolerate one failure, 5 tolerate two
         #[arg(long, default_value_t = 3)]
         members: u8,
-        /// Take the place of the node's broker; its other members must join again
+        /// Replace the node's existing broker; its other members must rejoin
         #[arg(long)]
         replace: bool,
     },
-    /// Go on from this node's copy after most voters are lost for good, and print the new ticket
+    /// Recover from this node's copy after permanent loss of quorum, and print the new ticket
     ///
-    /// Writes that had not reached this node are lost. The other members stop, and must join again.
+    /// Writes that had not reached this node are lost. The other members stop, and must rejoin.
     Recover {
-        /// Go on although another survivor has more, or a majority is up without a leader
+        /// Recover even if another member has newer data, or a majority is up but has no leader
         #[arg(long)]
         force: bool,
     },
@@ -224,22 +224,22 @@ pub(crate) enum BrokerCommand {
 pub(crate) struct TaskArgs {
     /// The queue, which is created if it is missing
     pub(crate) queue: String,
-    /// What the worker needs [default: stdin]
+    /// The task's payload [default: stdin]
     #[arg(allow_negative_numbers = true)]
     pub(crate) payload: Option<String>,
-    /// The kind of work; for Faktory's workers, the job type
+    /// The task's type; Faktory workers see it as the job type
     #[arg(long)]
     pub(crate) kind: Option<String>,
-    /// A tenant or group: keys take turns, and the tasks of one start in order
+    /// Tenant or group key: keys are served round-robin, and tasks with one key start in order
     #[arg(id = "task_key", long = "task-key", value_name = "KEY")]
     pub(crate) key: Option<String>,
-    /// Push nothing while a task with this key is unfinished
+    /// Skip the push if an unfinished task has this unique key
     #[arg(long, value_name = "KEY")]
     pub(crate) unique: Option<String>,
-    /// From -128 to 127; higher ones start first
+    /// Priority from -128 to 127; tasks with higher priority start first
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) priority: Option<i8>,
-    /// Start it no sooner than after this long
+    /// Delay the task's start by at least this long
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) delay: Option<Duration>,
 }
@@ -247,16 +247,16 @@ pub(crate) struct TaskArgs {
 /// Arguments of `aether queue schedule`.
 #[derive(Debug, Args)]
 pub(crate) struct ScheduleArgs {
-    /// The schedule's name; one that has it already is replaced
+    /// The schedule's name; replaces an existing schedule of that name
     pub(crate) name: String,
-    /// The times, as in a crontab: '30 2 * * MON-FRI' or @daily
+    /// A cron expression, such as '30 2 * * MON-FRI' or @daily
     pub(crate) cron: String,
     #[command(flatten)]
     pub(crate) task: TaskArgs,
     /// The time zone, such as Europe/Berlin [default: UTC]
     #[arg(long)]
     pub(crate) zone: Option<String>,
-    /// After downtime push a task for each time that was missed, instead of one
+    /// After downtime, push a task for every missed time instead of a single task
     #[arg(long)]
     pub(crate) catch_up: bool,
 }
@@ -267,10 +267,10 @@ pub(crate) struct WorkArgs {
     /// Queues to poll, in priority order
     #[arg(required = true)]
     pub(crate) queues: Vec<String>,
-    /// Number of tasks at a time
+    /// Number of tasks to run concurrently
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) concurrency: u16,
-    /// Time that running tasks have once it is to stop; then they are stopped and given back
+    /// How long running tasks may take to finish on shutdown; then they are stopped and requeued
     #[arg(long, value_name = "TIME", default_value = "25s", value_parser = time)]
     pub(crate) grace: Duration,
     /// Stop a program that runs longer than this, and fail its attempt [default: no limit]
@@ -286,7 +286,9 @@ pub(crate) struct WorkArgs {
 
 fn time_limit(text: &str) -> Result<Duration, String> {
     match time(text).map_err(|error| error.to_string())? {
-        Duration::ZERO => Err("0 would fail every task: leave the flag out for no limit".into()),
+        Duration::ZERO => {
+            Err("a timeout of 0 would fail every task; omit the flag for no limit".into())
+        }
         limit => Ok(limit),
     }
 }
@@ -295,50 +297,50 @@ fn time_limit(text: &str) -> Result<Duration, String> {
 pub(crate) type Limit<T> = Option<T>;
 
 pub(super) fn limit<T: std::str::FromStr>(text: &str) -> Result<Limit<T>, &'static str> {
-    (text != "none").then(|| text.parse().or(Err("give a number, or none"))).transpose()
+    (text != "none").then(|| text.parse().or(Err("expected a number or `none`"))).transpose()
 }
 
 fn rate(text: &str) -> Result<Limit<f64>, &'static str> {
     // JSON has no NaN, so it would arrive as no limit.
     match limit::<f64>(text)? {
-        Some(rate) if rate.is_nan() => Err("give a number, or none"),
+        Some(rate) if rate.is_nan() => Err("expected a number or `none`"),
         rate => Ok(rate),
     }
 }
 
-/// Arguments of `aether queue configure`. What is left out stays as it is.
+/// Arguments of `aether queue configure`. Omitted settings are unchanged.
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
     /// The queue, which is created if it is missing
     pub(crate) queue: String,
-    /// Time after which a task is taken from a worker that doesn't renew
+    /// Lease duration: a worker that doesn't renew within this time loses the task
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) lease: Option<Duration>,
-    /// Attempts after which a task dies
+    /// Maximum number of attempts before a task is marked dead
     #[arg(long, value_name = "NUMBER")]
     pub(crate) max_attempts: Option<u32>,
-    /// Wait after a first failure, which doubles with each
+    /// Retry delay after the first failure; doubles with each further failure
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) backoff: Option<Duration>,
-    /// The longest such wait
+    /// Maximum retry delay
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) max_backoff: Option<Duration>,
-    /// Time for which a finished task is known, with its id and result
+    /// How long a finished task is retained, with its id and result
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) retention: Option<Duration>,
-    /// Unfinished tasks at which pushes are refused, or none; 0 drains the queue
+    /// Maximum unfinished tasks before pushes are rejected, or none; 0 drains the queue
     #[arg(long, value_name = "TASKS", value_parser = limit::<u64>)]
     pub(crate) max_depth: Option<Limit<u64>>,
-    /// Tasks that run at a time, or none
+    /// Maximum number of concurrently running tasks, or none
     #[arg(long, value_name = "TASKS", value_parser = limit::<u32>)]
     pub(crate) concurrency: Option<Limit<u32>>,
-    /// Starts a second, or none
+    /// Maximum tasks started per second, or none
     #[arg(long, value_name = "TASKS", value_parser = rate)]
     pub(crate) rate: Option<Limit<f64>>,
-    /// Tasks of one key that run at a time, or none; with 1 they run strictly in order
+    /// Maximum concurrently running tasks per key, or none; 1 runs them strictly in order
     #[arg(long, value_name = "TASKS", value_parser = limit::<u32>)]
     pub(crate) key_concurrency: Option<Limit<u32>>,
-    /// Starts a second for each key, or none
+    /// Maximum tasks started per second for each key, or none
     #[arg(long, value_name = "TASKS", value_parser = rate)]
     pub(crate) key_rate: Option<Limit<f64>>,
 }

@@ -19,7 +19,7 @@ pub(crate) struct KvMapArgs {
 /// The time limit of a command that waits for shards to move.
 #[derive(Debug, Args)]
 pub(crate) struct Patience {
-    /// How long to wait; exits with 4 on timeout, and the map goes on
+    /// How long to wait; on timeout, exits with 4 while the operation continues
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
     pub(crate) timeout: Duration,
 }
@@ -27,21 +27,21 @@ pub(crate) struct Patience {
 /// Commands of `aether kv map`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvMap {
-    /// Create a map, and print the ticket with which other nodes join it
+    /// Create a map, and print the ticket that other nodes join with
     Create {
         #[command(flatten)]
         place: KvMapArgs,
-        /// Number of shards at the start [default: 16]
+        /// Initial number of shards [default: 16]
         #[arg(long)]
         shards: Option<u32>,
         /// Number of nodes that hold each shard [default: 3]
         #[arg(long)]
         replicas: Option<u8>,
-        /// Size at which a shard splits by itself [default: 1 GiB]
+        /// Size at which a shard splits automatically [default: 1 GiB]
         #[arg(long, value_name = "SIZE", value_parser = size)]
         split_size: Option<u64>,
     },
-    /// Join a map, and wait until this node has its share; it goes on if you stop waiting
+    /// Join a map, and wait for this node's shards; joining continues if interrupted
     Join {
         /// The ticket that `aether kv map create` or `aether kv map ticket` printed; - is stdin
         ticket: String,
@@ -52,11 +52,11 @@ pub(crate) enum KvMap {
     },
     /// List the node's maps
     List(Remote),
-    /// Show how a map's nodes are doing, which may be stopped, and where its shards are
+    /// Show a map's node health and shard placement, and which nodes are safe to stop
     Status(KvMapArgs),
     /// Print a ticket for joining a map; its holder can read and change everything
     Ticket(KvMapArgs),
-    /// Print the value of a key; exits with 1 if there is none
+    /// Print the value of a key; exits with 1 if the key is not found
     Get {
         #[command(flatten)]
         place: KvMapArgs,
@@ -87,7 +87,7 @@ pub(crate) enum KvMap {
     Keys {
         #[command(flatten)]
         place: KvMapArgs,
-        /// The prefix; unless it has a whole {tag}, all keys are visited
+        /// The prefix; all keys are scanned unless it contains a complete {tag}
         #[arg(default_value = "")]
         prefix: String,
     },
@@ -100,7 +100,7 @@ pub(crate) enum KvMap {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Split a shard in halves, and wait until that is done
+    /// Split a shard in two, and wait for the split to finish
     Split {
         #[command(flatten)]
         place: KvMapArgs,
@@ -109,20 +109,20 @@ pub(crate) enum KvMap {
         #[command(flatten)]
         patience: Patience,
     },
-    /// Save all keys to a file, which is replaced only by a complete backup
+    /// Save all keys to a file; an existing file is replaced only on success
     ///
-    /// Without a majority it saves any copy of each shard, and warns that the latest writes may be
+    /// Without a quorum, saves any available copy of each shard and warns that recent writes may be
     /// missing.
     Backup {
         #[command(flatten)]
         place: KvMapArgs,
         /// The file; - is stdout
         file: PathBuf,
-        /// Leave out the shards of which no copy is found
+        /// Skip shards that have no reachable copy
         #[arg(long)]
         partial: bool,
     },
-    /// Check a backup, and show what it holds; needs no node
+    /// Verify a backup and summarize its contents; needs no running node
     Verify {
         /// The backup
         file: PathBuf,
@@ -133,29 +133,29 @@ pub(crate) enum KvMap {
         place: KvMapArgs,
         /// The backup, on the node's machine
         file: PathBuf,
-        /// Take the place of the node's map of that name; its other nodes must join again
+        /// Replace the node's existing map of that name; its other nodes must rejoin
         #[arg(long)]
         replace: bool,
     },
-    /// Go on from the surviving copies after a majority is lost for good, and print the ticket
+    /// Recover from the surviving copies after permanent loss of quorum, and print the ticket
     ///
     /// Start all nodes that still have data first. Writes that had not reached them are lost. If
-    /// the ticket is new, the other nodes must join again.
+    /// the ticket is new, the other nodes must rejoin.
     Recover {
         #[command(flatten)]
         place: KvMapArgs,
-        /// Let shards of which no copy is found start empty, and go on from an older table
+        /// Recreate shards that have no surviving copy as empty, and accept an outdated shard table
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         patience: Patience,
     },
-    /// Delete this node's part of a map without telling the others, even if they lack it
+    /// Delete this node's part of a map without notifying other nodes, even if it is the last copy
     Forget(KvMapArgs),
 }
 
 impl KvMap {
-    /// Returns the node to ask, unless the command needs none.
+    /// Returns the node to connect to, or `None` if the command works offline.
     pub(crate) const fn remote(&self) -> Option<&Remote> {
         match self {
             Self::Verify { .. } => None,

@@ -24,10 +24,10 @@ pub(crate) struct NewStoreArgs {
     /// The store's name
     #[arg(default_value = DEFAULT_STORE)]
     name: String,
-    /// The store's name, as for other commands
+    /// The store's name, as an alternative to the positional argument
     #[arg(short, long, conflicts_with = "name")]
     store: Option<String>,
-    /// Number of voters: 3 survive the loss of one, and 5 that of two
+    /// Number of voting members: 3 tolerate one failure, 5 tolerate two
     #[arg(long, default_value_t = 3)]
     pub(crate) members: u8,
     #[command(flatten)]
@@ -43,13 +43,13 @@ impl NewStoreArgs {
 /// Commands of `aether kv`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {
-    /// Create a store, and print the ticket with which other nodes join it
+    /// Create a store, and print the ticket that other nodes join with
     Create(NewStoreArgs),
-    /// Join a store, as a voter if it lacks one and else as a learner, and wait to catch up
+    /// Join a store, as a voter if one is needed or else as a learner, and wait to catch up
     Join {
         /// The ticket that `aether kv create` or `aether kv ticket` printed; - is stdin
         ticket: String,
-        /// Then remove this member, whose place a learner takes
+        /// After joining, remove this member; a learner is promoted to replace it
         #[arg(long, value_name = "PEER")]
         replace: Option<PeerId>,
         /// How long to wait; exits with 4 on timeout, and the node keeps trying
@@ -60,11 +60,11 @@ pub(crate) enum Kv {
     },
     /// List the node's stores
     List(Remote),
-    /// Show a store's size and doors, how each member is doing, and which may be stopped
+    /// Show a store's size, listeners and member health, and which members are safe to stop
     Status(StoreArgs),
     /// Print a ticket for joining a store; its holder can read and change everything
     Ticket(StoreArgs),
-    /// Print the value of a key; exits with 1 if there is none
+    /// Print the value of a key; exits with 1 if the key is not found
     Get {
         /// The key
         #[arg(id = "item", value_name = "KEY")]
@@ -91,14 +91,14 @@ pub(crate) enum Kv {
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Remove a member; a learner takes a voter's place
+    /// Remove a member; if it was a voter, a learner is promoted to replace it
     Remove {
         /// The member's peer id
         peer: PeerId,
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Hand the leadership to a voter
+    /// Transfer leadership to another voter
     MoveLeader {
         /// The voter's peer id
         peer: PeerId,
@@ -107,30 +107,30 @@ pub(crate) enum Kv {
     },
     /// Leave a store, and delete this node's copy
     Leave {
-        /// Don't tell the others, and delete the copy even if it is the last
+        /// Don't notify the other members, and delete the copy even if it is the last one
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Set the size at which a store refuses puts
+    /// Set a store's size limit, at which puts are rejected
     Quota {
-        /// The size, such as 500MB or 16GiB; a new store has 8 GiB
+        /// The size, such as 500MB or 16GiB; a new store's limit is 8 GiB
         #[arg(value_name = "SIZE", value_parser = size)]
         bytes: u64,
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Save all keys and leases to a file, which is replaced only by a complete backup
+    /// Save all keys and leases to a file; an existing file is replaced only on success
     ///
-    /// Without a majority it saves this node's copy, and warns that it may lack the latest writes.
+    /// Without a quorum, saves this node's copy and warns that recent writes may be missing.
     Backup {
         /// The file; - is stdout
         file: PathBuf,
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Check a backup, and show what it holds; needs no node
+    /// Verify a backup and summarize its contents; needs no running node
     Verify {
         /// The backup
         file: PathBuf,
@@ -139,23 +139,23 @@ pub(crate) enum Kv {
     Restore {
         /// The backup, on the node's machine
         file: PathBuf,
-        /// Take the place of the node's store of that name; its other members must join again
+        /// Replace the node's existing store of that name; its other members must rejoin
         #[arg(long)]
         replace: bool,
         #[command(flatten)]
         new: NewStoreArgs,
     },
-    /// Go on from this node's copy after most voters are lost for good, and print the new ticket
+    /// Recover from this node's copy after permanent loss of quorum, and print the new ticket
     ///
-    /// Writes that had not reached this node are lost. The other members stop, and must join again.
+    /// Writes that had not reached this node are lost. The other members stop, and must rejoin.
     Recover {
-        /// Go on although another survivor has more, or a majority is up without a leader
+        /// Recover even if another member has newer data, or a majority is up but has no leader
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         place: StoreArgs,
     },
-    /// Create and use maps in shards, for more data than one store holds or writes
+    /// Create and use sharded maps, for more data or write load than one store can handle
     #[command(subcommand)]
     Map(KvMap),
 }

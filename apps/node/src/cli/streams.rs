@@ -17,21 +17,21 @@ pub(crate) enum StreamCommand {
         /// The stream
         stream: String,
     },
-    /// List a stream's messages, and for DEAD_LETTERS their reasons; -o json has them in full
+    /// List a stream's messages, with failure reasons for DEAD_LETTERS; -o json prints them in full
     Read {
         /// The stream
         stream: String,
         /// Only messages whose subject matches this pattern
         #[arg(long, value_name = "PATTERN", default_value = ">")]
         subject: String,
-        /// The lowest sequence number
+        /// Start at this sequence number
         #[arg(long, value_name = "SEQUENCE", default_value_t = 1)]
         from: u64,
-        /// The most that are listed
+        /// Maximum number of messages to list
         #[arg(long, default_value_t = 100)]
         limit: u32,
     },
-    /// Change a stream's limits, and remove the messages beyond them
+    /// Change a stream's limits, and remove the messages that exceed them
     Limit(LimitArgs),
     /// Remove a stream's messages
     Purge {
@@ -40,7 +40,7 @@ pub(crate) enum StreamCommand {
         /// Only messages whose subject matches this pattern
         #[arg(long, value_name = "PATTERN", default_value = ">")]
         subject: String,
-        /// Spare this many of the newest
+        /// Keep this many of the newest messages
         #[arg(long, value_name = "MESSAGES", default_value_t = 0)]
         keep: u64,
     },
@@ -58,18 +58,18 @@ pub(crate) enum StreamCommand {
     },
 }
 
-/// Arguments of `aether queue stream limit`. What is left out stays as it is.
+/// Arguments of `aether queue stream limit`. Omitted limits are unchanged.
 #[derive(Debug, Args)]
 pub(crate) struct LimitArgs {
     /// The stream
     pub(crate) stream: String,
-    /// Messages that it keeps, or none
+    /// Maximum number of messages, or none
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
     pub(crate) max_messages: Option<Limit<u64>>,
-    /// Size that it keeps, such as 500MB, or none
+    /// Maximum total size, such as 500MB, or none
     #[arg(long, value_name = "SIZE", value_parser = size_limit)]
     pub(crate) max_bytes: Option<Limit<u64>>,
-    /// Messages that it keeps for each subject, or none
+    /// Maximum number of messages per subject, or none
     #[arg(long, value_name = "MESSAGES", value_parser = limit::<u64>)]
     pub(crate) max_per_subject: Option<Limit<u64>>,
     /// Age at which a message is removed, such as 7d, or none

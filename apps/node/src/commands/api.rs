@@ -34,7 +34,7 @@ pub(crate) async fn api(common: &Common, command: Api) -> anyhow::Result<()> {
 /// Loads the node's key. Anyone who can read this key controls access to the API.
 fn key(data: &Path) -> anyhow::Result<SecretKey> {
     let key = identity::load(&data.join("identity.key"));
-    key.context("tokens are signed with the node's key, where the node runs")
+    key.context("failed to load the node's key, which signs tokens; run this on the node's machine")
 }
 
 #[derive(Serialize)]
@@ -55,7 +55,10 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     let list = File::options().append(true).create(true).open(data.join(ISSUED));
     let line = format!("{id} {role} {expires}\n");
     if let Err(error) = list.and_then(|mut list| list.write_all(line.as_bytes())) {
-        output::note(&format!("can't list its id in {}: {error}", data.join(ISSUED).display()));
+        output::note(&format!(
+            "failed to record the token's id in {}: {error}",
+            data.join(ISSUED).display()
+        ));
     }
     if common.output == Output::Json {
         let (role, expires) = (role.to_string(), expires.as_secs());
@@ -63,10 +66,10 @@ fn token(common: &Common, role: Role, expires: std::time::Duration) -> anyhow::R
     }
     output::line(&token)?;
     output::note(&format!(
-        "\nlets whoever has it use this node's interface as {role} until {expires}; a secret\n\
-         uses it    AETHER_TOKEN=... aether status --api URL\n\
+        "\nKeep this token secret: it grants {role} access to this node's API until {expires}.\n\
+         use        AETHER_TOKEN=... aether status --api URL\n\
          \x20          curl -H 'Authorization: Bearer ...' URL/v1/status\n\
-         take back  aether api revoke {id}\n"
+         revoke     aether api revoke {id}\n"
     ));
     Ok(())
 }
@@ -77,20 +80,17 @@ fn key_of(what: &str, node: PublicKey) -> anyhow::Result<PublicKey> {
         Ok(token) => {
             anyhow::ensure!(
                 token.genesis() == &api_tokens::genesis(node),
-                "this is no token of this node's interface, but of another node's or of a mesh; \
-                 an admin takes a mesh's invite back with `aether mesh revoke`"
+                "this token belongs to another node's API or is a mesh invite; an admin can \
+                 revoke an invite with `aether mesh revoke`"
             );
             token.id()
         }
         Err(TokenError::NoToken { .. }) => super::mesh::key_of(what)
             .ok()
-            .context("what is to be revoked is a token, or its id as `aether api token` says it")?,
+            .context("expected a token, or a token id as printed by `aether api token`")?,
         Err(error) => return Err(error.into()),
     };
-    anyhow::ensure!(
-        key != node,
-        "this is the node's own id: without its key there would be no tokens at all"
-    );
+    anyhow::ensure!(key != node, "can't revoke the node's own id: its key signs all tokens");
     Ok(key)
 }
 
@@ -114,7 +114,7 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     let issued = fs::read_to_string(data.join(ISSUED)).unwrap_or_default();
     if Invite::parse(&what.0).is_err() && !issued.lines().any(|line| line.starts_with(&revoked)) {
         output::note(&format!(
-            "warning: this id is unknown here. If it was mistyped, the token still works: compare \
+            "warning: unknown token id. If it was mistyped, the token still works: compare \
              it with those in {}",
             data.join(ISSUED).display()
         ));
@@ -122,7 +122,7 @@ async fn revoke(common: &Common, remote: &Remote, what: &Secret) -> anyhow::Resu
     if common.output == Output::Json {
         return Ok(output::json(&Revoked { revoked })?);
     }
-    output::note(&format!("revoked {revoked} for ever at this node's interface"));
+    output::note(&format!("permanently revoked API token {revoked} on this node"));
     Ok(())
 }
 

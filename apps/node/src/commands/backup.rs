@@ -66,7 +66,7 @@ impl Summary {
             Content::Store { revision, keys, leases } => {
                 format!("{keys} keys and {leases} leases at revision {revision}")
             }
-            Content::Shardmap { shards, keys } => format!("{keys} keys of {shards} shards"),
+            Content::Shardmap { shards, keys } => format!("{keys} keys in {shards} shards"),
             Content::Broker { time: 0, .. } => "an empty broker".to_owned(),
             Content::Broker { time, streams, queues, tasks } => {
                 let time = Wall::from_secs(time / 1000);
@@ -87,12 +87,13 @@ impl Summary {
 /// Checks a backup without a node, and prints what it holds.
 pub(super) fn verify(common: &Common, kind: ReplicationKind, path: &Path) -> anyhow::Result<()> {
     let file = File::open(path).with_context(|| format!("can't read {}", path.display()))?;
-    let summary = Summary::of(kind, file).with_context(|| format!("can't use {}", path.display()));
+    let summary =
+        Summary::of(kind, file).with_context(|| format!("invalid backup {}", path.display()));
     summary?.print(common, "intact")
 }
 
-/// Saves a backup to a file, or to stdout for `-`. Only a whole, checked backup gets there.
-/// Without a majority it is read from `fallback`.
+/// Saves a backup to a file, or to stdout for `-`. The backup is verified before it is written
+/// there. Without a quorum, it is read from `fallback`.
 pub(super) async fn save(
     common: &Common,
     node: &Connected,
@@ -103,13 +104,14 @@ pub(super) async fn save(
     let is_stdout = path == Path::new("-");
     anyhow::ensure!(
         !is_stdout || !io::stdout().is_terminal(),
-        "a backup is binary, and stdout is a terminal: redirect it, or name a file"
+        "refusing to write a binary backup to a terminal: redirect stdout, or give a file name"
     );
     let folder = if is_stdout { std::env::temp_dir() } else { files::parent(path).to_owned() };
     let failed = || format!("can't write {}", if is_stdout { &folder } else { path }.display());
     let temporary = NamedTempFile::new_in(&folder).with_context(failed)?;
     download(node, subject, fallback, &temporary).await?.with_context(failed)?;
-    let summary = Summary::of(subject.0, temporary.reopen()?).context("the backup isn't whole")?;
+    let summary = Summary::of(subject.0, temporary.reopen()?)
+        .context("the backup is incomplete or corrupt")?;
     if is_stdout {
         io::copy(&mut temporary.reopen()?, &mut io::stdout())?;
         output::note(&format!("saved: {}", summary.text()));
@@ -121,7 +123,7 @@ pub(super) async fn save(
     summary.print(common, "saved")
 }
 
-/// Downloads a backup that has every acknowledged write or, without a majority, what is there.
+/// Downloads a backup that has every acknowledged write or, without a quorum, from `fallback`.
 async fn download(
     node: &Connected,
     subject: (ReplicationKind, &str),
@@ -143,7 +145,7 @@ async fn download(
     if !matches!(health.state, ReplicationState::Unavailable | ReplicationState::Stopped) {
         return Err(error);
     }
-    let shards = if fallback == BackupSource::Partial { ", and whole shards" } else { "" };
+    let shards = if fallback == BackupSource::Partial { " and entire shards" } else { "" };
     output::note(&format!(
         "warning: saving a copy that may lack the latest writes{shards} ({})",
         output::sanitize(&health.summary)

@@ -87,10 +87,10 @@ async fn get(
     // Reject a bad path before the download rather than after it.
     let path: Option<PathBuf> = path.map(std::path::absolute).transpose()?;
     if let Some(path) = path.as_ref().filter(|path| path.exists()) {
-        bail!("{} is there already; choose a new name", path.display());
+        bail!("{} already exists; choose another name", path.display());
     }
     let events = node.explain(node.client.get_blob(id, from).await)?;
-    let got = follow(events, "getting").await?;
+    let got = follow(events, "downloading").await?;
     if let Some(path) = &path {
         node.explain(node.client.export_blob(id, path).await)?;
         output::note(&format!("written to {}", path.display()));
@@ -143,7 +143,7 @@ fn bar(what: &'static str) -> ProgressBar {
         return ProgressBar::hidden();
     }
     const STYLE: &str = "{msg} {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";
-    let style = ProgressStyle::with_template(STYLE).expect("the template is sound");
+    let style = ProgressStyle::with_template(STYLE).expect("the template is valid");
     ProgressBar::new(0).with_style(style).with_message(what)
 }
 

@@ -63,9 +63,9 @@ pub(crate) async fn cdn(common: &Common, command: SiteCommand) -> anyhow::Result
             print_receipt(common.output, &receipt)?;
             if let (Some(path), 0) = (&purge.path, receipt.responses) {
                 let path = output::sanitize(path);
-                let others = format!("; {path}?a would be another address: see --prefix");
+                let others = format!("; to purge {path} with query strings too, use --prefix");
                 let others = if path.contains('?') { "" } else { &others };
-                output::note(&format!("nothing was stored of {path}{others}"));
+                output::note(&format!("no cached responses found for {path}{others}"));
             }
             Ok(())
         }
@@ -87,7 +87,7 @@ async fn set_rule(common: &Common, place: &SiteArgs, args: RuleArgs) -> anyhow::
     let (prefix, control) = (rule.pattern.clone(), rule.control.clone());
     let plain =
         SitePattern { pattern: prefix.clone(), control: control.clone(), ..Default::default() };
-    // Nodes of earlier releases take such a rule too.
+    // Send a plain prefix rule in the form that earlier releases also accept.
     let receipt = match rule == plain && !prefix.contains('*') {
         true => node.client.set_rule(host, &SiteRule { prefix, control }).await,
         false => node.client.set_pattern(host, &rule).await,
@@ -100,18 +100,18 @@ async fn drain(common: &Common, remote: &Remote, is_draining: bool) -> anyhow::R
     let receipt = node.explain(node.client.drain_edge(is_draining).await)?;
     let roster = node.explain(node.client.site_details(None).await)?.roster;
     if is_draining && roster.iter().all(|edge| edge.state != "ready") {
-        output::note("warning: no edge is ready, so DNS goes on naming those that drain");
+        output::note("warning: no edge is ready, so DNS still returns the draining edges");
     } else if is_draining && roster.first().is_some_and(|own| !own.addresses.is_empty()) {
         tokio::time::sleep(DNS_DELAY).await;
         let roster = node.explain(node.client.site_details(None).await)?.roster;
         let drains = roster.first().is_some_and(|own| own.state == "draining");
-        ensure!(drains, "the edge takes clients again: it was restarted, or told `drain --off`");
+        ensure!(drains, "draining was cancelled by a restart or by `drain --off`");
     }
     if common.output == Output::Json {
         return Ok(output::json(&receipt)?);
     }
-    let state = if is_draining { "draining" } else { "taking clients" };
-    Ok(output::line(&format!("{state}; {} of {} edges know it", receipt.done, receipt.edges))?)
+    let state = if is_draining { "draining" } else { "accepting clients" };
+    Ok(output::line(&format!("{state}; confirmed by {} of {} edges", receipt.done, receipt.edges))?)
 }
 
 async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()> {
@@ -119,7 +119,7 @@ async fn partner(common: &Common, command: PartnerCommand) -> anyhow::Result<()>
     let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
     if matches!(command, PartnerCommand::Remove { .. }) {
         node.explain(node.client.revoke_partner(host, name).await)?;
-        output::note("revoked: if a name is delegated to one of its edges, remove that too");
+        output::note("partner revoked; also remove any DNS delegation to its edges");
         return Ok(());
     }
     let ticket = node.explain(node.client.invite_partner(host, name).await)?;
@@ -150,9 +150,11 @@ async fn explain(common: &Common, place: &SiteArgs, url: &str) -> anyhow::Result
         lines.push(format!("edge {peer}{}", if at == 0 { " (this node)" } else { "" }));
         lines.extend(stored.iter().map(variant));
         lines.extend(match (answered, uncached) {
-            (false, _) => Some("  doesn't answer".to_owned()),
-            (_, Some(uncached)) => Some(format!("  not stored: {}", uncached.advice)),
-            _ => stored.is_empty().then(|| "  nothing: not asked for lately, or purged".to_owned()),
+            (false, _) => Some("  no response".to_owned()),
+            (_, Some(uncached)) => Some(format!("  not cached: {}", uncached.advice)),
+            _ => stored
+                .is_empty()
+                .then(|| "  not cached: not requested recently, or purged".to_owned()),
         });
     }
     let lines: Vec<String> = lines.iter().map(|line| output::sanitize(line)).collect();
@@ -165,7 +167,7 @@ fn variant(stored: &SiteVariant) -> String {
     parts.extend(stored.bytes.map(|bytes| format!("{bytes} bytes{how}")));
     parts.push(match stored.ttl {
         ttl @ 1.. => format!("fresh for {ttl} s ({})", stored.because),
-        _ => format!("the origin is asked before its next use ({})", stored.because),
+        _ => format!("must be revalidated before its next use ({})", stored.because),
     });
     let audience = match &stored.audience[..] {
         "anonymous" => "visitors without cookies",
@@ -174,22 +176,23 @@ fn variant(stored: &SiteVariant) -> String {
     };
     let base = stored.base.as_ref().map(|base| format!(" of {base}"));
     parts.push(format!("for {audience}{}", base.unwrap_or_default()));
-    parts
-        .extend((!stored.varies.is_empty()).then(|| format!("by {}", stored.varies.join(" and "))));
+    parts.extend(
+        (!stored.varies.is_empty()).then(|| format!("varies by {}", stored.varies.join(" and "))),
+    );
     parts.join(", ")
 }
 
 fn read_page(file: &Path) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
-    String::from_utf8(bytes).with_context(|| format!("save {} as UTF-8", file.display()))
+    String::from_utf8(bytes).with_context(|| format!("{} is not valid UTF-8", file.display()))
 }
 
 async fn publish(common: &Common, place: &SiteArgs, folder: &Path) -> anyhow::Result<()> {
     let (node, host) = (Connected::new(common, &place.remote)?, place.host.as_deref());
     let before = node.explain(node.client.site(host).await)?.source;
     let folder = folder.canonicalize();
-    let folder = folder.context("there is no such folder")?;
-    ensure!(folder.is_dir(), "{} is a file: publish the folder that it is in", folder.display());
+    let folder = folder.context("folder not found")?;
+    ensure!(folder.is_dir(), "{} is a file: publish the folder that contains it", folder.display());
     let pin = host.map_or_else(|| PIN.to_owned(), |host| format!("{PIN} {host}"));
     let events = node.explain(node.client.add_blob(&folder, Some(&pin)).await)?;
     let added = follow(events, "adding").await?;
@@ -217,7 +220,7 @@ async fn warm(
         paths.extend(text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Into::into));
     }
     if let Some(wrong) = paths.iter().find(|path| !path.starts_with('/')) {
-        anyhow::bail!("{wrong:?} is no path of the site: it begins with /, and has no host");
+        anyhow::bail!("invalid path {wrong:?}: expected a leading / and no host name");
     }
     let node = Connected::new(common, &place.remote)?;
     let bar = match io::stderr().is_terminal() {
@@ -225,7 +228,7 @@ async fn warm(
         false => ProgressBar::hidden(),
     };
     const STYLE: &str = "fetching {wide_bar} {pos} of {len} pages, {eta} left";
-    bar.set_style(ProgressStyle::with_template(STYLE).expect("the template is sound"));
+    bar.set_style(ProgressStyle::with_template(STYLE).expect("the template is valid"));
     let (mut edges, mut done, mut missing) = (0, usize::MAX, BTreeSet::new());
     for some in paths.chunks(WARM_BATCH) {
         let warmed = node.explain(node.client.warm(place.host.as_deref(), some).await)?;
@@ -239,9 +242,9 @@ async fn warm(
         return Ok(output::json(&SiteWarmed { edges, done: done.min(edges), missing })?);
     }
     let there = paths.len() - missing.len();
-    output::line(&format!("{there} pages are stored by {} of {edges} edges", done.min(edges)))?;
+    output::line(&format!("{there} pages cached by {} of {edges} edges", done.min(edges)))?;
     for path in missing {
-        output::note(&format!("nothing can be stored of {}", output::sanitize(&path)));
+        output::note(&format!("could not cache {}", output::sanitize(&path)));
     }
     Ok(())
 }
@@ -253,6 +256,6 @@ fn print_receipt(output: Output, receipt: &SiteReceipt) -> anyhow::Result<()> {
     }
     let SiteReceipt { edges, done, responses, took } = receipt;
     Ok(output::line(&format!(
-        "done by {done} of {edges} edges in {took} ms; {responses} stored responses are forgotten"
+        "applied by {done} of {edges} edges in {took} ms; {responses} cached responses purged"
     ))?)
 }

@@ -26,8 +26,8 @@ pub(crate) fn config(common: &Common, command: &Config) -> anyhow::Result<()> {
     }
     loaded.check_tls_files()?;
     output::note(&match &loaded.file {
-        Some(file) => format!("{} and the environment are fine", file.display()),
-        None => "there is no config file, and the environment is fine".to_owned(),
+        Some(file) => format!("{} and the environment variables are valid", file.display()),
+        None => "no config file found; the environment variables are valid".to_owned(),
     });
     Ok(())
 }

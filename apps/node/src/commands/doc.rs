@@ -51,14 +51,14 @@ async fn run(common: &Common, command: Doc) -> anyhow::Result<()> {
         Doc::Undo(doc) => {
             let node = connect(common, &doc)?;
             let turn = node.client.undo_document(&doc.space, &doc.name).await;
-            let none = "nothing to take back: no edit of this node is remembered; `aether doc \
-                        history` names what was before, and `aether doc show --at` prints it";
+            let none = "nothing to undo: this node has no recent edit; `aether doc history` lists \
+                        earlier versions, and `aether doc show --at` prints one";
             print_undo_result(common, node.explain(turn)?, none)
         }
         Doc::Redo(doc) => {
             let node = connect(common, &doc)?;
             let turn = node.client.redo_document(&doc.space, &doc.name).await;
-            let none = "nothing to do again: no undo is remembered, or something was edited since";
+            let none = "nothing to redo: no recent undo, or the document was edited since";
             print_undo_result(common, node.explain(turn)?, none)
         }
         Doc::Copy { paper: doc, to } => copy(common, &doc, &to).await,
@@ -68,7 +68,7 @@ async fn run(common: &Common, command: Doc) -> anyhow::Result<()> {
 
 async fn copy(common: &Common, doc: &DocArgs, to: &str) -> anyhow::Result<()> {
     if matches!(to, "" | "." | "..") {
-        bail!("the name {to:?} can't be in a URL; take another for the copy");
+        bail!("invalid name {to:?} for the copy: not allowed in a URL path");
     }
     let node = connect(common, doc)?;
     let copied = node.client.copy_document(&doc.space, &doc.name, to).await;
@@ -77,7 +77,7 @@ async fn copy(common: &Common, doc: &DocArgs, to: &str) -> anyhow::Result<()> {
         Output::Json => output::json(&copied)?,
         Output::Table => {
             let (from, to) = (output::sanitize(&doc.name), output::sanitize(to));
-            output::note(&format!("{to} has what {from} shows; tell everybody to go on there"));
+            output::note(&format!("copied {from} to {to}; ask all users to switch to the copy"));
         }
     }
     Ok(())
@@ -86,7 +86,7 @@ async fn copy(common: &Common, doc: &DocArgs, to: &str) -> anyhow::Result<()> {
 /// Checks that the document's name can appear in a URL, and connects to the node.
 fn connect(common: &Common, doc: &DocArgs) -> anyhow::Result<Connected> {
     if matches!(doc.name.as_str(), "" | "." | "..") {
-        bail!("the name {:?} can't be in a URL; take another for the document", doc.name);
+        bail!("invalid document name {:?}: not allowed in a URL path", doc.name);
     }
     Connected::new(common, &doc.remote)
 }
@@ -128,7 +128,7 @@ async fn write(common: &Common, doc: &DocArgs, file: &Path) -> anyhow::Result<()
     });
     let text = text.await?.with_context(|| {
         let from = file.display();
-        format!("can't read the text from {from}, which has to be UTF-8: `iconv` makes it so")
+        format!("failed to read {from} as UTF-8 text (`iconv` converts other encodings)")
     })?;
     let written = node.client.write_document(&doc.space, &doc.name, None, text).await;
     let written = node.explain(written)?;
@@ -150,8 +150,8 @@ fn nearly_full(space: &str, name: &str, written: &DocumentVersion) -> Option<Str
     let full = written.full.filter(|full| *full >= NEARLY_FULL)?;
     let (space, name) = (output::sanitize(space), output::sanitize(name));
     Some(format!(
-        "{name} is {full} % full, as all that was ever written in it counts; `aether doc copy \
-         {space} {name} NEW` makes a new one of what it shows, to go on in"
+        "{name} is {full} % full, including its history; continue in a copy without the history: \
+         `aether doc copy {space} {name} NEW`"
     ))
 }
 
@@ -163,7 +163,7 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         return Ok(output::json(&changes)?);
     }
     if changes.is_empty() {
-        output::note("no changes yet; `aether doc edit` or `aether doc write` makes the first");
+        output::note("no changes yet; `aether doc edit` or `aether doc write` creates the first");
         return Ok(());
     }
     let mut table = output::table(&["TIME", "AUTHOR", "OPERATIONS", "CHANGE"]);
@@ -171,7 +171,9 @@ async fn history(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         let hash = change.change.get(..DIGITS).unwrap_or(&change.change);
         let hash = match change.counts {
             true => Cell::new(hash),
-            false => Cell::new(format!("{hash} set aside, as its author forked")).fg(Color::Red),
+            false => {
+                Cell::new(format!("{hash} ignored: its author's history forked")).fg(Color::Red)
+            }
         };
         table.add_row([
             Cell::new(output::sanitize(&change.time)),

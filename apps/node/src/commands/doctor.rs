@@ -26,13 +26,13 @@ pub(crate) fn doctor(runtime: Runtime, common: &Common, args: &Doctor) -> anyhow
         Err(error) if args.remote.api.is_none() && error.is::<NoNode>() => {
             let loaded = common.settings_with(args.overrides())?;
             if common.output == Output::Table {
-                output::note(&format!("no node runs here, so one looks around: {:?}", args.time));
+                output::note(&format!("no node is running; probing for up to {:?}", args.time));
             }
             let (diagnosis, ending) = runtime.block_on(probe(&loaded, args.time))?;
             // Cancel the remaining tasks, which may hold the store open.
             drop(runtime);
             if !ending.wait(run::STORE_CLOSE_TIMEOUT) {
-                output::note("the store did not end in time");
+                output::note("timed out waiting for the store to close");
             }
             diagnosis
         }
@@ -50,8 +50,8 @@ async fn query_node(common: &Common, args: &Doctor) -> anyhow::Result<Diagnosis>
     let diagnosis = node.explain(node.client.doctor().await)?;
     anyhow::ensure!(
         args.overrides().is_empty(),
-        "a node runs on this data folder, with settings of its own: leave out --preset, --mesh and \
-         --seed, or choose another folder with --data"
+        "a node is already running on this data folder with its own settings: omit --preset, \
+         --mesh and --seed, or choose another folder with --data"
     );
     Ok(diagnosis)
 }
@@ -99,7 +99,7 @@ async fn spawn(loaded: &Loaded) -> anyhow::Result<(Node, Vec<Multiaddr>)> {
             {
                 taken.push(address.clone());
             }
-            _ => return Err(error).context("can't look around"),
+            _ => return Err(error).context("failed to start a node to probe the network"),
         }
     }
 }

@@ -103,7 +103,7 @@ pub(super) async fn print_ticket(
 fn print_next_step(group: &api::Group) {
     match &group.next {
         Some(next) => output::note(&output::sanitize(next)),
-        None => output::note("the group has begun"),
+        None => output::note("the group has started"),
     }
 }
 
@@ -112,10 +112,10 @@ fn list(common: &Common, groups: &api::Groups) -> anyhow::Result<()> {
         return Ok(output::json(groups)?);
     }
     if groups.groups.is_empty() {
-        output::note("no groups yet; `aether group create NAME` founds one");
+        output::note("no groups yet; `aether group create NAME` creates one");
         return Ok(());
     }
-    let mut table = output::table(&["NAME", "ID", "VALIDATORS", "STANDING"]);
+    let mut table = output::table(&["NAME", "ID", "VALIDATORS", "STATUS"]);
     for group in &groups.groups {
         let name = Cell::new(output::sanitize(&group.name));
         table.add_row([
@@ -130,7 +130,7 @@ fn list(common: &Common, groups: &api::Groups) -> anyhow::Result<()> {
 
 fn status_cell(group: &api::Group) -> Cell {
     match &group.next {
-        None => Cell::new("has begun").fg(Color::Green),
+        None => Cell::new("started").fg(Color::Green),
         Some(next) => Cell::new(output::sanitize(next)).fg(Color::Yellow),
     }
 }
@@ -154,7 +154,10 @@ async fn status(common: &Common, target: &GroupArgs, wait: Option<Duration>) -> 
                 Ok(status) => status?,
                 Err(_) => {
                     let next = ask().await?.group.next.unwrap_or_default();
-                    return Err(TimedOut(format!("it hasn't begun in {wait:?}: {next}")).into());
+                    return Err(TimedOut(format!(
+                        "the group did not start within {wait:?}: {next}"
+                    ))
+                    .into());
                 }
             }
         }
@@ -165,7 +168,7 @@ async fn status(common: &Common, target: &GroupArgs, wait: Option<Duration>) -> 
     let GroupStatus { group, agreed } = status;
     let mut table = output::table(&["GROUP", &output::sanitize(&group.name)]);
     table.add_row([Cell::new("id"), Cell::new(&group.id)]);
-    table.add_row([Cell::new("standing"), status_cell(&group)]);
+    table.add_row([Cell::new("status"), status_cell(&group)]);
     if let Some(agreed) = agreed {
         for (name, value) in rows(&agreed, group.validators) {
             table.add_row([Cell::new(name), value]);
@@ -176,9 +179,9 @@ async fn status(common: &Common, target: &GroupArgs, wait: Option<Duration>) -> 
 
 fn rows(agreed: &GroupAgreed, validators: usize) -> Vec<(&'static str, Cell)> {
     let node = match (agreed.is_validator, agreed.is_voting) {
-        (true, true) => Cell::new("votes"),
-        (true, false) => Cell::new("is a validator and doesn't vote yet").fg(Color::Yellow),
-        (false, _) => Cell::new("follows"),
+        (true, true) => Cell::new("voting validator"),
+        (true, false) => Cell::new("validator, not voting yet").fg(Color::Yellow),
+        (false, _) => Cell::new("follower"),
     };
     let others = validators - usize::from(agreed.is_validator);
     let linked = format!(
@@ -192,13 +195,13 @@ fn rows(agreed: &GroupAgreed, validators: usize) -> Vec<(&'static str, Cell)> {
     };
     let liars = agreed.liars.iter().map(|liar| {
         let api::GroupLiar { peer, epoch, view, height } = liar;
-        format!("{peer} in view {view} of epoch {epoch}, as block {height} proves")
+        format!("{peer} in view {view} of epoch {epoch}, evidence in block {height}")
     });
     let liars = Cell::new(lines(liars.collect()));
     let liars = if agreed.liars.is_empty() { liars } else { liars.fg(Color::Red) };
     let mut changes = agreed.version.to_string();
     if agreed.is_restoring {
-        changes.push_str(", and what it begins with is still being restored");
+        changes.push_str(", still restoring the initial state");
     }
     vec![
         ("this node", node),
@@ -213,9 +216,9 @@ fn rows(agreed: &GroupAgreed, validators: usize) -> Vec<(&'static str, Cell)> {
             "snapshot",
             Cell::new(match agreed.snapshot {
                 0 => "-".to_owned(),
-                height => format!("of block {height}"),
+                height => format!("at block {height}"),
             }),
         ),
-        ("proved liars", liars),
+        ("misbehaved", liars),
     ]
 }

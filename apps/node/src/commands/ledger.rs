@@ -74,7 +74,7 @@ async fn run(common: &Common, command: LedgerCommand) -> anyhow::Result<()> {
             let staking = staking_of(&wallet, &staking)?;
             for (who, coins) in fund {
                 let has = accounts.entry(wallet.address(&who)?).or_insert(0_u64);
-                *has = has.checked_add(coins).context("there can't be so many coins")?;
+                *has = has.checked_add(coins).context("initial balance is too large")?;
             }
             let governor = governor.map(|who| wallet.address(&who)).transpose()?;
             let mut group = new.group();
@@ -149,7 +149,7 @@ async fn keys(common: &Common, wallet: &Wallet, command: &Keys) -> anyhow::Resul
         )?);
     }
     if keys.is_empty() {
-        output::note("no keys yet; `aether ledger keys new` makes one");
+        output::note("no keys yet; `aether ledger keys new` creates one");
         return Ok(());
     }
     let mut table = output::table(&["NAME", "ADDRESS"]);
@@ -175,7 +175,7 @@ async fn status(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         ("id", ledger.id),
         ("block", ledger.height.to_string()),
         ("state", ledger.root),
-        ("least fee", format!("{fee}, and {byte} for each byte")),
+        ("minimum fee", format!("{fee}, plus {byte} per byte")),
         ("validators", validators.join("\n")),
         ("not linked", lost),
     ] {
@@ -203,7 +203,7 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
         };
         return Ok(turns.map(turn).try_for_each(|turn| output::json(&turn))?);
     }
-    let mut table = output::table(&["VALIDATOR", "UPTIME", "BLOCKS", "MISSED", "STANDING"]);
+    let mut table = output::table(&["VALIDATOR", "UPTIME", "BLOCKS", "MISSED", "STATUS"]);
     for (peer, led, missed) in turns {
         let uptime = (100 * led).checked_div(led + missed).unwrap_or(100);
         table.add_row([
@@ -214,13 +214,13 @@ async fn validators(common: &Common, target: &GroupArgs) -> anyhow::Result<()> {
             if lost.contains(&peer) { "not linked".to_owned() } else { "up".to_owned() },
         ]);
     }
-    output::note(&format!("of the last {} blocks", blocks.len()));
+    output::note(&format!("uptime over the last {} blocks", blocks.len()));
     output::line(&table.trim_fmt())?;
     if !lost.is_empty() {
         let ledger = output::sanitize(&target.group);
         output::note(&format!(
-            "for one that is lost for good, have the others vote: `aether group elect {ledger} NEW \
-             --replace LOST`"
+            "to replace a permanently lost validator, run on the other validators: `aether group \
+             elect {ledger} NEW --replace LOST`"
         ));
     }
     members.map_or(Ok(()), |members| group::motions(&members))
@@ -255,27 +255,27 @@ async fn stake(
             node.explain(node.client.status().await)?.peer
         }
     };
-    let key = public_key(&peer).with_context(|| format!("{peer} isn't the id of a node"))?;
+    let key = public_key(&peer).with_context(|| format!("invalid node id {peer}"))?;
     submit(common, args, wallet, &voter.signed, &call(key.into())).await
 }
 
 /// Parses a call. Rejects unknown keys, such as a misspelled `token`, which would otherwise be
 /// silently ignored.
 fn parse_call(text: &str) -> anyhow::Result<Call> {
-    let call: Call = serde_json::from_str(text).context("that is no call of a ledger")?;
+    let call: Call = serde_json::from_str(text).context("invalid ledger call")?;
     if let Call::Hold(Escrow { until, .. }) = &call
         && SECONDS.contains(until)
     {
-        bail!("{until} seems to be in seconds: `until` is in milliseconds, a thousand times that");
+        bail!("`until` must be in milliseconds, but {until} looks like seconds: multiply by 1000");
     }
     if let Call::Hold(Escrow { until, .. }) = &call
         && *until <= wall_now().as_secs() * 1000
     {
-        bail!("the escrow would be over before it begins: {}", Wall::from_secs(until / 1000));
+        bail!("the escrow's deadline is in the past: {}", Wall::from_secs(until / 1000));
     }
     let (given, read) = (serde_json::from_str(text)?, serde_json::to_value(&call)?);
     match unknown_key(&given, &read) {
-        Some(key) => bail!("{key:?} isn't known in such a call: leave it out, or look for a typo"),
+        Some(key) => bail!("unknown field {key:?} in the call: remove it, or check for a typo"),
         None => Ok(call),
     }
 }
@@ -334,7 +334,7 @@ fn print_transaction(common: &Common, transaction: &LedgerTransaction) -> anyhow
         return Ok(output::json(transaction)?);
     }
     Ok(output::line(&match &transaction.standing {
-        LedgerStanding::Waiting => "it waits to be agreed on".to_owned(),
+        LedgerStanding::Waiting => "pending: waiting for consensus".to_owned(),
         LedgerStanding::Final { height, time_ms } => {
             format!("final in block {height}, at {}", Wall::from_secs(time_ms / 1000))
         }
@@ -381,24 +381,26 @@ async fn prove(
     file::write(file, &node.explain(proof)?)?;
     let (ledger, file) = (output::sanitize(ledger), file.display());
     output::note(&format!(
-        "anybody can check it with `aether ledger verify {file} --ticket TICKET`, where the ticket \
-         is what `aether group ticket {ledger}` prints"
+        "anyone can verify the proof with `aether ledger verify {file} --ticket TICKET`, using \
+         the ticket from `aether group ticket {ledger}`"
     ));
     Ok(())
 }
 
 fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
     let TicketTarget::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.target else {
-        bail!("the ticket was made before the ledger began: take the one that is printed now");
+        bail!(
+            "the ticket predates the ledger's start; get a current one with `aether group ticket`"
+        );
     };
     let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = file.verify(&genesis).context("it isn't proved")?;
+    let header = file.verify(&genesis).context("proof verification failed")?;
     let Proved::Row { key, proof } = &file.proved else {
-        bail!("that proves a command of a group: check it with `aether group verify`");
+        bail!("this is a proof of a group command: verify it with `aether group verify`");
     };
     let known = ProvedRow::read(key, proof.value.as_deref());
-    let known = known.context("it proves something else than an account or a transaction")?;
+    let known = known.context("the proof is not about an account or a transaction")?;
     let (height, time) = (header.applied.height, Wall::from_secs(header.time / 1000));
     if common.output == Output::Json {
         let mut object = json!({
@@ -406,7 +408,7 @@ fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
             "name": genesis.name,
             "height": height,
         });
-        object.as_object_mut().expect("it was made as one").extend(known.json());
+        object.as_object_mut().expect("built as a JSON object above").extend(known.json());
         return Ok(output::json(&object)?);
     }
     let (what, of) = known.summary();
@@ -415,7 +417,7 @@ fn verify(common: &Common, path: &Path, ticket: String) -> anyhow::Result<()> {
         of,
         ("ledger", format!("{} ({})", output::sanitize(&genesis.name), genesis.id()?)),
         ("after block", height.to_string()),
-        ("named at", time.to_string()),
+        ("certified at", time.to_string()),
     ] {
         table.add_row([name, &value]);
     }
@@ -456,7 +458,7 @@ impl ProvedRow {
                 json!({ "transaction": id, "final_in": receipt.map(|it| it.height) })
             }
         };
-        serde_json::from_value(object).expect("it was made as an object")
+        serde_json::from_value(object).expect("built as a JSON object above")
     }
 
     fn summary(&self) -> (String, (&'static str, String)) {

@@ -56,13 +56,13 @@ pub(crate) fn parse(mut text: String, is_text: bool) -> anyhow::Result<Value> {
     match is_text {
         true => Ok(Value::String(text)),
         false => exact_json::value(text.as_bytes())
-            .context("the value is no JSON; text needs quotes, '\"text\"', or the flag --text"),
+            .context("invalid JSON value; quote a string as '\"text\"', or pass --text"),
     }
 }
 
 async fn get(common: &Common, place: &MapArgs, key: &str, all: bool) -> anyhow::Result<()> {
     if matches!(key, "" | "." | "..") {
-        bail!("the key {key:?} can't be in a URL; `aether map scan --prefix` shows it");
+        bail!("key {key:?} is not allowed in a URL path; read it with `aether map scan --prefix`");
     }
     let node = Connected::new(common, &place.remote)?;
     let found = node.client.map_value(&place.space, &place.map, key, all).await;
@@ -143,12 +143,12 @@ impl ScanPrinter {
         let Self { form, table, limit, left, unreadable } = self;
         if form == Output::Table {
             match left == limit {
-                true => output::note("no such keys"),
+                true => output::note("no keys found"),
                 false => output::line(&table.trim_fmt())?,
             }
         }
         if left == 0 && is_more {
-            output::note(&format!("there may be more than {limit}; --limit says how many to show"));
+            output::note(&format!("stopped after {limit} keys; raise --limit to see any others"));
         }
         warn_unreadable(unreadable);
         Ok(())
@@ -157,7 +157,9 @@ impl ScanPrinter {
 
 fn warn_unreadable(unreadable: u64) {
     if unreadable > 0 {
-        output::note(&format!("{unreadable} keys are no text, or their values can't be read"));
+        output::note(&format!(
+            "skipped {unreadable} entries with non-text keys or unreadable values"
+        ));
     }
 }
 
@@ -166,7 +168,8 @@ async fn watch(common: &Common, args: &MapWatchArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &place.remote)?;
     let events = node.client.watch_map(&place.space, &place.map, *after).await;
     let events = node.explain(events)?;
-    watch_for(*timeout, *count, "not all changes came", print(events, common.output, *count)).await
+    watch_for(*timeout, *count, "not all changes arrived", print(events, common.output, *count))
+        .await
 }
 
 async fn print(
@@ -181,10 +184,10 @@ async fn print(
         };
         let event = event?;
         match (&event, form) {
-            (MapEvent::Failed { error }, _) => bail!("the map can't be read: {error}"),
+            (MapEvent::Failed { error }, _) => bail!("failed to read the map: {error}"),
             (event, Output::Json) => output::line(&serde_json::to_string(event)?)?,
             (MapEvent::Begun { position }, _) => {
-                output::note(&format!("watching from position {position} on"));
+                output::note(&format!("watching from position {position}"));
             }
             (MapEvent::Put { key, value, .. }, _) => {
                 let (key, value) = (output::sanitize(key), output::sanitize(&value.to_string()));
@@ -195,9 +198,9 @@ async fn print(
             }
             (MapEvent::Unreadable { key, error, .. }, _) => {
                 let (key, error) = (output::sanitize(key), output::sanitize(error));
-                output::note(&format!("the value of {key} can't be read: {error}"));
+                output::note(&format!("failed to read the value of {key}: {error}"));
             }
-            (MapEvent::Rebuilt, _) => output::note("any key may have changed: scan the map anew"),
+            (MapEvent::Rebuilt, _) => output::note("any key may have changed: scan the map again"),
         }
         if !matches!(event, MapEvent::Begun { .. } | MapEvent::Rebuilt) {
             left = left.map(|left| left - 1);

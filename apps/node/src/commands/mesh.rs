@@ -63,7 +63,7 @@ impl AdminFolder {
 pub(crate) fn key_of(peer: &str) -> anyhow::Result<PublicKey> {
     let peer: Option<PeerId> = peer.trim().parse().ok();
     let key = peer.as_ref().and_then(public_key);
-    key.with_context(|| "this is no peer id such as 12D3KooW...; see `aether key show`")
+    key.with_context(|| "invalid peer id: expected 12D3KooW..., as printed by `aether key show`")
 }
 
 /// A running node's view of its mesh.
@@ -129,13 +129,13 @@ fn new(
     }
     output::line(&mesh)?;
     output::note(&format!(
-        "\nfounded {}; its admin's key is in {}\n\
-         Whoever has that key decides who is in: keep it to yourself.\n\n\
-         A spare admin's key is in {}\n\
+        "\ncreated mesh {}; the admin key is in {}\n\
+         Anyone with that key controls membership: keep it secret.\n\n\
+         A spare admin key is in {}\n\
          Move that folder off this machine now, to a safe place. If the first key is lost or \
-         stolen,\nthe mesh goes on with the spare one; if you lose both, it ends.\n\n\
-         next       aether run --admin {}    a node that renews members\n\
-         \x20          aether mesh invite          a token for each who is to join\n",
+         stolen,\nuse the spare key. If you lose both, the mesh can't be recovered.\n\n\
+         next       aether run --admin {}    run a node that renews memberships\n\
+         \x20          aether mesh invite          print an invite for a new member\n",
         output::sanitize(name),
         folder.display(),
         spare.display(),
@@ -155,7 +155,7 @@ async fn accept(common: &Common, remote: &Remote, membership: &str) -> anyhow::R
     Membership::parse(membership)?;
     let node = Connected::new(common, remote)?;
     node.explain(node.client.accept(membership).await)?;
-    output::note("accepted: the node shows this membership from now on");
+    output::note("accepted: the node now uses this membership");
     Ok(())
 }
 
@@ -180,8 +180,8 @@ async fn show(common: &Common, admin: &AdminFolder) -> anyhow::Result<()> {
     let genesis = membership.as_ref().map(|own| own.genesis.clone()).or(founded.clone());
     let genesis = genesis.with_context(|| {
         format!(
-            "{} holds no membership and no admin's key; join with `aether run --invite TOKEN`, or \
-             found a mesh with `aether mesh new NAME`",
+            "{} contains no membership or admin key; join with `aether run --invite TOKEN`, or \
+             create a mesh with `aether mesh new NAME`",
             data.display()
         )
     })?;

@@ -30,7 +30,9 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             let new = NewPmap { name, partitions, replicas };
             let map = node.explain(node.client.create_pmap(&new).await)?;
             let name = output::sanitize(&map.name);
-            output::note(&format!("no node holds it yet; `aether pmap serve {name}` has this one"));
+            output::note(&format!(
+                "no node stores the map yet; run `aether pmap serve {name}` to store it here"
+            ));
             print_id(common, &map)
         }
         Pmap::Join { ticket, remote } => {
@@ -83,8 +85,9 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             let node = Connected::new(common, &args.sheet.remote)?;
             for (done, key) in keys.iter().enumerate() {
                 let removed = node.client.remove_pmap(&args.sheet.map, key, args.call());
-                node.explain(removed.await)
-                    .with_context(|| format!("{done} of {} keys are removed", keys.len()))?;
+                node.explain(removed.await).with_context(|| {
+                    format!("failed after removing {done} of {} keys", keys.len())
+                })?;
             }
             Ok(())
         }
@@ -95,7 +98,7 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
 /// Checks that a key can be used as a URL path segment.
 fn check(key: &str) -> anyhow::Result<()> {
     if matches!(key, "" | "." | "..") {
-        bail!("the key {key:?} can't be in a URL; take another");
+        bail!("invalid key {key:?}: not allowed in a URL path");
     }
     Ok(())
 }
@@ -113,7 +116,7 @@ fn list(common: &Common, maps: &api::Pmaps) -> anyhow::Result<()> {
         return Ok(output::json(maps)?);
     }
     if maps.maps.is_empty() {
-        output::note("no partitioned maps yet; `aether pmap create NAME` founds one");
+        output::note("no partitioned maps yet; `aether pmap create NAME` creates one");
         return Ok(());
     }
     let mut table = output::table(&["NAME", "ID"]);
@@ -129,8 +132,8 @@ fn status(common: &Common, status: &PmapStatus) -> anyhow::Result<()> {
     }
     let node = match (status.is_member, status.is_leaving) {
         (true, false) => Cell::new("is a member"),
-        (true, true) => Cell::new("hands over what it has").fg(Color::Yellow),
-        (false, _) => Cell::new("is no member: `aether pmap serve` makes it one"),
+        (true, true) => Cell::new("is handing off its partitions").fg(Color::Yellow),
+        (false, _) => Cell::new("is not a member: join with `aether pmap serve`"),
     };
     let fetched = Cell::new(format!("{}/{}", status.whole.len(), status.owned));
     let fetched = fetched.fg(match status.fetching.is_empty() {
@@ -174,14 +177,14 @@ fn members(common: &Common, members: &api::PmapMembers) -> anyhow::Result<()> {
         return Ok(output::json(members)?);
     }
     if members.members.is_empty() {
-        output::note("no node holds it yet; `aether pmap serve` has this one");
+        output::note("no node stores the map yet; run `aether pmap serve` to store it here");
         return Ok(());
     }
-    let mut table = output::table(&["PEER ID", "OWNS", "STANDING"]);
+    let mut table = output::table(&["PEER ID", "OWNS", "STATUS"]);
     for member in &members.members {
         let state = match member.is_leaving {
-            true => Cell::new("hands over").fg(Color::Yellow),
-            false => Cell::new("serves"),
+            true => Cell::new("handing off").fg(Color::Yellow),
+            false => Cell::new("serving"),
         };
         table.add_row([Cell::new(member.peer), Cell::new(member.owns), state]);
     }

@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> anyhow::Result<()> {
-    // A worker finds its node by itself, also one that has yet to start.
+    // A worker manages its own connection, so that it can wait for the node to start.
     if let QueueCommand::Work(args) = &command {
         return Box::pin(work::run(common, &remote, args)).await;
     }
@@ -40,7 +40,7 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
         QueueCommand::Push { task, id, wait } => {
             push(common, node, &NewTask { id, ..new_task(task)? }, wait).await
         }
-        QueueCommand::Work(_) => unreachable!("it needs no connection"),
+        QueueCommand::Work(_) => unreachable!("`work` is handled above"),
         QueueCommand::Tasks { queue, state, limit } => {
             let tasks = read(node, async |client| client.tasks(&queue, state, limit).await).await?;
             tasks.print(common, |tasks| show::tasks(tasks))
@@ -65,7 +65,7 @@ pub(crate) async fn queue(common: &Common, Queue { remote, command }: Queue) -> 
         QueueCommand::Pause { queue, time } => {
             if time == Some(Duration::ZERO) {
                 output::note(
-                    "warning: a pause of 0 resumes the queue; without --for it has no end",
+                    "warning: a pause of 0 resumes the queue; omit --for to pause indefinitely",
                 );
             }
             pause(node, &queue, time).await
@@ -91,7 +91,7 @@ fn status(error: &ClientError) -> Option<u16> {
     if let ClientError::Refused(problem) = error { Some(problem.status) } else { None }
 }
 
-/// Returns a queue's settings, unless it doesn't exist.
+/// Returns a queue's settings, or `None` if the queue doesn't exist.
 async fn settings(node: &Connected, queue: &str) -> anyhow::Result<Option<QueueSettings>> {
     match node.client.queue(queue).await {
         Err(error) if status(&error) == Some(404) => Ok(None),
@@ -118,7 +118,7 @@ fn count(common: &Common, count: TaskCount, done: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Pauses a queue that exists: a misspelt name must not look like a success.
+/// Pauses a queue. Fails if it doesn't exist, so that a misspelt name is noticed.
 async fn pause(node: &Connected, queue: &str, time: Option<Duration>) -> anyhow::Result<()> {
     node.explain(node.client.queue(queue).await)?;
     node.explain(node.client.pause_queue(queue, time).await)
@@ -133,7 +133,7 @@ async fn push(
     let pushed = node.explain(node.client.push_task(task).await)?;
     let number = pushed.task;
     if pushed.is_duplicate {
-        output::note(&format!("task {number} has this id or unique key, so no other was pushed"));
+        output::note(&format!("not pushed: task {number} already has this id or unique key"));
     }
     let Some(wait) = wait else {
         return match common.output {
@@ -157,7 +157,9 @@ async fn push(
             }
         }
     };
-    let late = format!("task {number} is not finished, and stays: see `aether queue list`");
+    let late = format!(
+        "timed out waiting for task {number}, which is not cancelled: see `aether queue list`"
+    );
     let task = tokio::time::timeout(wait, finished).await.map_err(|_| TimedOut(late))??;
     match common.output {
         Output::Json => Ok(output::json(&task)?),

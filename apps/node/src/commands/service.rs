@@ -67,7 +67,7 @@ async fn run(common: &Common, args: ServiceCall) -> anyhow::Result<()> {
         std::io::stdin().read_to_string(&mut text).context("can't read the arguments")?;
     }
     let arguments = exact_json::value(text.as_bytes())
-        .context("the arguments are no JSON; text needs quotes: '\"text\"'")?;
+        .context("invalid JSON arguments; quote a string as '\"text\"'")?;
     let node = Connected::new(common, &args.remote)?;
     let call = client::ServiceCall {
         service: args.service,

@@ -102,7 +102,7 @@ async fn list(common: &Common, remote: &Remote) -> anyhow::Result<()> {
         return Ok(output::json(&spaces)?);
     }
     if spaces.spaces.is_empty() && spaces.closed.is_empty() {
-        output::note("no spaces yet; `aether space create NAME` founds one");
+        output::note("no spaces yet; `aether space create NAME` creates one");
         return Ok(());
     }
     let mut table = output::table(&["NAME", "ENTRIES", "FEEDS", "PEERS", "ID"]);
@@ -131,7 +131,7 @@ async fn members(common: &Common, remote: &Remote, space: &str) -> anyhow::Resul
         return Ok(output::json(&members)?);
     }
     if members.members.is_empty() {
-        output::note("nobody was given a role; `aether space grant` gives one");
+        output::note("no roles granted yet; see `aether space grant`");
         return Ok(());
     }
     let mut table = output::table(&["PEER ID", "ROLE"]);
@@ -153,7 +153,7 @@ async fn compact(
     dry_run: bool,
 ) -> anyhow::Result<()> {
     let node = Connected::new(common, remote)?;
-    let bar = archive::spinner("{spinner} looking for what can go, {elapsed}");
+    let bar = archive::spinner("{spinner} looking for reclaimable data, {elapsed}");
     bar.enable_steady_tick(Duration::from_millis(100));
     let compacted = node.client.compact_space(space, dry_run).await;
     bar.finish_and_clear();
@@ -162,24 +162,24 @@ async fn compact(
         return Ok(output::json(&compacted)?);
     }
     let api::SpaceCompacted { entries, bytes } = compacted;
-    let goes = if dry_run { "would go" } else { "go" };
-    output::note(&format!("the payloads of {entries} entries, {}, {goes}", HumanBytes(bytes)));
+    let goes = if dry_run { "would remove" } else { "removing" };
+    output::note(&format!("{goes} the payloads of {entries} entries ({})", HumanBytes(bytes)));
     Ok(())
 }
 
 /// Prompts the user to confirm the deletion of a space.
 fn confirm(space: &str) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
-        bail!("nobody is here to ask whether {space:?} is to be deleted; say --yes");
+        bail!("can't confirm deleting {space:?} without a terminal; pass --yes");
     }
     output::note(&format!(
-        "What this node has of the space is deleted, and what only this node has is gone for \
-         good.\nType {space} again to delete it:"
+        "This deletes the node's copy of the space. Data that no other node has is lost \
+         permanently.\nType {space} again to delete it:"
     ));
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;
     if answer.trim() != space {
-        bail!("that isn't {space:?}: nothing is deleted");
+        bail!("input doesn't match {space:?}: nothing was deleted");
     }
     Ok(())
 }
@@ -192,8 +192,8 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
     }
     let status = &space.status;
     let disk = match status.has_failed {
-        true => Cell::new("failed: nothing is written until a restart").fg(Color::Red),
-        false => Cell::new("well").fg(Color::Green),
+        true => Cell::new("failed: writes are disabled until a restart").fg(Color::Red),
+        false => Cell::new("ok").fg(Color::Green),
     };
     let mut table = output::table(&["SPACE", &output::sanitize(&space.name)]);
     for (name, value) in [
@@ -203,7 +203,7 @@ async fn show(common: &Common, remote: &Remote, space: &str) -> anyhow::Result<(
         ("forked", Cell::new(status.forked)),
         ("peers", Cell::new(status.peers)),
         ("role", Cell::new(status.role.as_deref().unwrap_or("none: ask an admin for one"))),
-        ("compacting", Cell::new(if status.is_compacting { "still" } else { "no" })),
+        ("compacting", Cell::new(if status.is_compacting { "yes" } else { "no" })),
         ("disk", disk),
         ("digest", Cell::new(&status.digest)),
         ("state", Cell::new(space.state.as_deref().unwrap_or("-"))),

@@ -36,7 +36,7 @@ pub(crate) async fn status(common: &Common, remote: &Remote) -> anyhow::Result<(
         ("access", access(status.access.as_ref())),
         ("version", status.version),
         ("up for", output::duration(status.uptime_seconds)),
-        ("interface", node.client.url().to_owned()),
+        ("api", node.client.url().to_owned()),
         ("peers", format!("{} connected, {} members", status.connections, status.members)),
         ("roles", lines(status.roles)),
         ("topics", lines(status.topics)),
@@ -60,7 +60,7 @@ fn access(access: Option<&Access>) -> String {
     let is = if access.is_in { "is" } else { "was" };
     let mut text = format!("closed; this node {is} {} until {until}", access.role);
     if access.provisional {
-        text.push_str(", as no admin's node has made it a full member yet");
+        text.push_str(" (provisional: no admin node has confirmed it yet)");
     }
     if let Some(warning) = &access.warning {
         text.push_str(&format!("\nwarning: {}", output::sanitize(warning)));
@@ -113,7 +113,7 @@ fn row(peer: &Peer) -> Vec<Cell> {
 
 /// Describes the path to a peer; for a relayed peer, includes the relay and the reason.
 fn path(peer: &Peer) -> String {
-    let relay = peer.relay.map(|relay| format!(" by {relay}")).unwrap_or_default();
+    let relay = peer.relay.map(|relay| format!(" via {relay}")).unwrap_or_default();
     let why = peer.why_relayed.as_deref().map(|why| format!(": {}", output::sanitize(why)));
     match peer.path {
         None => "-".to_owned(),

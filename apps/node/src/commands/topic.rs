@@ -58,7 +58,9 @@ async fn publish(
     let published = node.explain(published);
     let published = match before {
         // Report the count, so that the user knows where to resume publishing.
-        Some(count) => published.with_context(|| format!("{count} published, and no more"))?,
+        Some(count) => {
+            published.with_context(|| format!("failed after publishing {count} messages"))?
+        }
         None => published?,
     };
     if form == Output::Json {
@@ -66,7 +68,7 @@ async fn publish(
     }
     match published.neighbours {
         0 => output::note(&format!(
-            "{} published; no other node reads {name} yet, so this one keeps them until one does",
+            "{} published; no other node subscribes to {name} yet, so they are held until one does",
             published.published
         )),
         readers => {
@@ -85,7 +87,7 @@ async fn subscribe(
 ) -> anyhow::Result<()> {
     let events = node.explain(node.client.subscribe(name).await)?;
     output::note(&format!("subscribed to {name}"));
-    watch_for(timeout, count, "not all messages came", print(events, form, count)).await
+    watch_for(timeout, count, "not all messages arrived", print(events, form, count)).await
 }
 
 async fn print(
@@ -105,11 +107,13 @@ async fn print(
             (TopicEvent::Missed { count }, _) => output::note(&format!("missed {count} messages")),
             (TopicEvent::Undecodable { author, error, .. }, _) => {
                 let error = output::sanitize(error);
-                output::note(&format!("a message of {author} is no text: {error}"));
+                output::note(&format!("a message from {author} is not valid text: {error}"));
             }
             (TopicEvent::Unpulled { author, blob, error, .. }, _) => {
                 let (blob, error) = (output::sanitize(blob), output::sanitize(error));
-                output::note(&format!("missed a message of {author}, the blob {blob}: {error}"));
+                output::note(&format!(
+                    "missed a message from {author}: failed to fetch blob {blob}: {error}"
+                ));
             }
         }
         if matches!(event, TopicEvent::Message { .. }) {

@@ -85,21 +85,22 @@ impl Loaded {
     /// Rejects an API that is exposed without authentication or has incomplete TLS settings.
     pub(super) fn check_api(&self) -> Result<(), SettingsError> {
         let api = &self.settings.api;
-        let together = "api.certificate and api.key go together: set both, or neither";
+        let together = "api.certificate and api.key must be set together";
         match (&api.certificate, &api.key) {
             (Some(_), None) => return Err(self.invalid("api.certificate", together)),
             (None, Some(_)) => return Err(self.invalid("api.key", together)),
             _ => {}
         }
         if api.client_ca.is_some() && !api.is_tls() {
-            let message = "certificates are shown over TLS only: set api.tls = true, or \
+            let message = "client certificates require TLS: set api.tls = true, or \
                            api.certificate and api.key";
             return Err(self.invalid("api.client_ca", message));
         }
         if !api.listen.ip().is_loopback() && api.auth == Auth::None {
             let message = format!(
-                "other machines reach {}, and whoever reaches the interface controls the node: \
-                 set api.auth = \"token\", best with api.tls = true, or listen on 127.0.0.1",
+                "{} is reachable from other machines, and anyone who connects can control the \
+                 node: set api.auth = \"token\", preferably with api.tls = true, or listen on \
+                 127.0.0.1",
                 api.listen
             );
             return Err(self.invalid("api.listen", message));
@@ -121,7 +122,8 @@ impl Loaded {
         }
         let is_own = api.is_tls() && api.certificate.is_none();
         if is_own && let Some(host) = api.hosts.iter().find(|host| !tls::is_name(host)) {
-            let message = format!("{host:?} is no name or address that a certificate can be for");
+            let message =
+                format!("invalid host {host:?}: a certificate needs a DNS name or IP address");
             return Err(self.invalid("api.hosts", message));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Section `edge`: where this edge stands, its name server, and how it stops.
+//! Section `edge`: this edge's location, DNS server and shutdown timing.
 
 use std::{
     fmt::Display,
@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{Loaded, SettingsError, values};
 
-/// The section's name. It is read apart from [`Settings`](super::Settings), which programs build.
+/// The section's name. It is parsed separately from the public [`Settings`](super::Settings).
 pub(super) const SECTION: &str = "edge";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub(crate) struct EdgeSettings {
     pub(crate) drain_timeout: Option<Duration>,
 }
 
-/// The part of the settings that has this section.
+/// A wrapper that deserializes only this section of the settings.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct WithEdge {
@@ -52,17 +52,19 @@ fn parse_all<'de, D: Deserializer<'de>, T: FromStr>(
     deserializer: D,
     kind: impl Display,
 ) -> Result<Vec<T>, D::Error> {
-    let parse =
-        |text: String| text.parse().map_err(|_| D::Error::custom(format!("{text:?} is no {kind}")));
+    let parse = |text: String| {
+        text.parse()
+            .map_err(|_| D::Error::custom(format!("invalid value {text:?}: expected {kind}")))
+    };
     values::words(deserializer)?.into_iter().map(parse).collect()
 }
 
 fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpAddr>, D::Error> {
-    parse_all(deserializer, "IP address, such as 203.0.113.5")
+    parse_all(deserializer, "an IP address such as 203.0.113.5")
 }
 
 fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-    parse_all(deserializer, "network, such as 198.51.100.0/24")
+    parse_all(deserializer, "a network such as 198.51.100.0/24")
 }
 
 fn place<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Place>, D::Error> {
@@ -83,19 +85,21 @@ impl Loaded {
     pub(super) fn check_edge(&self) -> Result<(), SettingsError> {
         let (edge, cdn) = (&self.edge, &self.settings.cdn);
         if let Some(address) = edge.addresses.iter().find(|address| address.is_unspecified()) {
-            let why = format!("clients can't reach {address}: give the machine's public address");
+            let why =
+                format!("clients can't connect to {address}: use the machine's public address");
             return Err(self.invalid("edge.addresses", why));
         }
         if let Some(name) = edge.dns_names.iter().find(|name| !crate::tls::is_name(name)) {
-            let why = format!("invalid name {name:?}: write one like www.example.org");
+            let why =
+                format!("invalid name {name:?}: expected a host name such as www.example.org");
             return Err(self.invalid("edge.dns_names", why));
         }
         let why = match edge.dns {
-            Some(_) if cdn.listen.is_none() => "only an edge answers DNS: set cdn.listen",
+            Some(_) if cdn.listen.is_none() => "serving DNS requires a CDN edge: set cdn.listen",
             Some(_)
                 if [&edge.dns_names, &cdn.domains, &cdn.hosts].iter().all(|it| it.is_empty()) =>
             {
-                "there is no name to answer for: pass --dns-name, or set edge.dns_names"
+                "no DNS names are configured: pass --dns-name, or set edge.dns_names"
             }
             _ => return Ok(()),
         };

@@ -37,7 +37,8 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "network.listen",
-        "Addresses to listen on. Default: the preset's. [] only dials.",
+        "Addresses to listen on. Default: the preset's. With [], the node only makes outbound \
+         connections.",
         "[\"/ip4/0.0.0.0/udp/4001/quic-v1\", \"/ip4/0.0.0.0/tcp/4001\"]",
     ),
     key(
@@ -71,7 +72,7 @@ pub const KEYS: &[Key] = &[
     key("network.max_connections", "Maximum number of connections in total.", "256"),
     key(
         "network.max_memory",
-        "Memory above which no connection is accepted, such as 512MiB. Default: no limit.",
+        "Memory usage above which new connections are rejected, such as 512MiB. Default: no limit.",
         "536870912",
     ),
     key("roles.relay", "Relay connections for nodes that can't be reached.", "false"),
@@ -115,81 +116,76 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "kv.etcd",
-        "Addresses on which to serve etcd's API: ADDRESS for the store named default, or \
+        "Listen addresses of the etcd-compatible API: ADDRESS for the store named default, or \
          STORE=ADDRESS. Default: none.",
         "[\"127.0.0.1:2379\"]",
     ),
     key(
         "kv.certificate",
-        "PEM file with the certificate chain for serving that API over TLS.",
+        "PEM file with the certificate chain for serving the etcd-compatible API over TLS.",
         "\"/etc/aether/etcd.pem\"",
     ),
-    key("kv.key", "PEM file with that certificate's key.", "\"/etc/aether/etcd.key\""),
+    key("kv.key", "PEM file with the certificate's private key.", "\"/etc/aether/etcd.key\""),
     key(
         "kv.client_ca",
-        "PEM file with the authorities whose certificates etcd's clients must present.",
+        "PEM file with CA certificates. etcd clients must present a certificate issued by one.",
         "\"/etc/aether/clients.pem\"",
     ),
     key(
         "kv.trust_network",
-        "Let other machines use that API without a client certificate. They can then change \
-         everything in the store.",
+        "Let other machines use the etcd-compatible API without a client certificate. They can \
+         then change everything in the store.",
         "false",
     ),
-    key(
-        "nats.listen",
-        "Address on which to serve clients of NATS. Default: none.",
-        "\"127.0.0.1:4222\"",
-    ),
+    key("nats.listen", "Address of the NATS listener. Default: none.", "\"127.0.0.1:4222\""),
     key(
         "nats.advertise",
-        "HOST:PORT of this door. Clients are told of all doors that have one. Default: none.",
+        "Public HOST:PORT of this NATS listener. Clients receive the advertised addresses of all \
+         nodes. Default: none.",
         "\"10.0.0.5:4222\"",
     ),
     key(
         "nats.credentials",
-        "What those clients must present: TOKEN, or USER:PASSWORD. Default: nothing.",
+        "Credentials that NATS clients must present: TOKEN or USER:PASSWORD. Default: none.",
         "\"shop:long-and-random\"",
     ),
     key(
         "nats.certificate",
-        "PEM file with the certificate chain for serving them over TLS.",
+        "PEM file with the certificate chain for serving NATS over TLS.",
         "\"/etc/aether/nats.pem\"",
     ),
-    key("nats.key", "PEM file with that certificate's key.", "\"/etc/aether/nats.key\""),
+    key("nats.key", "PEM file with the certificate's private key.", "\"/etc/aether/nats.key\""),
     key(
         "nats.trust_network",
         "Let other machines connect without credentials. They can then read all messages.",
         "false",
     ),
-    key(
-        "queue.faktory",
-        "Address on which to serve clients of Faktory. Default: none.",
-        "\"127.0.0.1:7419\"",
-    ),
+    key("queue.faktory", "Address of the Faktory listener. Default: none.", "\"127.0.0.1:7419\""),
     key(
         "queue.faktory_password",
-        "What those clients must know. Default: nothing.",
+        "Password that Faktory clients must present. Default: none.",
         "\"long-and-random\"",
     ),
     key(
         "queue.beanstalkd",
-        "Address on which to serve clients of beanstalkd. Default: none.",
+        "Address of the beanstalkd listener. Default: none.",
         "\"127.0.0.1:11300\"",
     ),
     key(
         "queue.trust_network",
-        "Let other machines use these doors without a password. They can then delete all tasks.",
+        "Let other machines use the Faktory and beanstalkd listeners without a password. They can \
+         then delete all tasks.",
         "false",
     ),
     key(
         "queue.gateway",
-        "Let every writer of the mesh push tasks and work on them, without joining the broker.",
+        "Let any mesh node with write access push and process tasks without joining the broker.",
         "false",
     ),
     key(
         "cdn.listen",
-        "Address on which to serve a cached site publicly, by HTTP/1.1 and HTTP/2. Default: none.",
+        "Address on which to serve a cached site publicly, over HTTP/1.1 and HTTP/2. Default: \
+         none.",
         "\"0.0.0.0:8080\"",
     ),
     key(
@@ -200,8 +196,8 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "cdn.origin",
-        "The site's origin server, or several with the same content. It applies to all edges \
-         when it changes, or if the site has no source yet.",
+        "The site's origin server, or several with the same content. Applied to all edges when \
+         this setting changes, or if the site has no source yet.",
         "[\"https://example.org\"]",
     ),
     key(
@@ -224,14 +220,14 @@ pub const KEYS: &[Key] = &[
     key("cdn.connections", "Maximum open connections per client. Default: no limit.", "100"),
     key(
         "cdn.origin_host",
-        "The Host that origin servers see: client, origin (their own), or auto: their own if it \
-         is a public name, else the client's.",
+        "Host header sent to origin servers: client (the client's), origin (the server's own \
+         name), or auto (origin if that name is public, otherwise client).",
         "\"auto\"",
     ),
     key(
         "cdn.trusted_proxies",
         "Addresses or networks of proxies in front of this node, whose X-Forwarded-For, -Proto \
-         and -Host are believed. Default: none.",
+         and -Host headers are trusted. Default: none.",
         "[\"10.0.0.0/8\"]",
     ),
     key("cdn.proxy_protocol", "Expect the PROXY protocol from the trusted proxies.", "false"),
@@ -241,11 +237,11 @@ pub const KEYS: &[Key] = &[
         "File to append a line to for each request. It may be rotated at any time. Default: none.",
         "\"/var/log/aether/access.log\"",
     ),
-    key("cdn.access_log_format", "That file's format: combined or json.", "\"combined\""),
+    key("cdn.access_log_format", "Access log format: combined or json.", "\"combined\""),
     key(
         "cdn.domains",
-        "Serve HTTPS with a certificate for each of these, ordered and renewed by ACME. This \
-         accepts the authority's terms of service.",
+        "Domains to serve over HTTPS, with certificates issued and renewed through ACME. Setting \
+         this accepts the certificate authority's terms of service.",
         "[\"example.org\", \"www.example.org\"]",
     ),
     key(
@@ -253,21 +249,21 @@ pub const KEYS: &[Key] = &[
         "The ACME authority's directory URL. Default: Let's Encrypt.",
         "\"https://acme-v02.api.letsencrypt.org/directory\"",
     ),
-    key("cdn.acme_email", "An address that the authority may write to.", "\"ops@example.org\""),
+    key("cdn.acme_email", "Contact email address for the ACME account.", "\"ops@example.org\""),
     key(
         "cdn.acme_ca",
-        "PEM file with the roots of a private authority's server. Default: the system's roots.",
+        "PEM file with root certificates for a private ACME server. Default: the system's roots.",
         "\"/etc/aether/acme-ca.pem\"",
     ),
     key(
         "cdn.redirect",
-        "Address on which to redirect plain HTTP to HTTPS, and to answer ACME's HTTP-01. \
+        "Address on which to redirect plain HTTP to HTTPS, and to answer ACME HTTP-01 challenges. \
          Default: none, and ACME uses TLS-ALPN-01.",
         "\"0.0.0.0:80\"",
     ),
     key(
         "cdn.hsts",
-        "How long browsers are to refuse plain HTTP for the site. Default: they aren't told.",
+        "HSTS max-age: how long browsers refuse plain HTTP for the site. Default: no HSTS header.",
         "\"365d\"",
     ),
     key(
@@ -278,7 +274,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "cdn.key",
-        "PEM file with that certificate's key.",
+        "PEM file with the certificate's private key.",
         "\"/etc/letsencrypt/live/example.org/privkey.pem\"",
     ),
     key("cdn.memory", "Memory cache size for all sites together, such as 256MiB.", "268435456"),
@@ -286,43 +282,52 @@ pub const KEYS: &[Key] = &[
     key("cdn.disk", "Disk cache size for all sites together, such as 20GiB.", "1073741824"),
     key(
         "edge.addresses",
-        "The public addresses of this edge. Without any it is in no DNS answer.",
+        "This edge's public IP addresses. If empty, the edge is left out of DNS answers.",
         "[\"203.0.113.5\", \"2001:db8::5\"]",
     ),
     key(
         "edge.networks",
-        "Networks whose clients are sent to this edge; the narrowest of all edges' counts.",
+        "Client networks that DNS routes to this edge. The most specific match among all edges \
+         wins.",
         "[\"198.51.100.0/24\"]",
     ),
     key("edge.place", "This edge's latitude and longitude, for edge.geoip.", "\"52.52,13.40\""),
     key(
         "edge.dns",
-        "Address on which to answer DNS for the sites' names, by UDP and TCP. Default: none.",
+        "Address on which to serve DNS for the sites' names, over UDP and TCP. Default: none.",
         "\"203.0.113.5:53\"",
     ),
     key(
         "edge.dns_names",
-        "Names to answer for, besides those in cdn.domains and cdn.hosts.",
+        "Names to serve DNS for, in addition to those in cdn.domains and cdn.hosts.",
         "[\"www.example.org\"]",
     ),
     key(
         "edge.dns_servers",
-        "The name servers to which those names are delegated, for their NS records.",
+        "The name servers that these names are delegated to, returned in NS records.",
         "[\"ns1.example.org\", \"ns2.example.org\"]",
     ),
-    key("edge.dns_rate", "Maximum queries per second by UDP from one /24 or /56.", "200"),
+    key(
+        "edge.dns_rate",
+        "Maximum UDP queries per second from one /24 (IPv4) or /56 (IPv6).",
+        "200",
+    ),
     key(
         "edge.geoip",
-        "File in MaxMind's format with the places of clients. Default: none.",
+        "GeoIP database in MaxMind format, used to locate clients. Default: none.",
         "\"/var/lib/GeoIP/GeoLite2-City.mmdb\"",
     ),
     key(
         "edge.linger",
-        "How long a stopping edge is not ready, but still takes clients. Default: 6s if it has \
-         addresses, else 0s.",
+        "How long an edge that is shutting down reports not ready but still accepts connections. \
+         Default: 6s if edge.addresses is set, otherwise 0s.",
         "\"6s\"",
     ),
-    key("edge.drain_timeout", "How long requests then get to finish.", "\"20s\""),
+    key(
+        "edge.drain_timeout",
+        "How long in-flight requests may take to finish after edge.linger.",
+        "\"20s\"",
+    ),
     key(
         "api.listen",
         "The HTTP API's address; port 0 picks a free port. Non-loopback addresses require \
@@ -351,14 +356,14 @@ pub const KEYS: &[Key] = &[
         "PEM file with a certificate chain to use instead. Reread every minute. Implies api.tls.",
         "\"/etc/aether/api.pem\"",
     ),
-    key("api.key", "PEM file with that certificate's key.", "\"/etc/aether/api.key\""),
+    key("api.key", "PEM file with the certificate's private key.", "\"/etc/aether/api.key\""),
     key(
         "api.client_ca",
         "PEM file with CA certificates. Clients must present a certificate issued by one, and \
          also a token if api.auth requires it. Requires TLS.",
         "\"/etc/aether/clients.pem\"",
     ),
-    key("log.format", "human or json.", "\"human\""),
+    key("log.format", "Log format: human or json.", "\"human\""),
     key(
         "log.filter",
         "The log level, with optional levels per module.",
@@ -377,10 +382,10 @@ pub fn default_file() -> String {
         let (of, name) = key.name.rsplit_once('.').unwrap_or(("", key.name));
         if of != section {
             section = of;
-            writeln!(text, "\n[{section}]").expect("writing to memory does not fail");
+            writeln!(text, "\n[{section}]").expect("writing to a String never fails");
         }
         writeln!(text, "\n# {}\n#{name} = {}", key.help, key.example)
-            .expect("writing to memory does not fail");
+            .expect("writing to a String never fails");
     }
     text
 }
@@ -399,7 +404,7 @@ pub(super) fn nearest(name: &str) -> &'static str {
             + strsim::normalized_damerau_levenshtein(&last(name), &last(key.name))
     };
     let nearest = KEYS.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    nearest.expect("there are keys").name
+    nearest.expect("KEYS is not empty").name
 }
 
 /// Returns the environment variable that sets a key.

@@ -79,7 +79,7 @@ pub enum SettingsError {
         nearest: String,
     },
     /// A variable isn't UTF-8.
-    #[error("the variable {name} is not UTF-8")]
+    #[error("environment variable {name} is not valid UTF-8")]
     NotText {
         /// The variable's name.
         name: String,
@@ -95,7 +95,7 @@ pub enum SettingsError {
         message: String,
     },
     /// There is no home folder to derive the data folder from.
-    #[error("there is no HOME to keep data in; choose a folder with --data")]
+    #[error("no default data folder: HOME is not set; choose a folder with --data")]
     NoHome,
 }
 
@@ -201,8 +201,8 @@ pub(super) fn from_environment(
     Ok(given)
 }
 
-/// Whether this is a variable that Kubernetes sets in every pod for a Service: for the one named
-/// `aether`, or for one whose variables begin with one of `services`. Each has a `SERVICE_HOST`.
+/// Whether Kubernetes injected this variable for a Service: either the Service named `aether`, or
+/// one whose variable prefix is in `services`. Prefixes are found by their `SERVICE_HOST` variable.
 fn is_service_link(rest: &str, services: &[&str]) -> bool {
     let mut endings =
         services.iter().filter_map(|service| rest.strip_prefix(service)).chain([rest]);

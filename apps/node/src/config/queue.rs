@@ -1,4 +1,4 @@
-//! Section `queue`: the ways to the broker's tasks.
+//! Section `queue`: the listeners and the gateway for the broker's task queues.
 
 use std::net::SocketAddr;
 
@@ -10,16 +10,16 @@ use super::{Loaded, SettingsError, values};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Queue {
-    /// The address on which clients of Faktory are served.
+    /// The address of the Faktory listener.
     #[serde(deserialize_with = "values::some_word")]
     pub faktory: Option<SocketAddr>,
-    /// The password that they must know. It is redacted when displayed.
+    /// The password for Faktory clients. It is redacted when displayed.
     #[serde(serialize_with = "values::hidden")]
     pub faktory_password: Option<String>,
-    /// The address on which clients of beanstalkd are served.
+    /// The address of the beanstalkd listener.
     #[serde(deserialize_with = "values::some_word")]
     pub beanstalkd: Option<SocketAddr>,
-    /// Whether other machines may use these doors without a password.
+    /// Whether other machines may use these listeners without a password.
     #[serde(deserialize_with = "values::word")]
     pub trust_network: bool,
     /// Whether every node of the mesh may push tasks and work on them.
@@ -31,7 +31,7 @@ impl Loaded {
     pub(super) fn check_queue(&self) -> Result<(), SettingsError> {
         let queue = &self.settings.queue;
         if queue.faktory_password.as_deref() == Some("") {
-            return Err(self.invalid("queue.faktory_password", "a password can't be empty"));
+            return Err(self.invalid("queue.faktory_password", "the password must not be empty"));
         }
         let faktory = queue.faktory.filter(|_| queue.faktory_password.is_none());
         let unguarded = [
@@ -43,8 +43,9 @@ impl Loaded {
                 address.filter(|it| !queue.trust_network && !it.ip().is_loopback())
             {
                 let why = format!(
-                    "other machines reach {address}, and whoever reaches the door can read and \
-                     delete all tasks: listen on 127.0.0.1, or {remedy}queue.trust_network = true"
+                    "{address} is reachable from other machines, and anyone who connects can read \
+                     and delete all tasks: listen on 127.0.0.1, or {remedy}queue.trust_network = \
+                     true"
                 );
                 return Err(self.invalid(key, why));
             }

@@ -82,7 +82,7 @@ fn unknown_keys_are_refused_with_the_nearest() {
 #[test]
 fn wrong_values_name_key_origin_and_value() {
     for (text, key, word) in [
-        ("[network]\nseeds = ['nonsense']", "network.seeds", "\"nonsense\" is no multiaddress"),
+        ("[network]\nseeds = ['nonsense']", "network.seeds", "invalid multiaddress \"nonsense\""),
         ("[network]\ntarget_peers = 'many'", "network.target_peers", "\"many\""),
         ("[network]\nrelays = ['/ip4/10.0.0.1/tcp/1']", "network.relays", "/p2p/<peer id>"),
         ("[network]\nmax_connections = -1", "network.max_connections", "-1"),
@@ -197,8 +197,8 @@ fn an_interface_that_others_reach_needs_tokens() {
 #[test]
 fn an_interface_is_not_secured_by_halves() {
     for (text, key, word) in [
-        ("[api]\ncertificate = 'c.pem'\n", "api.certificate", "go together"),
-        ("[api]\nkey = 'k.pem'\n", "api.key", "go together"),
+        ("[api]\ncertificate = 'c.pem'\n", "api.certificate", "must be set together"),
+        ("[api]\nkey = 'k.pem'\n", "api.key", "must be set together"),
         ("[api]\nclient_ca = 'ca.pem'\n", "api.client_ca", "api.tls = true"),
     ] {
         let error = error_from(text, &[]);

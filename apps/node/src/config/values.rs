@@ -43,7 +43,9 @@ where
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     parse_size::parse_size(text).map_err(|error| match error {
         parse_size::Error::PosOverflow => format!("size {text:?} is too large"),
-        _ => format!("invalid size {text:?}: write bytes, or a size such as 500MB or 8GiB"),
+        _ => format!(
+            "invalid size {text:?}: expected a number of bytes, or a size such as 500MB or 8GiB"
+        ),
     })
 }
 
@@ -74,7 +76,10 @@ pub(super) fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<St
 /// Parses a multiaddress, with a user-facing error message.
 pub(crate) fn parse_address(text: &str) -> Result<Multiaddr, String> {
     text.parse().map_err(|_| {
-        format!("{text:?} is no multiaddress, such as /ip4/192.0.2.1/udp/4001/quic-v1")
+        format!(
+            "invalid multiaddress {text:?}: expected an address such as \
+             /ip4/192.0.2.1/udp/4001/quic-v1"
+        )
     })
 }
 
@@ -120,7 +125,7 @@ pub(super) fn some_time<'de, D: Deserializer<'de>>(
     time.map(Some).map_err(|error| D::Error::custom(format!("{text:?}: {error}")))
 }
 
-#[expect(clippy::ref_option, reason = "the signature is serde's")]
+#[expect(clippy::ref_option, reason = "serde requires this signature")]
 pub(super) fn time_text<S: serde::Serializer>(
     time: &Option<Duration>,
     serializer: S,
@@ -129,7 +134,7 @@ pub(super) fn time_text<S: serde::Serializer>(
 }
 
 /// Serializes only whether a secret is present.
-#[expect(clippy::ref_option, reason = "the signature is serde's")]
+#[expect(clippy::ref_option, reason = "serde requires this signature")]
 pub(super) fn hidden<S: serde::Serializer>(
     secret: &Option<String>,
     serializer: S,

@@ -26,7 +26,7 @@ fn finding_text(about: &str, hinders: bool, change: impl FnOnce(&mut Facts)) -> 
     let Diagnosis { ok, findings } = diagnose(&facts);
     assert_eq!(ok, !hinders, "{findings:?}");
     let mut all = findings.iter().filter(|finding| finding.about == about);
-    let finding = all.next().unwrap_or_else(|| panic!("nothing of {about}: {findings:?}"));
+    let finding = all.next().unwrap_or_else(|| panic!("no finding about {about}: {findings:?}"));
     assert_eq!((finding.hinders, all.count()), (hinders, 0), "{findings:?}");
     format!("{} -> {}", finding.says, finding.advice.as_deref().unwrap_or("nothing"))
 }
@@ -42,10 +42,13 @@ fn inbound_reachability_is_reported() {
         finding_text("reach", hinders, |facts| facts.reachability = reachability)
     };
     has(&reach(false, Some(Reachability::Public)), &["public", "directly"]);
-    has(&reach(false, Some(Reachability::PortKeeping)), &["keeps ports", "hole punching", "4001"]);
+    has(
+        &reach(false, Some(Reachability::PortKeeping)),
+        &["port-preserving", "hole punching", "4001"],
+    );
     has(&reach(true, Some(Reachability::Symmetric)), &["symmetric", "relay", "network.external"]);
     has(&reach(false, Some(Reachability::Unknown)), &["not known yet", "two peers"]);
-    has(&reach(false, None), &["one network", "--preset internet"]);
+    has(&reach(false, None), &["local network", "--preset internet"]);
     let closed = finding_text("reach", true, |facts| {
         facts.reachability = Some(Reachability::PortKeeping);
         facts.unreached = addresses(&["/ip4/203.0.113.10/tcp/4001"]);
@@ -55,30 +58,31 @@ fn inbound_reachability_is_reported() {
 
 #[test]
 fn blocked_egress_is_reported() {
-    has(&finding_text("udp", false, |_| ()), &["UDP gets through"]);
+    has(&finding_text("udp", false, |_| ()), &["outbound UDP works"]);
     let udp = finding_text("udp", true, |facts| facts.outward.udp = Some(false));
-    has(&udp, &["UDP is blocked here", "let UDP out"]);
+    has(&udp, &["UDP is blocked here", "allow outbound UDP"]);
     let firewall = finding_text("firewall", true, |facts| {
         facts.outward = Egress { udp: Some(false), https_alone: true };
     });
-    has(&firewall, &["nothing out but TCP to port 443", "/tcp/443"]);
+    has(&firewall, &["all outbound traffic except TCP to port 443", "/tcp/443"]);
     has(&finding_text("ipv6", false, |facts| facts.has_ip6 = false), &["no IPv6"]);
 }
 
 #[test]
 fn a_name_server_is_missed_by_who_begins_with_names() {
-    for (server, word) in
-        [(NameServer::Missing, "has no name server"), (NameServer::Silent, "doesn't answer")]
-    {
+    for (server, word) in [
+        (NameServer::Missing, "no DNS server is configured"),
+        (NameServer::Silent, "is not responding"),
+    ] {
         let dns = |needs_names| {
             finding_text("dns", needs_names, |facts| {
                 (facts.name_server, facts.needs_dns) = (server, needs_names);
             })
         };
         has(&dns(true), &[word, "network.dns_server"]);
-        has(&dns(false), &[word, "needs none"]);
+        has(&dns(false), &[word, "doesn't need DNS"]);
     }
-    has(&finding_text("dns", false, |_| ()), &["answers"]);
+    has(&finding_text("dns", false, |_| ()), &["responds"]);
 }
 
 #[test]
@@ -102,18 +106,18 @@ fn a_clock_is_wrong_if_most_others_are_ahead() {
 
 #[test]
 fn an_isolated_node_gets_advice() {
-    has(&finding_text("peers", false, |_| ()), &["3 connected, 1 by a relay"]);
+    has(&finding_text("peers", false, |_| ()), &["3 connected, 1 through a relay"]);
     let udp = finding_text("peers", true, |facts| facts.peers = (0, 0));
-    has(&udp, &["the seed isn't reached", "4001", "by TCP"]);
+    has(&udp, &["the seed is unreachable", "4001", "its TCP address"]);
     let both = finding_text("peers", true, |facts| {
         facts.peers = (0, 0);
         facts.seeds = addresses(&["/ip4/203.0.113.10/tcp/4001", "/dns4/example.org/tcp/4001"]);
     });
-    has(&both, &["none of 2 seeds", "same mesh", "443"]);
+    has(&both, &["all 2 seeds are unreachable", "same mesh", "443"]);
     let named = finding_text("peers", true, |facts| {
         (facts.peers, facts.seeds, facts.needs_dns) = ((0, 0), Vec::new(), true);
     });
-    has(&named, &["no name leads to a node", "the seed runs"]);
+    has(&named, &["no DNS name resolves to a reachable node", "the seed is running"]);
     let first =
         finding_text("peers", false, |facts| (facts.peers, facts.seeds) = ((0, 0), Vec::new()));
     has(&first, &["no seed", "--seed"]);
@@ -139,18 +143,15 @@ fn a_relay_is_explained_as_far_as_it_can_be() {
     let tried = (3, Some(Duration::from_secs(120)));
     assert_eq!(
         why(Reachability::Symmetric, Some(true), Some(true), tried),
-        "both networks give each connection another port; hole punching was tried 3 times, the \
-         last time 2m ago"
+        "both nodes are behind symmetric NATs; hole punching was tried 3 times, most recently 2m \
+         ago"
     );
     let own = why(Reachability::Symmetric, Some(false), None, (0, None));
-    assert_eq!(
-        own,
-        "this network gives each connection another port; hole punching wasn't tried yet"
-    );
+    assert_eq!(own, "this node is behind a symmetric NAT; hole punching has not been tried yet");
     let once = (1, Some(Duration::ZERO));
     let theirs = why(Reachability::PortKeeping, Some(true), None, once);
-    has(&theirs, &["the peer's network gives", "tried once, 0s ago"]);
+    has(&theirs, &["the peer is behind a symmetric NAT", "tried once, 0s ago"]);
     let blocked = why(Reachability::Unknown, None, Some(false), (0, None));
-    assert_eq!(blocked, "UDP is blocked here; hole punching wasn't tried yet");
-    assert_eq!(why_relayed(&RelayFacts::default()), "hole punching is for --preset internet alone");
+    assert_eq!(blocked, "UDP is blocked here; hole punching has not been tried yet");
+    assert_eq!(why_relayed(&RelayFacts::default()), "hole punching requires --preset internet");
 }

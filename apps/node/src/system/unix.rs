@@ -46,7 +46,7 @@ impl Signals {
         Self::install(!is_hangup_ignored())
     }
 
-    /// Catches SIGHUP even if it is ignored, for a server that reloads at it.
+    /// Catches SIGHUP even if it is ignored, for a server that reloads on SIGHUP.
     pub(crate) fn catch_for_server() -> io::Result<Self> {
         Self::install(true)
     }
@@ -69,14 +69,14 @@ impl Signals {
     }
 }
 
-/// Whether SIGHUP is ignored. Asking the kernel takes unsafe code, so this lets a child, which
-/// inherits an ignored signal, send one to itself.
+/// Whether SIGHUP is ignored. Querying the kernel needs unsafe code, so this spawns a child, which
+/// inherits the ignored signal, and has it send SIGHUP to itself.
 fn is_hangup_ignored() -> bool {
     let child = std::process::Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).output();
     child.is_ok_and(|child| child.status.success())
 }
 
-/// Tells systemd of a change of state, such as `READY=1`, if it has asked (sd_notify(3)).
+/// Sends a state such as `READY=1` to systemd, if `NOTIFY_SOCKET` is set (sd_notify(3)).
 pub(crate) fn notify_supervisor(state: &str) {
     let Ok(path) = env::var("NOTIFY_SOCKET") else { return };
     let send = || {
@@ -137,7 +137,7 @@ pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     if let Err(error) = set(limit.maximum).or_else(|_| set(limit.current.max(Some(OPEN_MAX)))) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
+        tracing::debug!(%error, "failed to raise the open-file limit");
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::{
 /// The default editor.
 pub(crate) const EDITOR: &str = "notepad";
 
-/// A console event that was caught, by the name of the signal that it stands for.
+/// A console event that was caught, named after the equivalent Unix signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caught {
     /// Ctrl-C.

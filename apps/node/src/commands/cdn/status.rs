@@ -53,9 +53,12 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
         Some(SiteSource::Servers { .. }) => site.servers.iter().map(server).collect(),
         Some(SiteSource::Files(id)) => vec![format!("the folder {id}")],
         None if details.roster.first().is_some_and(|own| own.partner.is_some()) => {
-            vec!["nothing yet: no edge of the site answers, or the ticket is revoked".to_owned()]
+            vec![
+                "no source yet: the site's edges are unreachable, or the ticket is revoked"
+                    .to_owned(),
+            ]
         }
-        None => vec!["nothing yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
+        None => vec!["no source yet: see `aether cdn publish` and `aether cdn origin`".to_owned()],
     };
     lines.extend(sources.into_iter().map(|source| ("from", source)));
     lines.extend(details.patterns.iter().map(|pattern| ("rule", rule(pattern))));
@@ -67,7 +70,7 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
     lines.extend(details.partners.iter().map(|name| ("partner", name.clone())));
     lines.extend(figures(&details.figures));
     let size = site.bytes as f64 / f64::from(1 << 20);
-    lines.push(("stored", format!("{} addresses, {size:.1} MiB", site.addresses)));
+    lines.push(("stored", format!("{} URLs, {size:.1} MiB", site.addresses)));
     lines.extend(site.uncached.iter().map(|reason| ("uncached", uncached(reason))));
     lines.push(("ticket", site.ticket));
     lines
@@ -75,7 +78,7 @@ fn lines(site: Site, details: &SiteDetails) -> Vec<(&'static str, String)> {
 
 fn server(SiteServer { url, asked, latency_ms }: &SiteServer) -> String {
     match (asked, latency_ms) {
-        (false, _) => format!("{url}, which fails, and is left alone"),
+        (false, _) => format!("{url}, failing: out of rotation"),
         (true, Some(millis)) => format!("{url}, {millis} ms"),
         (true, None) => url.clone(),
     }
@@ -103,7 +106,7 @@ fn edge(member: &SiteMember, is_self: bool) -> String {
     let mut words = vec![format!("{} {}", member.peer, member.state)];
     words.extend(member.addresses.iter().map(|address| format!("at {address}")));
     words.extend(member.networks.iter().chain(&member.place).map(|near| format!("near {near}")));
-    words.extend(member.partner.iter().map(|name| format!("of the partner {name}")));
+    words.extend(member.partner.iter().map(|name| format!("run by partner {name}")));
     words.extend(is_self.then(|| "this node".to_owned()));
     words.join(", ")
 }
@@ -117,7 +120,8 @@ fn figures(figures: &SiteFigures) -> Vec<(&'static str, String)> {
     if figures.statuses.is_empty() {
         return vec![("hits", share)];
     }
-    let statuses = figures.statuses.iter().map(|(status, count)| format!("{count} with {status}"));
+    let statuses =
+        figures.statuses.iter().map(|(status, count)| format!("{count} with status {status}"));
     let statuses = statuses.collect::<Vec<_>>().join(", ");
     let [sent, origin, peers] =
         [figures.bytes_sent, figures.origin_bytes, figures.peer_bytes].map(HumanBytes);

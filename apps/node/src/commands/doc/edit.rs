@@ -29,8 +29,8 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         .prefix("aether-")
         .suffix(&suffix(&doc.name))
         .tempfile()
-        .context("can't make a file to edit")?;
-    file.write_all(text.as_bytes()).context("can't write the file to edit")?;
+        .context("failed to create a temporary file")?;
+    file.write_all(text.as_bytes()).context("failed to write the temporary file")?;
     // Editors on Windows can't save a file that another program has open.
     let file = file.into_temp_path();
     // Ctrl-C in the editor or its shell must not lose the user's edits.
@@ -42,7 +42,7 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         (Ok(()), Ok(typed)) => typed,
         (Err(error), Ok(typed)) if typed == text => return Err(error),
         (ran, typed) => {
-            let error = ran.and(typed.map(drop)).expect_err("one of them failed");
+            let error = ran.and(typed.map(drop)).expect_err("the editor or the read failed");
             return Err(error.context(format!("nothing was written; {}", persist(file)?)));
         }
     };
@@ -52,9 +52,9 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
             let path = file.display().to_string();
             let (kept, space, name) = (persist(file)?, &doc.space, &doc.name);
             bail!(
-                "the editor has ended at once, and nothing was changed; {kept}. If it has a \
-                 window, save the file there, and `aether doc write {space} {name} {path}` writes \
-                 it; the next time tell it to wait, as in EDITOR='code --wait'"
+                "the editor exited immediately without changes; {kept}. If it opened a window, \
+                 save the file there and run `aether doc write {space} {name} {path}`. Next time, \
+                 make the editor wait, as in EDITOR='code --wait'"
             );
         }
         output::note("nothing was changed");
@@ -63,19 +63,22 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
     let writing = node.client.write_document(&doc.space, &doc.name, Some(&base), typed);
     let written = tokio::select! {
         written = writing => node.explain(written),
-        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("stopped before it was written")),
+        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!(
+            "interrupted before the document was written"
+        )),
     };
     match written {
         Ok(written) => print_written(common, doc, &written),
         Err(error) => {
             let (space, name) = (&doc.space, &doc.name);
             let again = format!("aether doc write {space} {name} FILE");
-            Err(error.context(format!("{}; `{again}` writes it as it is", persist(file)?)))
+            Err(error
+                .context(format!("{}; to write that text unmerged, run `{again}`", persist(file)?)))
         }
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a command's time is the user's")]
+#[expect(clippy::disallowed_methods, reason = "measures real time spent in the editor")]
 fn now() -> Instant {
     Instant::now()
 }
@@ -94,7 +97,7 @@ fn print_written(common: &Common, doc: &DocArgs, written: &DocumentVersion) -> a
 /// Persists the edited file and returns a message with its path.
 fn persist(file: TempPath) -> anyhow::Result<String> {
     let path: PathBuf = file.keep().context("can't keep the edited file")?;
-    Ok(format!("what you typed is kept in {}", path.display()))
+    Ok(format!("your text is saved in {}", path.display()))
 }
 
 /// Returns the temporary file's extension, from which editors infer the file type.
@@ -115,7 +118,7 @@ fn strip_added_newline(before: &str, mut typed: String) -> String {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).context("the edited file can't be read as UTF-8")
+    std::fs::read_to_string(path).context("failed to read the edited file as UTF-8")
 }
 
 /// Runs the editor. As in other programs, it may be a command with arguments.
@@ -126,7 +129,7 @@ async fn run(path: &Path) -> anyhow::Result<()> {
     let mut command = system::shell_on(&editor, path);
     let status = command.status().await.with_context(|| format!("can't run {editor:?}"))?;
     if !status.success() {
-        bail!("the editor {editor:?} failed ({status}); $VISUAL or $EDITOR names another");
+        bail!("the editor {editor:?} failed ({status}); set $VISUAL or $EDITOR to use another");
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(super) async fn presence(common: &Common, args: &PresenceArgs) -> anyhow::Re
             result = watch(common.output, &node, args, value.as_ref()) => result,
         }
     };
-    let done = watch_for(*timeout, *count, "nobody else came", work).await;
+    let done = watch_for(*timeout, *count, "not all presence events arrived", work).await;
     if value.is_some() {
         // Best effort: the state expires anyway.
         let _ = node.client.clear_presence(&doc.space, &doc.name).await;
@@ -46,7 +46,7 @@ async fn watch(
 ) -> anyhow::Result<()> {
     let events = node.client.watch_presence(&doc.space, &doc.name).await;
     let mut events = node.explain(events)?;
-    output::note(&format!("who is at {}", output::sanitize(&doc.name)));
+    output::note(&format!("watching presence in {}", output::sanitize(&doc.name)));
     let mut beat = tokio::time::interval(HEARTBEAT);
     let mut left = *count;
     while left != Some(0) {
@@ -79,7 +79,7 @@ fn format_event(event: &PresenceEvent) -> String {
             };
             format!("{} {}", said.peer, output::sanitize(&text))
         }
-        PresenceEvent::Gone { peer } => format!("{peer} is gone"),
-        PresenceEvent::Missed => "some was missed".to_owned(),
+        PresenceEvent::Gone { peer } => format!("{peer} left"),
+        PresenceEvent::Missed => "some events were missed".to_owned(),
     }
 }

@@ -33,11 +33,11 @@ fn expand_prefix(changes: &[DocumentChange], beginning: &str) -> anyhow::Result<
     fitting.dedup();
     match fitting[..] {
         _ if beginning.is_empty() => {
-            bail!("a version is a hash of a change; `aether doc history` shows them")
+            bail!("empty version: expected a change hash from `aether doc history`")
         }
         [hash] => Ok(hash.clone()),
-        [] => bail!("no change's hash begins with {beginning:?}; `aether doc history` shows them"),
-        _ => bail!("the hashes of {} changes begin with {beginning:?}: give more", fitting.len()),
+        [] => bail!("version {beginning:?} not found; see `aether doc history`"),
+        _ => bail!("{beginning:?} matches {} changes: use a longer prefix", fitting.len()),
     }
 }
 

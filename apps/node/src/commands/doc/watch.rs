@@ -17,7 +17,7 @@ pub(super) async fn watch(common: &Common, args: &DocWatchArgs) -> anyhow::Resul
     let events = node.client.watch_document(&doc.space, &doc.name).await;
     let events = node.explain(events)?;
     let work = print(common.output, &node, doc, events, *count);
-    watch_for(*timeout, *count, "not all changes came", work).await
+    watch_for(*timeout, *count, "not all changes arrived", work).await
 }
 
 async fn print(

@@ -33,8 +33,8 @@ pub(super) async fn prove(
     write(file, &node.explain(proof)?)?;
     let (group, file) = (output::sanitize(&target.group), file.display());
     output::note(&format!(
-        "anybody can check it with `aether group verify {file} --ticket TICKET`, where the ticket \
-         is what `aether group ticket {group}` prints"
+        "anyone can verify the proof with `aether group verify {file} --ticket TICKET`, using the \
+         ticket from `aether group ticket {group}`"
     ));
     Ok(())
 }
@@ -48,13 +48,15 @@ pub(super) async fn snapshot(
     let node = Connected::new(common, &args.target.remote)?;
     let found = node.client.group_snapshot(&args.target.group, args.call(local)).await;
     let found = node.explain(found).with_context(|| match local {
-        true => "the state can't be had",
-        false => "if a quorum is lost for good, --local writes what this node has",
+        true => "failed to read the local state",
+        false => {
+            "snapshot failed (if the quorum is permanently lost, --local saves this node's state)"
+        }
     })?;
     let archive = Archive::decode(&found)?;
     write(file, &found)?;
     let (names, height) = (archive.entry_count(), archive.height);
-    output::note(&format!("{names} names, as they are after block {height}"));
+    output::note(&format!("saved {names} names as of block {height}"));
     Ok(())
 }
 
@@ -63,7 +65,7 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let archive = Archive::decode(&bytes).with_context(|| file.display().to_string())?;
     let (names, group, height) = (archive.entry_count(), archive.group, archive.height);
-    output::note(&format!("{names} names of the group {group}, after its block {height}"));
+    output::note(&format!("read {names} names of group {group} as of block {height}"));
     Ok(bytes)
 }
 
@@ -79,22 +81,23 @@ pub(in crate::commands) fn write(file: &Path, bytes: &[u8]) -> anyhow::Result<()
 pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Result<()> {
     let TicketTarget::Genesis(genesis) = Ticket::decode(&ticket_of(ticket)?)?.target else {
         bail!(
-            "the ticket was made before the group began, so it doesn't say who votes; take the one \
-             that `aether group ticket` prints now"
+            "the ticket predates the group's start and doesn't list the validators; get a current \
+             one with `aether group ticket`"
         );
     };
     let bytes = fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
     let file = ProofFile::decode(&bytes)?;
-    let header = file.verify(&genesis).context("it isn't proved")?;
+    let header = file.verify(&genesis).context("proof verification failed")?;
     let Proved::Item(proof) = &file.proved else {
-        bail!("that proves what a ledger's account has: check it with `aether ledger verify`");
+        bail!("this is a proof of ledger state: verify it with `aether ledger verify`");
     };
-    let item = Item::decode(&proof.item).context("what is proved can't be read")?;
+    let item = Item::decode(&proof.item).context("failed to decode the proved item")?;
     let peer = |epoch, place| {
         let validators = file.validators(&genesis, epoch)?;
         validators.get(place).map(|it| peer_id(&it.key).to_string())
     };
-    let proposer = peer(header.epoch, header.proposer).context("nobody proposed it")?;
+    let proposer = peer(header.epoch, header.proposer)
+        .context("the block's proposer is not a known validator")?;
     let (what, group) = (describe(&item, peer), genesis.id()?);
     let (height, index, time) = (header.height, proof.inclusion.index, header.time);
     if common.output == Output::Json {
@@ -112,7 +115,7 @@ pub(super) fn verify(common: &Common, file: &Path, ticket: String) -> anyhow::Re
     let mut table = output::table(&["PROVED", &what.join("\n")]);
     for (name, value) in [
         ("group", format!("{} ({group})", output::sanitize(&genesis.name))),
-        ("final in", format!("block {height}, at {index}")),
+        ("final in", format!("block {height}, index {index}")),
         ("time", Wall::from_secs(time / 1000).to_string()),
         ("proposed by", proposer),
     ] {

@@ -65,10 +65,15 @@ pub(super) async fn run(common: &Common, command: Group) -> anyhow::Result<()> {
             let GroupArgs { group, remote } = target;
             let node = Connected::new(common, &remote)?;
             let events = node.explain(node.client.watch_group(&group, &prefix).await)?;
-            watch_for(timeout, count, "not all changes came", print(events, common.output, count))
-                .await
+            watch_for(
+                timeout,
+                count,
+                "not all changes arrived",
+                print(events, common.output, count),
+            )
+            .await
         }
-        _ => unreachable!("what isn't about names is done before"),
+        _ => unreachable!("the caller handles all other commands"),
     }
 }
 
@@ -85,7 +90,7 @@ fn connect<'a>(
 /// Checks that a name can be used as a URL path segment.
 fn check(name: &str) -> anyhow::Result<()> {
     if matches!(name, "" | "." | "..") {
-        bail!("the name {name:?} can't be in a URL; take another");
+        bail!("invalid name {name:?}: not allowed in a URL path");
     }
     Ok(())
 }
@@ -110,10 +115,10 @@ fn print_change(common: &Common, change: &GroupChange) -> anyhow::Result<()> {
     }
     match &change.before {
         _ if change.is_done => Ok(()),
-        None => bail!("nothing was changed: nothing is there"),
+        None => bail!("nothing was changed: the name has no value"),
         Some(found) => {
             let value = output::sanitize(&found.value.to_string());
-            bail!("nothing was changed: {value} is there, of version {}", found.version)
+            bail!("nothing was changed: the current value is {value}, at version {}", found.version)
         }
     }
 }
@@ -149,12 +154,12 @@ async fn scan(
         }
     }
     match common.output {
-        Output::Table if left == limit => output::note("no such names"),
+        Output::Table if left == limit => output::note("no names found"),
         Output::Table => output::line(&table.trim_fmt())?,
         Output::Json => {}
     }
     if after.is_some() {
-        output::note(&format!("there are more than {limit}; --limit says how many to show"));
+        output::note(&format!("showing the first {limit} names; raise --limit to see more"));
     }
     Ok(())
 }
@@ -173,7 +178,7 @@ async fn print(
         match (&event, form) {
             (event, Output::Json) => output::line(&serde_json::to_string(event)?)?,
             (GroupEvent::Begun { version, .. }, _) => {
-                output::note(&format!("watching from version {version} on"));
+                output::note(&format!("watching from version {version}"));
             }
             (GroupEvent::Put { name, value, .. }, _) => {
                 let (name, value) = (output::sanitize(name), output::sanitize(&value.to_string()));
@@ -183,7 +188,7 @@ async fn print(
                 output::line(&format!("{} removed", output::sanitize(name)))?;
             }
             (GroupEvent::Missed { count }, _) => {
-                output::note(&format!("{count} changes were missed: scan anew"));
+                output::note(&format!("missed {count} changes: scan again to catch up"));
             }
         }
         if matches!(event, GroupEvent::Put { .. } | GroupEvent::Removed { .. }) {

@@ -25,7 +25,7 @@ pub(super) fn show(common: &Common, members: &GroupMembers) -> anyhow::Result<()
     if common.output == Output::Json {
         return Ok(output::json(members)?);
     }
-    let mut table = output::table(&["PEER ID", "STAKE", "SINCE EPOCH", "STANDING"]);
+    let mut table = output::table(&["PEER ID", "STAKE", "SINCE EPOCH", "STATUS"]);
     for member in &members.members {
         let GroupMember { peer, stake, since, .. } = member;
         table.add_row([Cell::new(peer), Cell::new(stake), Cell::new(since), status_cell(member)]);
@@ -37,14 +37,14 @@ pub(super) fn show(common: &Common, members: &GroupMembers) -> anyhow::Result<()
 /// Prints the pending motions to change the validator set.
 pub(in crate::commands) fn motions(members: &GroupMembers) -> anyhow::Result<()> {
     if !members.motions.is_empty() {
-        let mut table = output::table(&["TO VOTE", "STAKE", "TO LEAVE", "FOR IT"]);
+        let mut table = output::table(&["ELECT", "STAKE", "EXPEL", "VOTES"]);
         for support in &members.motions {
             table.add_row(row(support, members.quorum));
         }
         output::line(&format!("\n{}", table.trim_fmt()))?;
     }
     if members.is_decided {
-        output::note("others were chosen, and the next epoch begins in a moment");
+        output::note("a new validator set was elected; the next epoch starts shortly");
     }
     Ok(())
 }
@@ -52,7 +52,7 @@ pub(in crate::commands) fn motions(members: &GroupMembers) -> anyhow::Result<()>
 fn status_cell(member: &GroupMember) -> Cell {
     match member {
         GroupMember { has_lied: true, .. } => {
-            Cell::new("has lied: see `aether group status`").fg(Color::Red)
+            Cell::new("misbehaved: see `aether group status`").fg(Color::Red)
         }
         GroupMember { has_signed: false, .. } => Cell::new("has yet to sign").fg(Color::Yellow),
         GroupMember { is_self: true, .. } => Cell::new("this node"),
@@ -70,6 +70,6 @@ fn row(support: &GroupSupport, quorum: u64) -> [Cell; 4] {
     };
     let weight = motion.elect.map_or("-".to_owned(), |_| motion.stake.to_string());
     let voters: Vec<_> = voters.iter().map(ToString::to_string).collect();
-    let for_it = format!("a stake of {stake}, and {quorum} decide:\n{}", voters.join("\n"));
+    let for_it = format!("stake {stake} of {quorum} required:\n{}", voters.join("\n"));
     [elected, Cell::new(weight), Cell::new(peer(motion.expel)), Cell::new(for_it)]
 }

@@ -91,8 +91,8 @@ pub(super) async fn run(common: &Common, node: &Connected, command: KvMap) -> an
 async fn invite(common: &Common, node: &Connected, name: &str) -> anyhow::Result<()> {
     print_ticket(common, &node.explain(node.client.shardmap_ticket(name).await)?)?;
     output::note(
-        "the map works, with one copy: run `aether kv map join TICKET` on more nodes, and keep the \
-         ticket secret",
+        "the map is running with a single replica: run `aether kv map join TICKET` on more nodes, \
+         and keep the ticket secret",
     );
     Ok(())
 }
@@ -105,13 +105,13 @@ async fn recover(
 ) -> anyhow::Result<()> {
     let done = node.explain(node.client.recover_shardmap(name, force).await)?;
     print_ticket(common, &node.explain(node.client.shardmap_ticket(name).await)?)?;
-    output::note(&format!("{} shards go on from a surviving copy", done.recovered.len()));
+    output::note(&format!("{} shards recovered from a surviving copy", done.recovered.len()));
     if !done.emptied.is_empty() {
-        output::note(&format!("the shards {:?} had no copy, and start empty", done.emptied));
+        output::note(&format!("shards {:?} had no surviving copy and are now empty", done.emptied));
     }
     // Shards on other nodes work again only once those have joined with a new ticket.
     if done.has_new_ticket {
-        output::note("the ticket is new: run `aether kv map join TICKET` on all other nodes");
+        output::note("the ticket has changed: run `aether kv map join TICKET` on all other nodes");
         voters::warn_of_namesakes(node, (KIND, name)).await;
         return Ok(());
     }
@@ -183,7 +183,7 @@ async fn show(common: &Common, node: &Connected, name: &str) -> anyhow::Result<(
         let found = map.nodes.iter().enumerate().filter(|(_, node)| peers.contains(&node.peer));
         found.map(|(number, _)| number.to_string()).collect::<Vec<_>>().join(" ")
     };
-    let mut shards = output::table(&["SHARD", "KEYS", "ON NODES", "FETCHED BY", "LEFT BY", ""]);
+    let mut shards = output::table(&["SHARD", "KEYS", "ON NODES", "JOINING", "LEAVING", ""]);
     for (number, shard) in map.shards.iter().enumerate() {
         let share = format!("{:.2} %", 100.0 * (shard.end - shard.start) as f64 / 2_f64.powi(32));
         let [on, joining, leaving] =

@@ -70,7 +70,7 @@ pub(super) async fn spendable(
         for holder in page.accounts {
             if holder.address.is_lost() {
                 let (coins, what) = (holder.coins, system_label(&holder.address));
-                output::note(&format!("{coins} coins of {ledger} aren't taken over: {what}"));
+                output::note(&format!("not copying {coins} unspendable coins of {ledger} {what}"));
             } else {
                 accounts.insert(holder.address, holder.coins);
             }

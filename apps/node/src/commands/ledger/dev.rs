@@ -94,7 +94,7 @@ impl Chain {
             Err(IdentityError::Exists { .. }) => {
                 let is_own = identity::load(&path)?.public() == own.public();
                 let data = self.data.display();
-                ensure!(is_own, "{data} is another node's, or of another --seed: choose another");
+                ensure!(is_own, "{data} belongs to another node or --seed: choose another folder");
             }
             saved => saved?,
         }
@@ -157,15 +157,15 @@ impl Chain {
         }
         let (api, data, coins) = (&file.api, self.data.display(), self.coins);
         let lasts = match self.folder {
-            Some(_) => "it ends with this program; --data FOLDER keeps it",
-            None => "it is kept in the data folder",
+            Some(_) => "deleted on exit; use --data FOLDER to keep it",
+            None => "kept after exit",
         };
         Ok(output::line(&format!(
             "\n{}\n\n\
-             Each began with {coins} coins. Anybody can make the keys: never use them elsewhere.\n\
+             Each started with {coins} coins. Anyone can derive the keys: never reuse them.\n\
              \n\
              ledger     {NAME} ({id})\n\
-             interface  {api}\n\
+             api        {api}\n\
              explorer   {api}/explorer\n\
              data       {data}: {lasts}\n\
              \n\

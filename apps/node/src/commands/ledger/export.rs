@@ -47,7 +47,7 @@ pub(super) async fn run(common: &Common, target: &GroupArgs) -> anyhow::Result<(
         missing => {
             output::note(&format!(
                 "this node lacks blocks 1 to {missing}, so their transactions and the opening \
-                 balances are left out: export on a node that has all blocks"
+                 balances are omitted: export on a node that has all blocks"
             ));
             None
         }

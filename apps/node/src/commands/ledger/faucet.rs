@@ -58,12 +58,12 @@ pub(super) async fn run(
     wallet: &Wallet,
     settings: cli::Faucet,
 ) -> anyhow::Result<()> {
-    ensure!(settings.signed.signer.is_none(), "a faucet needs its key at hand: use --from");
+    ensure!(settings.signed.signer.is_none(), "a faucet doesn't support --signer: use --from");
     ensure!(
         settings.signed.id.is_none(),
-        "a faucet gives often, and --id is for what is done once"
+        "a faucet doesn't support --id, which identifies a single payment"
     );
-    ensure!(settings.give > 0, "a faucet gives something: use --give");
+    ensure!(settings.give > 0, "--give must be at least 1");
     let node = Connected::new(common, &settings.asked.target.remote)?;
     let ledger = &settings.asked.target.group;
     node.explain(node.client.ledger(ledger).await)?;
@@ -74,7 +74,7 @@ pub(super) async fn run(
     match common.output {
         Output::Json => output::json(&json!({ "url": url }))?,
         Output::Table => output::line(&format!(
-            "{url} gives {} coins of {} to whoever asks\n\n\
+            "{url} gives {} coins of {} per request\n\n\
              try   curl --data ADDRESS {url}\n\
              stop  Ctrl-C",
             settings.give,
@@ -104,10 +104,10 @@ pub(super) async fn run(
 async fn page() -> Html<&'static str> {
     Html(
         "<!doctype html><html lang=en><meta charset=utf-8>\
-         <meta name=viewport content='width=device-width'><title>Coins to try things</title>\
+         <meta name=viewport content='width=device-width'><title>Test coin faucet</title>\
          <style>body{font:1rem/1.5 system-ui;max-width:40rem;margin:4rem auto;padding:0 1rem}\
          input{font:inherit;width:100%;box-sizing:border-box;margin:.5rem 0}</style>\
-         <h1>Coins to try things</h1><form method=post enctype=text/plain>\
+         <h1>Test coin faucet</h1><form method=post enctype=text/plain>\
          <label>Your address<input name=to required autofocus placeholder=aeth1></label>\
          <button>Get coins</button></form></html>",
     )
@@ -127,7 +127,7 @@ async fn pay(
     let recipients = [Recipient::Account(to), Recipient::Host(network(from.ip()))];
     if let Err(wait) = faucet.admit(recipients).await {
         let wait = humantime::format_duration(Duration::from_secs(wait.as_secs() + 1));
-        let text = format!("you had some: come back in {wait}\n");
+        let text = format!("rate limited: try again in {wait}\n");
         return (StatusCode::TOO_MANY_REQUESTS, text);
     }
     let cli::Faucet { asked: args, give, signed, .. } = &faucet.settings;
@@ -135,17 +135,17 @@ async fn pay(
     let mut key = faucet.key.lock().await;
     let request = Request { call: &call, id: &RequestId::random(), once: false, fee: signed.fee };
     match transact(&faucet.node, args, &mut *key, &request).await {
-        Ok(done) => (StatusCode::OK, format!("{give} coins are yours, by {}\n", done.id)),
+        Ok(done) => (StatusCode::OK, format!("sent {give} coins in transaction {}\n", done.id)),
         Err(error) if error.is::<TimedOut>() => {
-            output::note(&format!("{to} may get something: {error}"));
-            let text = "it isn't known yet whether they will be yours: look at your balance\n";
+            output::note(&format!("payment to {to} has an unknown outcome: {error}"));
+            let text = "the payment is not confirmed yet: check your balance later\n";
             (StatusCode::ACCEPTED, text.to_owned())
         }
         Err(error) => {
-            output::note(&format!("{to} got nothing: {error:#}"));
+            output::note(&format!("payment to {to} failed: {error:#}"));
             let mut paid_at = faucet.paid_at.lock().await;
             paid_at.retain(|recipient, _| !recipients.contains(recipient));
-            (StatusCode::SERVICE_UNAVAILABLE, "it doesn't work just now: try again\n".to_owned())
+            (StatusCode::SERVICE_UNAVAILABLE, "faucet unavailable: try again later\n".to_owned())
         }
     }
 }
@@ -162,7 +162,7 @@ impl Faucet {
     /// Records a payout to both recipients, or returns the time to wait if either was paid
     /// recently.
     async fn admit(&self, recipients: [Recipient; 2]) -> Result<(), Duration> {
-        #[expect(clippy::disallowed_methods, reason = "how long one waits is nobody else's matter")]
+        #[expect(clippy::disallowed_methods, reason = "the rate limit is local to this process")]
         let now = Instant::now();
         let mut paid_at = self.paid_at.lock().await;
         let every = self.settings.every;

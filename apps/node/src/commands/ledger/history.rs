@@ -109,7 +109,7 @@ async fn rows(
         let page = node.client.ledger_statement(ledger, who, Some(next), PAGE.min(most)).await;
         let page = match page {
             Err(ClientError::Refused(Problem { status: 404, .. })) => {
-                bail!("the node is of an earlier release: restart it with this one")
+                bail!("the node runs an older release: restart it with this release")
             }
             page => node.explain(page)?,
         };
@@ -149,7 +149,7 @@ async fn opening_rows(
     (balances, (height, time_ms)): (Balances, (u64, u64)),
 ) -> anyhow::Result<Vec<Row>> {
     let ledger = node.explain(node.client.ledger(ledger).await)?;
-    let id: Hash = ledger.id.parse().context("the node told no ledger's id")?;
+    let id: Hash = ledger.id.parse().context("the node returned an invalid ledger id")?;
     let had = balances.into_iter().filter(|(_, balance)| *balance != 0);
     let row = |(token, balance)| Row {
         id: TransactionId(id),
@@ -182,8 +182,7 @@ async fn older(
     }
     if !rows.is_empty() {
         output::note(&format!(
-            "this node has no blocks through {height}: of what was before, it knows the payments \
-             alone"
+            "this node lacks blocks up to {height}: only payments are shown for those blocks"
         ));
     }
     Ok(rows)
@@ -263,7 +262,9 @@ impl Row {
             json["time_ms"] = time_ms.into();
         }
         if let Some(balance) = self.balance {
-            json["balance"] = u64::try_from(balance).context("the node tells odd things")?.into();
+            json["balance"] = u64::try_from(balance)
+                .context("the node's history is inconsistent: balance out of range")?
+                .into();
             json["balance_text"] = balance.to_string().into();
         }
         Ok(json)
@@ -272,7 +273,7 @@ impl Row {
 
 /// Parses a month such as 2026-12 into a range of Unix times in milliseconds.
 pub(crate) fn month(text: &str) -> Result<Range<u64>, String> {
-    let wrong = || "say which month as in 2026-12".to_owned();
+    let wrong = || "expected a month such as 2026-12".to_owned();
     let (year, month) = text.split_once('-').ok_or_else(wrong)?;
     let (year, month): (u64, u64) =
         (year.parse().map_err(|_| wrong())?, month.parse().map_err(|_| wrong())?);

@@ -56,7 +56,8 @@ pub(super) async fn transact(
 ) -> anyhow::Result<LedgerTransaction> {
     let group = &args.target.group;
     let ledger = node.explain(node.client.ledger(group).await).map_err(not_submitted)?;
-    let chain = GroupId::from_hash(ledger.id.parse().context("the node told no ledger's id")?);
+    let chain =
+        GroupId::from_hash(ledger.id.parse().context("the node returned an invalid ledger id")?);
     let signers = Signers::one(signer.public());
     let own = signers.address();
     let mut transaction = Transaction::new(&chain, signers, 0, request.call)?;
@@ -74,17 +75,18 @@ pub(super) async fn transact(
             Outcome::Refused(why) => bail!("{why}"),
             Outcome::Unknown(why) => {
                 let id = transaction.id(&chain);
-                let mut text = format!("it isn't known whether it was done: {why}; ");
-                text += &format!("`aether ledger tx {group} {id}` tells");
+                let mut text = format!("transaction outcome unknown: {why}; ");
+                text += &format!("check with `aether ledger tx {group} {id}`");
                 if let Some(next) = request.retry_hint() {
-                    text += &format!(", and {next}");
+                    text += &format!("; {next}");
                 }
                 return Err(TimedOut(text).into());
             }
         }
     }
     bail!(
-        "nothing was done: others of the account came first {MAX_TRIES} times, so try again later"
+        "transaction not applied: other transactions of the account took its nonce {MAX_TRIES} \
+         times; try again later"
     )
 }
 
@@ -93,10 +95,10 @@ impl Request<'_> {
     /// fee would not be recognized as a duplicate.
     pub(super) fn retry_hint(&self) -> Option<String> {
         match (self.once, self.fee) {
-            (true, _) => Some("the same command does it now if it wasn't done".to_owned()),
+            (true, _) => Some("to retry safely, run the same command again".to_owned()),
             (false, None) => {
                 let id = self.id;
-                Some(format!("the same command with `--id {id}` does it now if it wasn't done"))
+                Some(format!("to retry safely, run the same command with `--id {id}`"))
             }
             (false, Some(_)) => None,
         }
@@ -108,9 +110,9 @@ impl Request<'_> {
 fn not_submitted(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Refused(problem)) if problem.status != 504 => error,
-        Some(ClientError::Refused(_)) => anyhow!("nothing was done: {error:#}"),
+        Some(ClientError::Refused(_)) => anyhow!("transaction not submitted: {error:#}"),
         Some(ClientError::Broken { .. } | ClientError::Foreign { .. }) => {
-            NoNode(format!("nothing was done: {error:#}")).into()
+            NoNode(format!("transaction not submitted: {error:#}")).into()
         }
         _ => error,
     }
@@ -135,10 +137,10 @@ async fn submit(
     once: bool,
 ) -> Outcome {
     let (client, group, deadline) = (&node.client, &args.target.group, args.deadline);
-    let mut outcome = Outcome::Refused("it wasn't submitted".to_owned());
+    let mut outcome = Outcome::Refused("transaction not submitted".to_owned());
     let submitting = async {
         loop {
-            let in_flight = Outcome::Unknown("no answer came".to_owned());
+            let in_flight = Outcome::Unknown("no response from the node".to_owned());
             let was_unknown = matches!(mem::replace(&mut outcome, in_flight), Outcome::Unknown(_));
             let answer = match once {
                 true => client.submit_request(group, transaction, deadline).await,
@@ -146,7 +148,7 @@ async fn submit(
             };
             let error = match answer {
                 Ok(LedgerTransaction { standing: LedgerStanding::Waiting, .. }) => {
-                    outcome = Outcome::Unknown(format!("it isn't final after {deadline:?}"));
+                    outcome = Outcome::Unknown(format!("not final after {deadline:?}"));
                     return;
                 }
                 Ok(done) => {
@@ -157,7 +159,7 @@ async fn submit(
             };
             let why = match &error {
                 ClientError::Refused(Problem { status: 400, detail, .. }) if once => {
-                    format!("--id takes a node of this release, so restart yours with it: {detail}")
+                    format!("--id requires a node of this release, so upgrade the node: {detail}")
                 }
                 error => output::error_chain(error),
             };

@@ -65,15 +65,17 @@ impl ExternalSigner {
         let mut program = system::shell(command);
         program.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut program = program.kill_on_drop(true).spawn().context("can't run the signer")?;
-        let requests = program.stdin.take().expect("it is piped");
-        let responses = program.stdout.take().expect("it is piped");
+        let requests = program.stdin.take().expect("stdin is piped");
+        let responses = program.stdout.take().expect("stdout is piped");
         let mut responses = BufReader::new(responses).lines();
         let line = read_until_exit(&mut program, responses.next_line()).await;
         let line = line.unwrap_or(Ok(None))?;
-        let line = line.with_context(|| format!("`{command}` ended and has told no key"))?;
+        let line =
+            line.with_context(|| format!("signer `{command}` exited without sending its key"))?;
         let greeting = serde_json::from_str::<Greeting>(&line).ok();
         let key = greeting.and_then(|greeting| bytes(&greeting.key));
-        let key = key.with_context(|| format!("`{command}` is no signer: it says {line:?}"))?;
+        let key =
+            key.with_context(|| format!("invalid greeting from signer `{command}`: {line:?}"))?;
         let key = PublicKey::from_bytes(key);
         Ok(Self { program, requests, responses, key })
     }
@@ -103,7 +105,7 @@ impl Signer for ExternalSigner {
         };
         let refused = |reason: &str| SignError::Refused { reason: output::sanitize(reason) };
         let line = match self.exchange(&request).await {
-            Ok(line) => line.ok_or_else(|| refused("it has ended"))?,
+            Ok(line) => line.ok_or_else(|| refused("the signer exited"))?,
             Err(error) => return Err(refused(&error.to_string())),
         };
         match serde_json::from_str(&line) {
@@ -111,7 +113,7 @@ impl Signer for ExternalSigner {
                 bytes(&signature).map(Signature::from_bytes).ok_or(SignError::Other)
             }
             Ok(Response::Refused(reason)) => Err(refused(&reason)),
-            Err(_) => Err(refused(&format!("it says {line:?}"))),
+            Err(_) => Err(refused(&format!("unexpected response {line:?}"))),
         }
     }
 }
@@ -129,15 +131,16 @@ pub(super) async fn serve(key: &SecretKey) -> anyhow::Result<()> {
 }
 
 fn on_request(key: &SecretKey, line: &str) -> anyhow::Result<Response> {
-    let request: Request = serde_json::from_str(line).context("it can't be read")?;
-    let chain = GroupId::from_hash(request.ledger.parse().context("that is no ledger's id")?);
-    let bytes = HEXLOWER.decode(request.transaction.as_bytes()).context("it can't be read")?;
+    let request: Request = serde_json::from_str(line).context("malformed signing request")?;
+    let chain = GroupId::from_hash(request.ledger.parse().context("invalid ledger id")?);
+    let bytes =
+        HEXLOWER.decode(request.transaction.as_bytes()).context("transaction is not valid hex")?;
     // Derive the id to sign from the transaction; don't trust the id in the request.
     let mut transaction = Transaction::decode_unsigned(&bytes)?;
     transaction.sign(&chain, key)?;
     let (_, signature) = transaction.signatures[0];
     let call = ciborium::from_reader::<Call, _>(&transaction.call[..]);
-    let call = call.context("it asks for something that isn't known here")?;
+    let call = call.context("the transaction has an unknown call")?;
     let (fee, ledger) = (transaction.fee, request.ledger);
     let call = output::sanitize(&serde_json::to_string(&call)?);
     output::note(&format!("signed for the ledger {ledger}, with a fee of {fee}: {call}"));

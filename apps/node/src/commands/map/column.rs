@@ -106,7 +106,7 @@ impl Column {
                 (Some(_), Some(decimal)) => Ok(Kind::Number(decimal)),
                 (Some((at, cell)), None) => Err(Diagnostic::new(
                     *at,
-                    format!("is {cell} more than a thousand? say --decimal comma or point"),
+                    format!("ambiguous number {cell}: pass --decimal comma or point"),
                 )),
             };
         }
@@ -114,8 +114,10 @@ impl Column {
             (Some(decimal), ..) => Kind::Number(decimal),
             (None, None, ..) => Kind::Json,
             (None, Some((at, cell)), Some((_, json)), _) => {
-                let why =
-                    format!("{cell:?} is no JSON, though {json} is; --text takes all as text");
+                let why = format!(
+                    "invalid JSON {cell:?} in a column with JSON such as {json}; pass --text to \
+                     import all cells as text"
+                );
                 return Err(Diagnostic::new(*at, why));
             }
             (.., None) => Kind::Bool,
@@ -129,13 +131,16 @@ impl Column {
             (Kind::Text, Some((_, number)), _) => {
                 // The cell that ruled out numbers for the last remaining separator.
                 let (at, cell) = self.no_number.iter().flatten().max_by_key(|(at, _)| *at)?;
-                let why = format!("{cell:?} is no number, so {number} and all others are text too");
+                let why = format!(
+                    "{cell:?} is not a number, so {number} and the rest of the column are \
+                     imported as text"
+                );
                 Some(Diagnostic::new(*at, why))
             }
             (Kind::Number(_) | Kind::Json, _, Some(((at, cell), number))) => {
                 let why = format!(
-                    "{cell} is taken for {number}: check that no spreadsheet has shortened it; \
-                     --text keeps what isn't meant as a number"
+                    "{cell} is imported as {number}: check that a spreadsheet hasn't rounded it; \
+                     pass --text if it isn't a number"
                 );
                 Some(Diagnostic::new(*at, why))
             }

@@ -35,7 +35,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 pub(super) async fn import(common: &Common, args: &ImportArgs) -> anyhow::Result<()> {
     let node = Connected::new(common, &args.place.remote)?;
-    let unread = || format!("nothing of {} is put", args.file.display());
+    let unread = || format!("nothing was imported from {}", args.file.display());
     let ImportArgs { place, file, table: form, columns } = args;
     let found = Source::detect(open(file)?, form.format_of(file), form.text, columns);
     let (source, warnings) = found.with_context(unread)?;
@@ -48,7 +48,7 @@ pub(super) async fn import(common: &Common, args: &ImportArgs) -> anyhow::Result
     match common.output {
         Output::Json => Ok(output::json(&serde_json::json!({ "put": keys }))?),
         Output::Table => {
-            output::note(&format!("{keys} keys put"));
+            output::note(&format!("{keys} keys imported"));
             Ok(())
         }
     }
@@ -89,7 +89,7 @@ async fn put(
         let written = node.client.write_map(&place.space, &place.map, &batch).await;
         node.explain(written).with_context(|| {
             format!(
-                "{done} of {keys} keys are put, and maybe more; to import it again does no harm"
+                "import failed after at least {done} of {keys} keys; it is safe to run it again"
             )
         })?;
         done += batch.put.len();
@@ -103,7 +103,7 @@ fn bar(size: u64) -> ProgressBar {
     }
     const STYLE: &str =
         "importing {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";
-    let style = ProgressStyle::with_template(STYLE).expect("the template is sound");
+    let style = ProgressStyle::with_template(STYLE).expect("the template is valid");
     ProgressBar::new(size).with_style(style)
 }
 
@@ -156,19 +156,22 @@ impl Source {
         for entry in self.entries()? {
             let (at, MapEntry { key, value }) = entry?;
             if key.len() > MAX_KEY {
-                let why = format!("a key has at most {MAX_KEY} bytes, not {}", key.len());
+                let why = format!("key too long: {} bytes, the limit is {MAX_KEY}", key.len());
                 return Err(Diagnostic::new(at, why));
             }
             let json = value.to_string();
             // A value's JSON is never shorter than a third of its stored size.
             if json.len() > MAX_VALUE / 3 && stored_size(&value) > MAX_VALUE {
-                return Err(Diagnostic::new(at, format!("a value has at most {MAX_VALUE} bytes")));
+                return Err(Diagnostic::new(
+                    at,
+                    format!("value too large: the limit is {MAX_VALUE} bytes"),
+                ));
             }
             let before = keys.insert(hash(&key), hash(&json));
             // JSON lines may be a change log, but conflicting rows in a table are a mistake.
             let is_table = matches!(self, Self::Table(_));
             if is_table && before.is_some_and(|before| before != hash(&json)) {
-                let why = format!("{key:?} is there before, with another value: leave one");
+                let why = format!("duplicate key {key:?} with a different value: remove one row");
                 return Err(Diagnostic::new(at, why));
             }
         }
@@ -215,7 +218,7 @@ fn lines(
                 let entry = exact_json::read(line.as_bytes()).map(|entry| (at, entry));
                 return Some(entry.map_err(|error| {
                     let why = error.to_string().replace(" at line 1 column ", " at column ");
-                    let why = format!("that is no {{\"key\": \"...\", \"value\": ...}}: {why}");
+                    let why = format!("expected {{\"key\": \"...\", \"value\": ...}}: {why}");
                     Diagnostic::new(at, why)
                 }));
             }
@@ -230,7 +233,7 @@ pub(super) async fn export(common: &Common, args: &ExportArgs) -> anyhow::Result
     if file == Path::new("-") {
         return write(&node, place, Box::new(io::stdout()), format, *table).await.map(drop);
     }
-    let there = || format!("can't make {}, where nothing may be yet", file.display());
+    let there = || format!("failed to create {} (it must not exist yet)", file.display());
     if fs::symlink_metadata(file).is_ok() {
         bail!(there());
     }
@@ -297,7 +300,7 @@ impl Sink {
                     (Value::String(text), true) if text.is_empty() => String::new(),
                     (Value::String(text), true) => escape(text),
                     (_, true) => {
-                        bail!("the value of {:?} is no text: leave --text out", entry.key)
+                        bail!("the value of {:?} is not a string: omit --text", entry.key)
                     }
                     (value, false) => value.to_string(),
                 };

@@ -83,7 +83,7 @@ impl Table {
         let (mut columns, mut warnings, mut last) = (Vec::new(), Vec::new(), None);
         columns.resize_with(self.header.names.len(), Column::default);
         if self.header.has_title {
-            let why = "the header is here, and what is above it is left out";
+            let why = "header found here; the lines above it are skipped";
             warnings.push(Diagnostic::new(self.header.at, why));
         }
         check_quotes(&self.text, &self.header)?;
@@ -99,10 +99,10 @@ impl Table {
                 column.observe(at, cell);
             }
         }
-        warnings.extend(padded.map(|at| Diagnostic::new(at, "blanks around keys are left out")));
+        warnings.extend(padded.map(|at| Diagnostic::new(at, "whitespace around keys is trimmed")));
         let is_total = |(_, key): &(u64, String)| TOTALS.contains(&&*key.to_lowercase());
         if let Some((at, key)) = last.filter(is_total) {
-            let why = format!("{key:?} is put as a key: is it the sum of others?");
+            let why = format!("{key:?} is imported as a key, but looks like a totals row");
             warnings.push(Diagnostic::new(at, why));
         }
         if self.is_text {
@@ -149,14 +149,15 @@ impl Table {
         let key = match (header.unescape(&row[header.key]), row[header.key].trim()) {
             (Some(key), _) => key,
             (None, "") => {
-                let why = "there is no key; if it is meant to be the empty text, write ' for it";
+                let why = "missing key; for an empty key, write a single ' in the cell";
                 return Err(Diagnostic::new(at, why));
             }
             (None, key) => key,
         };
         let value = match header.value {
             Some(index) if !self.is_text && row[index].trim().is_empty() => {
-                let why = format!("{key:?} has no value: write null, or say --text for empty text");
+                let why =
+                    format!("{key:?} has no value: write null, or pass --text for an empty string");
                 return Err(Diagnostic::new(at, why));
             }
             Some(index) => self.read(at, index, &row[index])?,
@@ -185,7 +186,7 @@ impl Table {
         }
         let value = kind.read(cell);
         value.ok_or_else(|| {
-            Diagnostic::new(at, format!("{cell:?} isn't as the others of its column"))
+            Diagnostic::new(at, format!("{cell:?} doesn't match the type of its column"))
         })
     }
 }
@@ -239,10 +240,7 @@ impl Header {
             value.is_none() && !name.is_empty() && names[..*index].contains(name)
         });
         if let Some((_, name)) = twice {
-            return Err(Diagnostic::new(
-                at,
-                format!("two columns are called {name:?}: rename one"),
-            ));
+            return Err(Diagnostic::new(at, format!("duplicate column {name:?}: rename one")));
         }
         Ok(Some(Self { at, separator, names, key, value, is_exported, has_title: false }))
     }
@@ -257,8 +255,7 @@ impl Header {
         let named = self.names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         if row.len() < named {
             let why = format!(
-                "only {} of {named} columns are there: is the row whole? empty cells have \
-                 separators too",
+                "incomplete row: only {} of {named} columns; empty cells need separators too",
                 row.len()
             );
             return Err(Diagnostic::new(at, why));
@@ -273,7 +270,7 @@ impl Header {
             .find(|(index, cell)| !cell.trim().is_empty() && is_nameless(*index));
         if let Some((_, cell)) = more {
             let why = format!(
-                "{cell:?} is in no column of the header; a cell with {:?} in it needs quotes",
+                "{cell:?} has no column in the header; a cell that contains {:?} needs quotes",
                 char::from(self.separator)
             );
             return Err(Diagnostic::new(at, why));
@@ -301,7 +298,7 @@ fn column_index(at: u64, row: &StringRecord, wanted: &str) -> Result<Option<usiz
     match indices[..] {
         [] => Ok(None),
         [index] => Ok(Some(index)),
-        _ => Err(Diagnostic::new(at, format!("two columns are called {wanted:?}: rename one"))),
+        _ => Err(Diagnostic::new(at, format!("duplicate column {wanted:?}: rename one"))),
     }
 }
 
@@ -313,16 +310,16 @@ fn missing(widest: &StringRecord, columns: &Columns) -> anyhow::Error {
     if columns.key_column.is_some() || columns.value_column.is_some() {
         let wanted = [columns.key_column.as_deref(), columns.value_column.as_deref()];
         let wanted: Vec<&str> = wanted.into_iter().flatten().collect();
-        return anyhow!("there is no column {}; there are: {listed}", wanted.join(" or "));
+        return anyhow!("column {} not found; the columns are: {listed}", wanted.join(" or "));
     }
     let first = match first.contains(|c: char| !c.is_alphanumeric() && !"_-.".contains(c)) {
         true => format!("'{}'", output::sanitize(first)),
         false => (*first).to_owned(),
     };
     anyhow!(
-        "the columns are {listed}, and not key and value: say which is the key, as in \
-         --key-column {first}, and each value is the row, or with --value-column one cell of it; \
-         if those are no names, put a line with names above them"
+        "expected the columns key and value, found {listed}: select the key column, as in \
+         --key-column {first}; the value is then the whole row, or the cell in --value-column. If \
+         the table has no header row, add one"
     )
 }
 
@@ -378,8 +375,7 @@ fn check_quotes(text: &Text, header: &Header) -> Result<(), Diagnostic> {
             Cell::Start | Cell::Plain | Cell::Closed if is_end => Cell::Start,
             Cell::Start | Cell::Plain => Cell::Plain,
             Cell::Closed => {
-                let why =
-                    "something is behind a cell's quotes; within them a quote is written \"\"";
+                let why = "unexpected text after a closing quote; escape a quote in a cell as \"\"";
                 return Err(Diagnostic::new(start, why));
             }
         };

@@ -34,7 +34,7 @@ pub(super) struct Text(File);
 impl Text {
     /// Copies a text, decoding it with the detected encoding or else the `given` one.
     pub(super) fn copy(mut from: impl Read, given: Option<Encoding>) -> anyhow::Result<Self> {
-        let file = tempfile::tempfile().context("there must be room for a copy of it")?;
+        let file = tempfile::tempfile().context("failed to create a temporary copy")?;
         let mut to = BufWriter::new(&file);
         let (mut bytes, mut line, mut charset, mut has_only_cr) = (Vec::new(), 1, None, false);
         loop {
@@ -47,7 +47,7 @@ impl Text {
             let Some(used) = charset.decode(&bytes, is_last, &mut text) else {
                 let line = line + newlines(text.as_bytes());
                 if let Charset::Utf16 { .. } = charset {
-                    bail!("behind line {line} something is no UTF-16: is the file whole?");
+                    bail!("invalid UTF-16 at or after line {line}: the file may be truncated");
                 }
                 bail!(no_utf8(&bytes, line, text.len()));
             };
@@ -121,7 +121,9 @@ impl Charset {
             [1..=u8::MAX, 0, ..] => (Self::Utf16 { is_big: false }, 0),
             [0, 1..=u8::MAX, ..] => (Self::Utf16 { is_big: true }, 0),
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-                bail!("it is a workbook and no text: save the sheet as \"CSV UTF-8\"");
+                bail!(
+                    "the file is a spreadsheet workbook, not text: save the sheet as \"CSV UTF-8\""
+                );
             }
             _ if given == Some(Encoding::Windows1252) => (Self::Windows1252, 0),
             _ => (Self::Utf8, 0),
@@ -181,8 +183,8 @@ fn no_utf8(bytes: &[u8], line: u64, at: usize) -> String {
     let end = at + after.iter().take(20).position(is_end).unwrap_or(after.len().min(20));
     let shown: String = bytes[begin..end].iter().copied().map(windows_1252).collect();
     format!(
-        "line {line}: that is no UTF-8: save the file as \"CSV UTF-8\", or say --encoding \
-         windows-1252 if {} is right there",
+        "line {line}: invalid UTF-8: save the file as \"CSV UTF-8\", or pass --encoding \
+         windows-1252 if `{}` looks right",
         output::sanitize(&shown)
     )
 }
@@ -223,7 +225,7 @@ mod tests {
     fn what_is_no_utf_8_is_not_guessed_but_asked_for() {
         let bytes = b"key,value\nada,36\nZo\xeb,\x80 12\n";
         let wrong = copied(bytes, None).unwrap_err();
-        assert!(wrong.contains("line 3") && wrong.contains("if Zoë,€ 12 is right"), "{wrong}");
+        assert!(wrong.contains("line 3") && wrong.contains("if `Zoë,€ 12` looks right"), "{wrong}");
         let found = copied(bytes, Some(Encoding::Windows1252)).unwrap();
         assert_eq!(found, "key,value\nada,36\nZoë,€ 12\n");
         assert!(copied(b"PK\x03\x04", None).unwrap_err().contains("save the sheet"));

@@ -47,8 +47,8 @@ pub(super) async fn invite(
     }
     if seeds.is_empty() {
         output::note(
-            "no node of this mesh runs here and no --seed is given, so the invite names no node \
-             to begin with",
+            "the invite has no seed addresses: no node of this mesh is running here, and no \
+             --seed was given",
         );
     }
     let (issuer, key) = (admin.issuer()?, identity::generate()?);
@@ -62,8 +62,8 @@ pub(super) async fn invite(
 fn ensure_not_revoked(admin: &Admin, node: Option<&Node>) -> anyhow::Result<()> {
     anyhow::ensure!(
         revoked(admin, node, &admin.key.public()).is_none(),
-        "this admin's key was revoked, so nobody would be let in by what it signs; use another \
-         admin's key with --admin"
+        "this admin key was revoked, so anything it signs is invalid; select another admin key \
+         with --admin"
     );
     Ok(())
 }
@@ -107,14 +107,14 @@ fn print_invite(common: &Common, invite: &Invite) -> anyhow::Result<()> {
     // No admin has recorded a derived invite's id, so `revoke` would take it for a typo.
     let name = match invite.origin() == invite.id() {
         true => peer_id(&invite.id()).to_string(),
-        false => "INVITE, which leaves in the members who were renewed".to_owned(),
+        false => "INVITE (members that were already renewed are not revoked)".to_owned(),
     };
     output::note(&format!(
-        "\nlets whoever has it join {} as {} until {}; a secret\n\
-         joins      AETHER_ACCESS__INVITE=... aether run\n\
-         take back  aether mesh revoke {name}\n\
-         An admin's node (`aether run --admin FOLDER`) must be met before then, or membership ends \
-         with the invite.\n",
+        "\nKeep this invite secret: anyone who has it can join {} as {} until {}.\n\
+         join       AETHER_ACCESS__INVITE=... aether run\n\
+         revoke     aether mesh revoke {name}\n\
+         A new member must reach an admin node (`aether run --admin FOLDER`) before then, or its \
+         membership expires with the invite.\n",
         output::sanitize(invite.genesis().name()),
         grant.role,
         grant.expires,
@@ -183,9 +183,9 @@ pub(super) async fn admit(
     ensure_not_revoked(&admin, node.as_ref())?;
     if let Some(at) = revoked(&admin, node.as_ref(), &key) {
         anyhow::bail!(
-            "{} was revoked at {at}, and that is for ever: every node refuses it, whatever an \
-             admin signs. To come back it needs a new key: start it with an empty data folder and \
-             a new invite (`aether mesh invite`)",
+            "{} was permanently revoked at {at}: every node rejects it, even with a new \
+             membership. To rejoin, it needs a new key: start it with an empty data folder and a \
+             new invite (`aether mesh invite`)",
             peer_id(&key)
         );
     }
@@ -209,9 +209,9 @@ pub(super) async fn admit(
     output::line(&token)?;
     let seed = if membership.addresses.is_empty() { " --seed ADDR" } else { "" };
     output::note(&format!(
-        "\nlets that node alone be in {} as {} until {expires}; no secret\n\
-         joins      aether run --invite TOKEN{seed}\n\
-         is renewed, or gets another role, by  aether mesh accept TOKEN\n",
+        "\nThis token admits only that node to {} as {} until {expires}. It is not secret.\n\
+         join       aether run --invite TOKEN{seed}\n\
+         renew      aether mesh accept TOKEN    (also changes the role)\n",
         output::sanitize(membership.genesis.name()),
         granted.role,
     ));
@@ -225,9 +225,9 @@ fn warn_if_demoted(node: Option<&Node>, key: &PublicKey, role: Role) {
     let before = known.and_then(|member| member.role.parse::<Role>().ok());
     if let Some(before) = before.filter(|before| *before > role) {
         output::note(&format!(
-            "{id} is {before} now. It stays so unless it accepts this, and is so again if it is \
-             restored from a backup. To take the role away for certain, revoke the node and invite \
-             it with a new key."
+            "{id} currently has the role {before}. It keeps that role until it accepts this \
+             membership, and regains it if restored from a backup. To remove the role reliably, \
+             revoke the node and invite it with a new key."
         ));
     }
 }

@@ -49,8 +49,8 @@ pub(super) async fn revoke(
         Ok(invite) => {
             anyhow::ensure!(
                 invite.genesis() == &admin.open(common)?.genesis,
-                "this is no invite to this admin's mesh; name another admin with --admin, or take \
-                 a token of a node's interface back with `aether api revoke`"
+                "this is not an invite to this admin's mesh; select another admin folder with \
+                 --admin, or revoke an API token with `aether api revoke`"
             );
             parent = Some(invite.origin()).filter(|origin| *origin != invite.id());
             (invite.id(), true)
@@ -60,9 +60,8 @@ pub(super) async fn revoke(
             return deliver(common, remote, &revocation, None, flags).await;
         }
         Err(TokenError::NoToken { .. }) => {
-            let key = key_of(what).context(
-                "what is to be revoked is a peer id, an invite or its id, or a printed revocation",
-            )?;
+            let key = key_of(what)
+                .context("expected a peer id, an invite or its id, or a printed revocation")?;
             (key, flags.unknown)
         }
         Err(error) => return Err(error.into()),
@@ -79,11 +78,11 @@ pub(super) async fn revoke(
         match &node {
             Some(_) => anyhow::bail!("{}", unknown(&key, near)),
             None => output::note(&format!(
-                "no node of the mesh runs here to say whether it knows {}; {}",
+                "can't verify the id {}, because no node of the mesh is running here; {}",
                 peer_id(&key),
                 near.map_or_else(
-                    || "compare it with `aether mesh members --all` where one runs".to_owned(),
-                    |(id, what)| format!("near to it is {id}, {what}")
+                    || "compare it with `aether mesh members --all` on a running node".to_owned(),
+                    |(id, what)| format!("a similar id is {id}, {what}")
                 )
             )),
         }
@@ -96,9 +95,9 @@ pub(super) async fn revoke(
     }
     if admin.genesis.admins().contains(&key) && common.output != Output::Json {
         output::note(
-            "What that key signed lets nobody in any more. An admin's node with another key \
-             (`aether run --admin FOLDER`) lets members in again that it had met before; invite \
-             the others anew. If a thief has the machine too, revoke its node as well.",
+            "Everything signed with that key is now invalid. An admin node with another key \
+             (`aether run --admin FOLDER`) readmits the members it has seen before; invite the \
+             others again. If the machine was stolen too, also revoke its node.",
         );
     }
     Ok(())
@@ -112,15 +111,15 @@ fn warn_of_renewed(node: Option<&Node>, parent: &PublicKey) {
     }
     let parent = peer_id(parent);
     output::note(&format!(
-        "Members who came by this invite and have been renewed STAY IN: they count as members of \
-         the invite that it was made from. Revoke them by id, or everybody who came by that one \
-         with `aether mesh revoke {parent}`."
+        "Members that joined with this invite and were renewed are NOT revoked: they count as \
+         members of its parent invite. Revoke them by id, or revoke all members of the parent \
+         invite with `aether mesh revoke {parent}`."
     ));
     let members = node.into_iter().flat_map(|node| &node.roll.members);
     let members = members.filter(|member| member.invite == Some(parent));
     let members: Vec<String> = members.map(|member| member.peer.to_string()).collect();
     if !members.is_empty() {
-        output::note(&format!("They are among: {}", members.join(", ")));
+        output::note(&format!("Members of the parent invite: {}", members.join(", ")));
     }
 }
 
@@ -130,8 +129,8 @@ async fn query_node(common: &Common, remote: &Remote, admin: &Admin) -> anyhow::
     let node = connected.explain(Node::fetch(&connected.client).await)?;
     anyhow::ensure!(
         node.status.mesh.id == admin.genesis.mesh_id().to_string(),
-        "the node that runs here is of the mesh {}, and the admin's key is of {}; point to another \
-         node with --data or --api, or to another key with --admin",
+        "the running node belongs to mesh {}, but the admin key to mesh {}; select another node \
+         with --data or --api, or another key with --admin",
         output::sanitize(&node.status.mesh.name),
         output::sanitize(admin.genesis.name())
     );
@@ -140,7 +139,7 @@ async fn query_node(common: &Common, remote: &Remote, admin: &Admin) -> anyhow::
 
 fn connect(common: &Common, remote: &Remote) -> anyhow::Result<Connected> {
     Connected::new(common, remote)
-        .context("a running node spreads a revocation; with --print it can be carried to one")
+        .context("publishing a revocation needs a running node; use --print to submit it elsewhere")
 }
 
 /// Fails if `key` is the last admin key: without one, the mesh can have no members.
@@ -150,19 +149,19 @@ fn ensure_admins_left(admin: &Admin, node: Option<&Node>, key: &PublicKey) -> an
     let others = admins.iter().filter(|other| *other != key && !revoked(other)).count();
     anyhow::ensure!(
         !admins.contains(key) || others > 0,
-        "this is the only admin's key that is left: without it nobody could be in the mesh"
+        "can't revoke the last admin key: all memberships would become invalid"
     );
     Ok(())
 }
 
 fn unknown(key: &PublicKey, near: Option<(PeerId, String)>) -> String {
     let near = match near {
-        Some((id, what)) => format!("Near to it is {id}, {what}."),
-        None => "`aether mesh members --all` shows whom it knows.".to_owned(),
+        Some((id, what)) => format!("A similar id is {id}, {what}."),
+        None => "`aether mesh members --all` lists the known ids.".to_owned(),
     };
     format!(
-        "nobody was revoked: {} is unknown to the running node and to the admin's record, so it \
-         may be mistyped. {near} With --unknown it is revoked all the same",
+        "nothing was revoked: {} is unknown to the running node and to the admin's record, so it \
+         may be mistyped. {near} Pass --unknown to revoke it anyway",
         peer_id(key)
     )
 }
@@ -186,7 +185,7 @@ fn closest(admin: &Admin, node: Option<&Node>, key: &PublicKey) -> Option<(PeerI
 fn known(admin: &Admin, node: Option<&Node>) -> Vec<(PeerId, String)> {
     let mut known = Vec::new();
     if let Some(Node { status, peers, roll }) = node {
-        known.push((status.peer, "the node that runs here".to_owned()));
+        known.push((status.peer, "the local node".to_owned()));
         for peer in peers.iter().filter(|peer| peer.connected) {
             let role = peer.access.as_ref().map_or("member", |access| &access.role);
             let agent = output::sanitize(&peer.agent);
@@ -200,11 +199,11 @@ fn known(admin: &Admin, node: Option<&Node>) -> Vec<(PeerId, String)> {
         for invite in roll.members.iter().filter_map(|member| member.invite) {
             let came = roll.members.iter().filter(|member| member.invite == Some(invite));
             let came: Vec<String> = came.map(|member| member.peer.to_string()).collect();
-            known.push((invite, format!("an invite, by which came {}", came.join(", "))));
+            known.push((invite, format!("an invite, used by {}", came.join(", "))));
         }
     }
     let admins = admin.genesis.admins().iter();
-    known.extend(admins.map(|key| (peer_id(key), "an admin's key".to_owned())));
+    known.extend(admins.map(|key| (peer_id(key), "an admin key".to_owned())));
     known.extend(admin.audit_log().into_iter().rev().filter_map(|signed| match signed {
         AuditEntry::Invite(key, role, until) => {
             Some((peer_id(&key), format!("an invite for a {role}, until {until}")))
@@ -238,13 +237,14 @@ async fn deliver(
     if flags.print {
         output::line(&text)?;
         output::note(&format!(
-            "revokes {revoked}{named}, once any running node has it: aether mesh revoke TEXT"
+            "to revoke {revoked}{named}, submit this text to any running node: aether mesh revoke \
+             TEXT"
         ));
         return Ok(());
     }
     output::note(&format!(
-        "revoked {revoked}{named} for ever: every node that hears of it cuts it, and those who are \
-         away hear of it when they are back"
+        "permanently revoked {revoked}{named}: nodes disconnect it as they receive the \
+         revocation, and offline nodes receive it when they return"
     ));
     Ok(())
 }

@@ -38,21 +38,24 @@ pub(super) async fn run(common: &Common, node: &Connected, args: &QueueArgs) -> 
     show::settings(common, &present)
 }
 
-/// Names the settings that are valid, but hinder the queue's work.
+/// Returns warnings for settings that are valid but probably unintended.
 fn warnings(settings: &QueueSettings) -> impl Iterator<Item = &'static str> {
     let warnings = [
-        (settings.max_depth == Some(0), "a max-depth of 0 refuses every push; `none` is no limit"),
+        (
+            settings.max_depth == Some(0),
+            "a max-depth of 0 rejects every push; use `none` for no limit",
+        ),
         (
             settings.retention_seconds == Some(0.0),
-            "a retention of 0 forgets a finished task at once, with its id and its result",
+            "a retention of 0 deletes a finished task immediately, with its id and result",
         ),
         (
             settings.lease_seconds.is_some_and(|lease| lease < 1.0),
-            "a lease below 1s can run out before its worker renews it, and the task runs twice",
+            "a lease below 1s can expire before it is renewed, so a task may run twice",
         ),
         (
             settings.backoff_seconds > settings.max_backoff_seconds,
-            "backoff exceeds max-backoff, so every wait is max-backoff",
+            "backoff exceeds max-backoff, so every retry waits max-backoff",
         ),
     ];
     warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning))

@@ -1,4 +1,4 @@
-//! Reads for operators, who need an answer most when the broker has no majority.
+//! Broker reads that fall back to the node's local copy when there is no quorum.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) struct Reading<T> {
     value: T,
-    /// Whether it is from the node's own copy, which may be of any age.
+    /// Whether the value is from the node's local copy, which may be arbitrarily stale.
     is_stale: bool,
 }
 
@@ -27,8 +27,8 @@ pub(super) async fn read<T>(
             let value =
                 node.explain(request(&node.client.clone().with_stale_broker_reads()).await)?;
             output::note(
-                "warning: no majority of the broker's voters answers, so this is from this node's \
-                 copy and may be stale: see `aether queue status`",
+                "warning: the broker has no quorum; showing this node's copy, which may be stale: \
+                 see `aether queue status`",
             );
             Ok(Reading { value, is_stale: true })
         }
@@ -37,7 +37,7 @@ pub(super) async fn read<T>(
 }
 
 impl<T: Serialize> Reading<T> {
-    /// Prints it by `table`, or as JSON, in which a stale object or each of a list says so.
+    /// Prints the value with `table`, or as JSON. Stale JSON objects get `"stale": true`.
     pub(super) fn print(
         &self,
         common: &Common,

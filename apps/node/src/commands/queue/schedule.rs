@@ -14,7 +14,7 @@ use crate::{
     output,
 };
 
-/// The number of next times that are shown.
+/// The number of upcoming run times to show.
 const SHOWN: usize = 3;
 
 pub(super) async fn run(
@@ -37,7 +37,7 @@ pub(super) async fn run(
         output::note(&format!("replaced the schedule {name}, which was {was}"));
     }
     if is_queue_new {
-        output::note(&format!("there is no queue {queue} yet: the first task creates it"));
+        output::note(&format!("queue {queue} doesn't exist yet: the first task creates it"));
     }
     preview.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
     let (millis, texts): (Vec<_>, Vec<_>) = preview.next.into_iter().unzip();

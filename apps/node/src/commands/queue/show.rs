@@ -10,7 +10,7 @@ use crate::{
     output::{self, sanitize},
 };
 
-/// Prints rows under a header whose names spaces separate.
+/// Prints rows under a header of space-separated column names.
 pub(super) fn table<const N: usize>(
     header: &str,
     rows: impl Iterator<Item = [String; N]>,
@@ -20,14 +20,14 @@ pub(super) fn table<const N: usize>(
     Ok(output::line(&table.trim_fmt())?)
 }
 
-/// Describes a time from now, such as `5m 3s ago`.
+/// Formats a timestamp relative to now, such as `5m 3s ago`.
 pub(super) fn relative(millis: u64) -> String {
     let now = Clock::wall_millis();
     let time = output::duration(now.abs_diff(millis) as f64 / 1000.0);
     if millis > now { format!("in {time}") } else { format!("{time} ago") }
 }
 
-/// Formats a setting that is a time as its flag takes it.
+/// Formats a duration setting in the syntax that its flag accepts.
 pub(super) fn time(seconds: Option<f64>) -> Option<String> {
     let time = std::time::Duration::try_from_secs_f64(seconds?).ok()?;
     Some(humantime::format_duration(time).to_string())
@@ -39,13 +39,10 @@ fn word(value: &impl std::fmt::Debug) -> String {
 
 pub(super) fn text(content: &TaskContent) -> String {
     let len = || content.clone().into_bytes().unwrap_or_default().len();
-    content
-        .text
-        .clone()
-        .unwrap_or_else(|| format!("({} that are no text)", HumanBytes(len() as u64)))
+    content.text.clone().unwrap_or_else(|| format!("({} of binary data)", HumanBytes(len() as u64)))
 }
 
-/// Cuts a text to what fits in a cell.
+/// Truncates a text to fit a table cell.
 pub(super) fn short(text: &str) -> String {
     let line: String = text.lines().next().unwrap_or_default().chars().take(60).collect();
     if line.len() < text.trim_end().len() { line + "…" } else { line }
@@ -60,7 +57,7 @@ pub(super) struct Overview {
 
 pub(super) fn overview(Overview { queues, streams }: &Overview) -> anyhow::Result<()> {
     if queues.is_empty() && streams.is_empty() {
-        output::note("there is no queue or stream yet: try `aether queue push mail hello`");
+        output::note("no queues or streams yet: try `aether queue push mail hello`");
     }
     let rows = queues.iter().map(|it| {
         let counts = [it.ready + it.waiting, it.delayed, it.leased, it.dead, it.completed];
@@ -129,7 +126,7 @@ pub(super) fn settings(common: &Common, it: &QueueSettings) -> anyhow::Result<()
         return Ok(output::json(it)?);
     }
     let count = |it: Option<u32>| it.map(|it| it.to_string());
-    let rate = |it: Option<f64>| it.map(|it| format!("{} a second", it as f32));
+    let rate = |it: Option<f64>| it.map(|it| format!("{} per second", it as f32));
     let rows = [
         ("lease", time(it.lease_seconds)),
         ("max-attempts", count(it.max_attempts)),
@@ -158,7 +155,7 @@ pub(super) fn workers(workers: &[Worker]) -> anyhow::Result<()> {
             short(&it.about),
         ]
     });
-    table("WORKER QUEUES TOLD SEEN LAST-TASK ABOUT", rows)
+    table("WORKER QUEUES SIGNAL SEEN LAST-TASK ABOUT", rows)
 }
 
 pub(super) fn schedules(schedules: &[Schedule]) -> anyhow::Result<()> {

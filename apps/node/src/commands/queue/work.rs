@@ -1,8 +1,8 @@
 //! `aether queue work`: a worker whose handler is a program.
 //!
-//! `program` runs it for one task, and `link` reaches the node. This file leases, renews and
-//! reports, and stops the worker: a first signal lets the running tasks finish, a second stops
-//! their programs and gives them back, and a third exits at once.
+//! `program` runs the handler for one task, and `link` connects to the node. This file leases
+//! tasks, renews leases, reports outcomes and handles shutdown: the first signal lets running tasks
+//! finish, the second stops their programs and releases the tasks, and the third exits at once.
 
 mod link;
 mod program;
@@ -30,15 +30,15 @@ use crate::{
     system::Signals,
 };
 
-/// The status with which a program says that its input is wrong (`EX_DATAERR`).
+/// The exit status by which a program reports invalid input (`EX_DATAERR`).
 const REJECTED: i32 = 65;
-/// The pause before a request that got no answer is repeated.
+/// The delay before an unanswered request is retried.
 const RETRY: Duration = Duration::from_millis(500);
 /// The interval of heartbeats.
 const BEAT: Duration = Duration::from_secs(5);
-/// The wait of one request for tasks, which bounds the time that an idle worker takes to stop.
+/// The long-poll timeout of a lease request, which bounds how long an idle worker takes to stop.
 const POLL: Duration = Duration::from_secs(1);
-/// The time for which a worker that stops still waits for a request to be answered.
+/// How long a stopping worker waits for the response to a pending request.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
 /// Signals within this time count as one: `timeout` and a closing terminal send theirs twice.
 const ECHO: Duration = Duration::from_millis(200);
@@ -48,7 +48,7 @@ enum Phase {
     Running,
     Quiet,
     Stopping,
-    /// The grace is over.
+    /// The grace period has expired.
     Late,
 }
 
@@ -65,7 +65,7 @@ struct Worker<'a> {
     args: &'a WorkArgs,
     name: String,
     phase: watch::Sender<Phase>,
-    /// The tasks that it holds.
+    /// The tasks that this worker has leased.
     tasks: RefCell<BTreeSet<u64>>,
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn run(common: &Common, remote: &Remote, args: &WorkArgs) -> an
     };
     tokio::select! {
         biased;
-        () = worker.obey(&mut signals) => Err(Interrupted).context("the programs are killed"),
+        () = worker.obey(&mut signals) => Err(Interrupted).context("killed the running programs"),
         ended = worker.serve() => ended.inspect(|()| note("the worker has stopped")),
     }
 }
@@ -105,7 +105,7 @@ impl Worker<'_> {
         *self.phase.borrow() >= Phase::Stopping
     }
 
-    /// Moves through the phases of a stop. Returns if the worker is to exit at once.
+    /// Advances through the shutdown phases. Returns when the worker must exit immediately.
     async fn obey(&self, signals: &mut Signals) {
         tokio::select! {
             _ = signals.next() => {}
@@ -117,11 +117,11 @@ impl Worker<'_> {
             note("stopping: no task is running");
         }
         let grace = format_duration(self.args.grace);
-        self.note_tasks(&format!("waiting up to {grace} for"), "ends the wait");
+        self.note_tasks(&format!("waiting up to {grace} for"), "stops waiting");
         let _ = timeout(self.args.grace.saturating_sub(ECHO), signals.next()).await;
         self.advance(Phase::Late);
         ignore_echoes(signals).await;
-        self.note_tasks("giving back", "kills the programs and exits");
+        self.note_tasks("releasing", "kills the programs and exits");
         signals.next().await;
     }
 
@@ -134,7 +134,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Awaits a request, but for no longer than [`LAST_ANSWER`] once the worker is in a phase.
+    /// Awaits a request, but for no longer than [`LAST_ANSWER`] once the worker reaches `phase`.
     async fn unless_overdue<F: Future>(&self, phase: Phase, request: F) -> Option<F::Output> {
         let overdue = async {
             self.reaches(phase).await;
@@ -166,7 +166,7 @@ impl Worker<'_> {
         }
         let WorkArgs { queues, concurrency, program, .. } = self.args;
         note(&format!(
-            "worker {} runs {} for the tasks of {}, {concurrency} at a time",
+            "worker {} is running {} for tasks from {}, {concurrency} at a time",
             self.name,
             program[0].display(),
             queues.join(", ")
@@ -176,7 +176,7 @@ impl Worker<'_> {
         alongside(self.keep_beating(), slots).await.into_iter().collect()
     }
 
-    /// Sends the first heartbeat once the broker is up, and names queues that may be misspelt.
+    /// Sends the first heartbeat once the broker is up, and warns about queues that don't exist.
     async fn register(&self) -> anyhow::Result<()> {
         loop {
             match self.beat().await {
@@ -188,7 +188,9 @@ impl Worker<'_> {
         }
         for queue in &self.args.queues {
             match self.link.call(async |node| node.queue(queue).await).await {
-                Err(error) if is_missing(&error) => note(&format!("there is no queue {queue} yet")),
+                Err(error) if is_missing(&error) => {
+                    note(&format!("queue {queue} doesn't exist yet"))
+                }
                 Err(_) => break,
                 Ok(_) => {}
             }
@@ -202,14 +204,14 @@ impl Worker<'_> {
         Ok(self.link.call(async |node| node.beat_worker(&self.name, &beat).await).await?.signal)
     }
 
-    /// Sends heartbeats, and does what their answers say.
+    /// Sends heartbeats, and applies the signal in each response.
     async fn keep_beating(&self) {
         loop {
             sleep(BEAT).await;
             let (phase, news) = match self.beat().await {
-                Ok(WorkerSignal::Run) => (Phase::Running, "told to take tasks again"),
-                Ok(WorkerSignal::Quiet) => (Phase::Quiet, "told to take no more tasks"),
-                Ok(WorkerSignal::Terminate) => (Phase::Stopping, "told to stop"),
+                Ok(WorkerSignal::Run) => (Phase::Running, "received signal: resume taking tasks"),
+                Ok(WorkerSignal::Quiet) => (Phase::Quiet, "received signal: stop taking tasks"),
+                Ok(WorkerSignal::Terminate) => (Phase::Stopping, "received signal: shut down"),
                 Err(_) => continue,
             };
             if !self.is_stopping() && self.phase.send_replace(phase) != phase {
@@ -248,7 +250,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Reports until that is accepted or refused.
+    /// Sends a report, retrying until the broker accepts or rejects it.
     async fn send(&self, task: &Task, report: &TaskReport) -> anyhow::Result<()> {
         loop {
             match self.link.call(async |node| node.report_task(task.task, report).await).await {
@@ -259,7 +261,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Renews a lease until that is refused.
+    /// Keeps renewing a lease until the broker rejects a renewal.
     async fn renew(&self, task: &Task) {
         let pause = Duration::from_millis(task.due.saturating_sub(task.since) / 3);
         loop {
@@ -270,13 +272,13 @@ impl Worker<'_> {
         }
     }
 
-    /// Sends the last report on a task, and prints `news` if that is accepted.
+    /// Sends a task's final report, and prints `news` if the broker accepts it.
     async fn conclude(&self, task: &Task, report: &TaskReport, news: &str) {
         let number = task.task;
         note(&match self.unless_overdue(Phase::Late, self.send(task, report)).await {
             Some(Ok(())) => format!("task {number} {news}"),
-            Some(Err(error)) => format!("task {number} is given up: {error}"),
-            None => format!("task {number} is given up: the broker doesn't answer"),
+            Some(Err(error)) => format!("task {number} abandoned: {error}"),
+            None => format!("task {number} abandoned: the broker is not responding"),
         });
     }
 }
@@ -286,17 +288,17 @@ impl Worker<'_> {
     async fn attend(&self, task: &Task) -> anyhow::Result<()> {
         let release = report(task, TaskOutcome::Release);
         if self.is_stopping() {
-            self.conclude(task, &release, "is given back").await;
+            self.conclude(task, &release, "released").await;
             return Ok(());
         }
         let Task { task: number, queue, attempts, .. } = task;
-        note(&format!("task {number} of {} starts, attempt {attempts}", sanitize(queue)));
+        note(&format!("task {number} from {} started, attempt {attempts}", sanitize(queue)));
         let clock = Clock::start();
         let start = clock.now();
         let run = match self.execute(task).await {
             Ok(run) => run,
             Err(error) => {
-                self.conclude(task, &release, "is given back").await;
+                self.conclude(task, &release, "released").await;
                 let program = self.args.program[0].display();
                 return Err(error).with_context(|| format!("can't run {program}"));
             }
@@ -304,7 +306,7 @@ impl Worker<'_> {
         let took = format!("after {:.1}s", clock.now().since(start).as_secs_f64());
         match self.judge(task, run) {
             Some((report, news)) => self.conclude(task, &report, &format!("{news}, {took}")).await,
-            None => note(&format!("task {number} is given up, {took}")),
+            None => note(&format!("task {number} abandoned: lease lost, {took}")),
         }
         Ok(())
     }
@@ -333,15 +335,15 @@ impl Worker<'_> {
         alongside(renewing, running).await
     }
 
-    /// Returns what to report of a run and what to print, unless its lease is lost.
+    /// Returns the report and the log text for a run, or `None` if its lease was lost.
     fn judge(&self, task: &Task, run: Run<Stop>) -> Option<(TaskReport, String)> {
-        let given_back = || (report(task, TaskOutcome::Release), "is given back".to_owned());
+        let given_back = || (report(task, TaskOutcome::Release), "released".to_owned());
         let failed = |outcome, cause: String| {
             let stderr = &run.stderr;
             let error =
                 if stderr.is_empty() { cause.clone() } else { format!("{cause}: {stderr}") };
             let report = TaskReport { error: Some(error), ..report(task, outcome) };
-            (report, format!("has failed: {cause}"))
+            (report, format!("failed: {cause}"))
         };
         Some(match run.end {
             End::Stopped(Stop::LeaseLost) => return None,
@@ -352,9 +354,11 @@ impl Worker<'_> {
             End::Exited(status) if status.success() => match run.result {
                 Some(result) => {
                     let complete = report(task, TaskOutcome::Complete);
-                    (TaskReport { result: Some(result.into()), ..complete }, "is done".to_owned())
+                    (TaskReport { result: Some(result.into()), ..complete }, "completed".to_owned())
                 }
-                None => failed(TaskOutcome::Reject, "its result exceeds 1 MiB".to_owned()),
+                None => {
+                    failed(TaskOutcome::Reject, "result too large: the limit is 1 MiB".to_owned())
+                }
             },
             // By default, systemd signals all processes of a service at once.
             End::Exited(status) if self.is_stopping() && child::was_terminated(status) => {

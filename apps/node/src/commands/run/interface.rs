@@ -29,15 +29,15 @@ pub(super) async fn bind(settings: &Settings) -> anyhow::Result<TcpListener> {
     let address = settings.api.listen;
     let listener = TcpListener::bind(address).await.with_context(|| {
         format!(
-            "can't listen for the interface on {address}; choose another address with --api, or \
+            "failed to bind the HTTP API to {address}; choose another address with --api, or \
              a free port with --api 127.0.0.1:0"
         )
     })?;
     if !address.ip().is_loopback() && !settings.api.is_tls() {
         tracing::warn!(
             %address,
-            "the interface can be reached from other machines without TLS, so tokens travel in \
-             the clear: whoever sees one can use it; set api.tls = true"
+            "the HTTP API is reachable from other machines without TLS, so tokens are sent in \
+             cleartext and can be stolen; set api.tls = true"
         );
     }
     Ok(listener)
@@ -57,12 +57,12 @@ pub(super) fn setup_tls(
         Source::files(api.certificate.as_deref(), api.key.as_deref()).unwrap_or_else(|| {
             Source::SelfSigned { data: settings.data.clone(), peer, names: api.names() }
         });
-    // Probes have no certificate.
+    // Optional at the TLS layer, because health probes have no client certificate.
     let client_ca = api.client_ca.clone().map(|file| ClientCa { file, is_optional: true });
     let tls = certificates.add(LISTENER, source, client_ca, |config| {
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
     });
-    tls.map(Some).context("the interface can't speak TLS")
+    tls.map(Some).context("failed to set up TLS for the HTTP API")
 }
 
 /// Returns the URL at which this machine can reach the API.
@@ -128,8 +128,8 @@ impl ApiFileWriter {
             return;
         }
         match self.rewrite(now) {
-            Ok(()) => tracing::info!("api.json is renewed"),
-            Err(error) => tracing::warn!(%error, "api.json isn't renewed"),
+            Ok(()) => tracing::info!("refreshed api.json"),
+            Err(error) => tracing::warn!(%error, "failed to refresh api.json"),
         }
     }
 

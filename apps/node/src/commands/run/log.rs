@@ -47,7 +47,7 @@ impl Log {
     }
 
     pub(super) fn set_filter(&self, filter: &str) {
-        // It fails only without a subscriber, and the global one stays.
+        // Reloading fails only if the subscriber was dropped, and the global one never is.
         let _ = self.filter.reload(EnvFilter::new(filter));
     }
 }

@@ -33,7 +33,7 @@ pub(super) async fn export(
 ) -> anyhow::Result<()> {
     // Reject a bad path before the export rather than after it.
     if !force && fs::symlink_metadata(file).is_ok() {
-        bail!("{} is there already; choose a new name, or say --force", file.display());
+        bail!("{} already exists; choose another name, or pass --force", file.display());
     }
     let node = Connected::new(common, remote)?;
     let mut bytes = node.explain(node.client.export_space(space).await)?;
@@ -41,7 +41,7 @@ pub(super) async fn export(
     let bar = spinner("exporting {bytes}, {bytes_per_sec}");
     let mut check = Check::default();
     while let Some(chunk) = bytes.next().await {
-        let chunk = chunk.context("the archive broke off, and nothing of it is kept")?;
+        let chunk = chunk.context("export was interrupted; the partial file was deleted")?;
         check.push(&chunk)?;
         partial.file.write_all(&chunk).with_context(|| partial.failed())?;
         bar.inc(chunk.len() as u64);
@@ -91,21 +91,21 @@ impl PartialFile {
         path.push(format!(".part-{}", std::process::id()));
         let path = PathBuf::from(path);
         let file = OpenOptions::new().write(true).create_new(true).open(&path);
-        let file = file.with_context(|| format!("can't make {}", path.display()))?;
+        let file = file.with_context(|| format!("failed to create {}", path.display()))?;
         Ok(Self { file, path, name: name.to_owned(), is_done: false })
     }
 
     fn failed(&self) -> String {
-        format!("can't write {}, and nothing of it is kept", self.path.display())
+        format!("failed to write {}; the partial file was deleted", self.path.display())
     }
 
     fn finish(mut self, force: bool) -> anyhow::Result<()> {
         self.file.sync_all().with_context(|| self.failed())?;
         if !force && fs::symlink_metadata(&self.name).is_ok() {
-            bail!("{} has come meanwhile; choose a new name", self.name.display());
+            bail!("{} was created during the export; choose another name", self.name.display());
         }
         fs::rename(&self.path, &self.name)
-            .with_context(|| format!("can't name the archive {}", self.name.display()))?;
+            .with_context(|| format!("failed to rename the archive to {}", self.name.display()))?;
         self.is_done = true;
         files::sync_dir(files::parent(&self.name)).with_context(|| self.failed())
     }
@@ -126,7 +126,7 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
         Some(size) => {
             let style =
                 "importing {wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";
-            let style = ProgressStyle::with_template(style).expect("the template is sound");
+            let style = ProgressStyle::with_template(style).expect("the template is valid");
             ProgressBar::new(size).with_style(style)
         }
         None => spinner("importing {bytes}, {bytes_per_sec}"),
@@ -137,9 +137,8 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
     bar.finish_and_clear();
     let imported = match (imported, damage.lock().unwrap_or_else(PoisonError::into_inner).take()) {
         (Err(crate::client::ClientError::Broken { .. }), Some(damage)) => {
-            return Err(
-                anyhow::Error::from(damage).context("what stands before the damage is taken in")
-            );
+            return Err(anyhow::Error::from(damage)
+                .context("corrupt archive; the entries before the damage were imported"));
         }
         (imported, _) => node.explain(imported)?,
     };
@@ -148,12 +147,12 @@ pub(super) async fn import(common: &Common, remote: &Remote, file: &Path) -> any
         output::json(&imported)?;
     } else {
         output::line(&space.id)?;
-        output::note(&format!("{taken} entries taken in, {known} known before"));
+        output::note(&format!("{taken} entries imported, {known} already present"));
     }
     if *left > 0 {
         bail!(
-            "{left} entries weren't taken in: something they build on isn't in the archive, or the \
-             clock here is behind; import it again to try again"
+            "{left} entries were not imported: their dependencies are missing from the archive, \
+             or the local clock is behind; run the import again to retry"
         );
     }
     Ok(())
@@ -202,7 +201,7 @@ pub(super) fn spinner(style: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template(style).expect("the template is sound");
+    let style = ProgressStyle::with_template(style).expect("the template is valid");
     ProgressBar::new_spinner().with_style(style)
 }
 

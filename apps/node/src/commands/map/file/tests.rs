@@ -139,17 +139,17 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
         ("key,value\nada,36,5\n", "line 2", "needs quotes"),
         ("key,value\r\nada,36\r\nsmith\r\n", "line 3", "only 1 of 2 columns"),
         ("key,value\nada,36\n\nsmith,\n", "line 4", "--text"),
-        ("key,value\n,years\nada,36\n", "line 2", "there is no key"),
-        ("key,value\nada,36\nsmith,12\nada,37\n", "line 4", "another value"),
+        ("key,value\n,years\nada,36\n", "line 2", "missing key"),
+        ("key,value\nada,36\nsmith,12\nada,37\n", "line 4", "a different value"),
         ("key,value\nada,\"36\nsmith,12\n", "line 2", "never closed"),
-        ("key,value\nada,\"say \\\"no\\\" now\"\n", "line 2", "a quote is written \"\""),
-        ("key,value\nada,{\"a\": 1}\nsmith,12 {\n", "line 3", "no JSON"),
+        ("key,value\nada,\"say \\\"no\\\" now\"\n", "line 2", "escape a quote in a cell as \"\""),
+        ("key,value\nada,{\"a\": 1}\nsmith,12 {\n", "line 3", "invalid JSON"),
         ("key,Key,KEY,value\n", "", "--key-column"),
         ("email,name\nada@example.org,Ada\n", "", "--key-column email"),
         ("first name;age\nAda;36\n", "", "--key-column 'first name'"),
-        ("ada,36\nsmith,12\n", "", "put a line with names above"),
+        ("ada,36\nsmith,12\n", "", "no header row, add one"),
         ("{\"key\": \"ada\", \"value\": 36}\n{\"key\": \"smith\"}\n", "line 2", "`value`"),
-        ("{\n  \"ada\": 36\n}\n", "line 1", "that is no {\"key\""),
+        ("{\n  \"ada\": 36\n}\n", "line 1", "expected {\"key\""),
         ("{\"key\": \"ada\", \"value\": 18446744073709551616}", "line 1", "in quotes it is text"),
     ] {
         match table(text) {
@@ -158,19 +158,21 @@ fn what_is_doubtful_is_refused_with_its_line_and_the_way_out() {
         }
     }
     let long = format!("key,value\n{},1\n", "k".repeat(1025));
-    assert!(table(&long).unwrap_err().contains("line 2: a key has at most 1024 bytes"));
+    assert!(
+        table(&long).unwrap_err().contains("line 2: key too long: 1025 bytes, the limit is 1024")
+    );
     let large = format!("key,value\na,{}\n", "v".repeat(1_100_000));
-    assert!(table(&large).unwrap_err().contains("line 2: a value has at most"));
+    assert!(table(&large).unwrap_err().contains("line 2: value too large"));
 }
 
 #[test]
 fn what_is_taken_in_one_of_several_ways_is_said() {
     for (text, message) in [
-        ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is no number, so 36"),
-        ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is taken for 1234570000000"),
-        ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is put as a key"),
-        ("Guests\nkey,value\nada,36\n", "line 2: the header is here"),
-        ("key,value\n ada ,36\n", "line 2: blanks around keys"),
+        ("key,value\nada,36\nbob,n/a\n", "line 3: \"n/a\" is not a number, so 36"),
+        ("key,value\nada,1.23457E+12\n", "line 2: 1.23457E+12 is imported as 1234570000000"),
+        ("key,value\nada,36\nTotal,36\n", "line 3: \"Total\" is imported as a key"),
+        ("Guests\nkey,value\nada,36\n", "line 2: header found here"),
+        ("key,value\n ada ,36\n", "line 2: whitespace around keys"),
     ] {
         let (_, warnings) = table(text).unwrap();
         assert!(warnings.len() == 1 && warnings[0].starts_with(message), "{text:?}: {warnings:?}");
@@ -189,11 +191,14 @@ fn flags_name_the_columns_and_settle_what_a_table_leaves_open() {
     let (ages, _) = named(text, "email", Some("age")).unwrap();
     assert_eq!(ages, map(json!({"ada@x": 36, "smith@x": 12})));
     let wrong = named(text, "mail", None).unwrap_err();
-    assert!(wrong.contains("no column mail") && wrong.contains("email, name, age"), "{wrong}");
+    assert!(
+        wrong.contains("column mail not found") && wrong.contains("email, name, age"),
+        "{wrong}"
+    );
     let twice = named("a,b,b\n1,2,3\n", "a", None).unwrap_err();
-    assert!(twice.contains("two columns are called \"b\""), "{twice}");
+    assert!(twice.contains("duplicate column \"b\""), "{twice}");
     let nameless = named("a,,b\n1,2,3\n", "a", None).unwrap_err();
-    assert!(nameless.contains("line 2") && nameless.contains("in no column"), "{nameless}");
+    assert!(nameless.contains("line 2") && nameless.contains("has no column"), "{nameless}");
     for (decimal, value) in [(Decimal::Comma, json!(1234)), (Decimal::Point, json!(1.234))] {
         let columns = Columns { decimal: Some(decimal), ..Columns::default() };
         let (found, _) = read(b"key;value\na;1.234\n", None, false, &columns).unwrap();

@@ -47,7 +47,7 @@ impl<'a> Link<'a> {
         Self { common, remote, node: RefCell::new(None), is_down: Cell::new(false) }
     }
 
-    /// Makes a request. If its token is refused, it is made once more with the node's present one.
+    /// Makes a request. If the token is rejected, retries once with the node's current token.
     pub(super) async fn call<T>(
         &self,
         request: impl AsyncFn(&Client) -> Result<T, ClientError>,
@@ -65,7 +65,7 @@ impl<'a> Link<'a> {
         let node = self.node()?;
         let result = node.explain(request(&node.client).await);
         match &result {
-            Ok(_) if self.is_down.replace(false) => output::note("the broker answers"),
+            Ok(_) if self.is_down.replace(false) => output::note("the broker is available"),
             Err(error) if matches!(status(error), None | Some(401)) => drop(self.node.take()),
             _ => {}
         }
@@ -81,7 +81,7 @@ impl<'a> Link<'a> {
         Ok(node)
     }
 
-    /// Says that the worker waits, once for each outage.
+    /// Logs that the worker is waiting for the broker, once per outage.
     pub(super) fn note_outage(&self, error: &anyhow::Error) {
         if !self.is_down.replace(true) {
             output::note(&format!("waiting for the broker: {error}"));

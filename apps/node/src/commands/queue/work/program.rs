@@ -29,11 +29,11 @@ const MAX_LINE: usize = 16 << 10;
 /// How a run has ended.
 pub(super) enum End<R> {
     Exited(ExitStatus),
-    /// The worker has stopped it, for this reason.
+    /// The worker stopped the program, for this reason.
     Stopped(R),
 }
 
-/// What a run has left.
+/// The outcome and output of a run.
 pub(super) struct Run<R> {
     pub(super) end: End<R>,
     /// Its stdout, or `None` if that is too long for a result.
@@ -52,7 +52,7 @@ fn command(program: &[OsString], task: &Task) -> Command {
     let labels = [("TASK_ID", &task.id), ("TASK_KIND", &task.kind), ("TASK_KEY", &task.key)];
     for (name, label) in labels {
         match label {
-            // A variable can't hold NUL, and no producer may keep the program from starting.
+            // Replace NUL, which is invalid in a variable and would make the spawn fail.
             Some(label) => command.env(name, label.replace('\0', "\u{fffd}")),
             None => command.env_remove(name),
         };
@@ -61,8 +61,8 @@ fn command(program: &[OsString], task: &Task) -> Command {
     command
 }
 
-/// Runs the program until it exits or `stop` completes. Unless it has succeeded, none of its
-/// processes is left on return: they get SIGTERM, and SIGKILL after `patience`.
+/// Runs the program until it exits or `stop` completes. Unless it succeeded, all of its processes
+/// are stopped before this returns: they get SIGTERM, and SIGKILL after `patience`.
 pub(super) async fn run<R>(
     program: &[OsString],
     task: &Task,
@@ -70,9 +70,9 @@ pub(super) async fn run<R>(
     stop: impl Future<Output = R>,
 ) -> io::Result<Run<R>> {
     let mut group = ProcessGroup::spawn(&mut command(program, task))?;
-    let mut stdin = group.leader.stdin.take().expect("it is piped");
-    let stdout = group.leader.stdout.take().expect("it is piped");
-    let stderr = group.leader.stderr.take().expect("it is piped");
+    let mut stdin = group.leader.stdin.take().expect("stdin is piped");
+    let stdout = group.leader.stdout.take().expect("stdout is piped");
+    let stderr = group.leader.stderr.take().expect("stderr is piped");
     let payload = task.payload.clone().into_bytes().unwrap_or_default();
     let mut result = Vec::new();
     let mut log = Log { task: task.task, line: Vec::new(), tail: Vec::new() };
@@ -81,7 +81,7 @@ pub(super) async fn run<R>(
         let feed = async move { stdin.write_all(&payload).await.or(Ok(())) };
         let pipes =
             async { tokio::try_join!(feed, collect(stdout, &mut result), log.copy(stderr)) };
-        // The pipes are served until the end: a program may print while it shuts down.
+        // Keep reading the pipes until exit: a program may print while it shuts down.
         let mut pipes = pin!(maybe_done(pipes));
         let end = alongside(&mut pipes, supervise(&mut group, patience, stop)).await?;
         read_until_exit(&mut group.leader, &mut pipes).await;
@@ -93,7 +93,7 @@ pub(super) async fn run<R>(
     Ok(Run { end, result, stderr: String::from_utf8_lossy(&log.tail).trim().to_owned() })
 }
 
-/// Runs `main` to its end, and `background` for as long as that takes.
+/// Runs `main` to completion, polling `background` concurrently until then.
 pub(super) async fn alongside<F: Future>(background: impl Future, main: F) -> F::Output {
     let mut main = pin!(main);
     tokio::select! {
@@ -120,14 +120,14 @@ async fn supervise<R>(
     Ok(end)
 }
 
-/// Reads to the end, and keeps at most one byte more than a result may have.
+/// Reads stdout to EOF, keeping at most one byte more than the result size limit.
 async fn collect(mut stdout: ChildStdout, result: &mut Vec<u8>) -> io::Result<()> {
     let mut kept = (&mut stdout).take(MAX_PAYLOAD as u64 + 1);
     while kept.read_buf(result).await? > 0 {}
     tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await.map(drop)
 }
 
-/// A program's stderr, which goes to the worker's line by line, after the task's number.
+/// A program's stderr, copied line by line to the worker's stderr, prefixed with the task number.
 struct Log {
     task: u64,
     /// What has not been printed yet.
