@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::builder(Preset::Local).mesh("interop").listen([listen]).spawn().await?;
     tokio::time::timeout(TIMEOUT, answer_greeting(&node))
         .await
-        .map_err(|_| "no greeting in a minute")??;
+        .map_err(|_| "timed out after 60 s waiting for a greeting")??;
     node.shutdown().await;
     Ok(())
 }
@@ -28,9 +28,9 @@ async fn answer_greeting(node: &Node) -> Result<(), Box<dyn Error>> {
     println!("{}", addresses.first().ok_or("the node has no address")?);
 
     let Message { value, author, number, .. } = inbox.next().await.ok_or("the node stopped")?;
-    eprintln!("{value:?}, message {number} of {author}");
+    eprintln!("received {value:?} (message {number} from {author})");
     if value != "hello from JavaScript" {
-        return Err(format!("another greeting was expected than {value:?}").into());
+        return Err(format!("unexpected greeting {value:?}").into());
     }
     // Publish repeatedly: gossip losses aren't repaired for a program that isn't a member.
     loop {

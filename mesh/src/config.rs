@@ -263,18 +263,22 @@ impl Config {
         let without_peer = |address: &&Multiaddr| crate::discovery::split_peer((*address).clone());
         for (what, addresses) in [("rendezvous", &self.rendezvous), ("relays", &self.relays)] {
             if let Some(address) = addresses.iter().find(|a| without_peer(a).1.is_none()) {
-                return Err(format!("{what}: {address} must end in /p2p/<peer id>"));
+                return Err(format!("{what}: address {address} must end in /p2p/<peer id>"));
             }
         }
         let batch = self.outbox.max_batch;
         if batch == 0 || batch > crate::pubsub::proto::envelope::MAX_PAYLOAD {
-            return Err(format!("outbox.max_batch: {batch} is not within 1 to 65536 bytes"));
+            return Err(format!(
+                "outbox.max_batch: invalid value {batch}, expected 1 to 65536 bytes"
+            ));
         }
         if self.limits.max_outbox < crate::pubsub::proto::envelope::MAX_PAYLOAD {
-            return Err("limits.max_outbox: must hold one message, so 65536 bytes at least".into());
+            return Err(
+                "limits.max_outbox: must be at least 65536 bytes, to hold one message".into()
+            );
         }
         if self.limits.max_topics == 0 || self.limits.max_topics > 96 {
-            return Err("limits.max_topics: from 1 to 96 topics are possible".into());
+            return Err("limits.max_topics: must be between 1 and 96".into());
         }
         Ok(())
     }
@@ -282,7 +286,7 @@ impl Config {
 
 /// Returns the genesis used when no mesh is configured.
 pub(crate) fn default_genesis() -> Genesis {
-    Genesis::open("aether").expect("the name is within its bounds")
+    Genesis::open("aether").expect("the default mesh name is valid")
 }
 
 #[cfg(test)]

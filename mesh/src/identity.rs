@@ -68,7 +68,7 @@ fn check_mode(file: &File, path: &Path) -> Result<(), IdentityError> {
     // Mounting a volume may grant a group access to all its files, on every mount.
     if mode & 0o070 != 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
         let path = path.display();
-        tracing::warn!(%path, "a group could read the key; now its owner alone can");
+        tracing::warn!(%path, "key file was accessible to its group: changed its mode to 600");
     }
     Ok(())
 }
@@ -115,14 +115,15 @@ fn parse(text: &[u8]) -> Option<SecretKey> {
 #[non_exhaustive]
 pub enum IdentityError {
     /// No such file.
-    #[error("there is no key file at {}; make one with `aether key new`", path.display())]
+    #[error("key file {} not found; create one with `aether key new`", path.display())]
     Missing {
         /// The file.
         path: PathBuf,
     },
     /// The file already exists and was not replaced.
     #[error(
-        "{} exists already and is left as it is; choose another path, or move it away first",
+        "{} already exists and was not overwritten; choose another path, or move the file away \
+         first",
         path.display()
     )]
     Exists {
@@ -131,8 +132,8 @@ pub enum IdentityError {
     },
     /// Other users can read the key file.
     #[error(
-        "the key file {} has mode {mode:03o}, so others on this machine can read it; \
-         run `chmod 600 {}`, and make a new key if you don't trust them",
+        "key file {} has mode {mode:03o}, so other users can read it; run `chmod 600 {}`, and \
+         create a new key if you don't trust them",
         path.display(), path.display()
     )]
     Mode {
@@ -143,8 +144,8 @@ pub enum IdentityError {
     },
     /// The key file is truncated or corrupt.
     #[error(
-        "the key file {} is torn or was edited; restore it from a copy, \
-         or move it away to start with a new identity",
+        "key file {} is corrupt or was edited; restore it from a backup, or move it away to start \
+         with a new identity",
         path.display()
     )]
     Torn {
@@ -153,8 +154,8 @@ pub enum IdentityError {
     },
     /// The file is not a key file.
     #[error(
-        "{} is not an Aether key file, and is left as it is; \
-         point to another path, or move it away to have a new key made",
+        "{} is not an Aether key file and was not modified; choose another path, or move the file \
+         away to generate a new key",
         path.display()
     )]
     Foreign {
@@ -162,7 +163,7 @@ pub enum IdentityError {
         path: PathBuf,
     },
     /// An I/O error.
-    #[error("can't use the key file {}", path.display())]
+    #[error("failed to access key file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -170,7 +171,7 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// The system's source of randomness failed.
-    #[error("the system gave no randomness for a new key")]
+    #[error("failed to generate a key: the system's random number generator is unavailable")]
     Entropy,
 }
 
@@ -192,7 +193,8 @@ pub fn public_key(peer: &PeerId) -> Option<PublicKey> {
 }
 
 pub(crate) fn keypair(key: &SecretKey) -> identity::Keypair {
-    identity::Keypair::ed25519_from_bytes(key.to_bytes()).expect("every seed is a key")
+    identity::Keypair::ed25519_from_bytes(key.to_bytes())
+        .expect("any 32 bytes are a valid Ed25519 seed")
 }
 
 #[cfg(test)]

@@ -60,7 +60,10 @@ pub fn parse_limit(text: &str) -> Result<usize, InvalidLimit> {
 
 /// The error of [`parse_limit`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid memory limit {0:?}: give at least 64MiB, as in 536870912, 512MiB or 2GiB")]
+#[error(
+    "invalid memory limit {0:?}: expected a size of at least 64MiB, such as 536870912, 512MiB or \
+     2GiB"
+)]
 pub struct InvalidLimit(String);
 
 /// The refusal of a reservation.
@@ -69,8 +72,8 @@ pub struct InvalidLimit(String);
 pub enum Exhausted {
     /// It would not fit even if nothing else were reserved.
     #[error(
-        "the request needs more than the {} MiB of memory that this node gives to one: ask for \
-         less at a time, or give the node more memory",
+        "request too large: it needs more than this node's memory limit of {} MiB per request; ask \
+         for less at a time, or give the node more memory",
         max / MIB
     )]
     #[non_exhaustive]
@@ -80,7 +83,7 @@ pub enum Exhausted {
     },
     /// It may fit once others are released.
     #[error(
-        "other requests use the {} MiB of memory that this node has for them: try again",
+        "this node's {} MiB of memory for requests is in use by other requests: try again",
         capacity / MIB
     )]
     #[non_exhaustive]

@@ -43,7 +43,7 @@ impl MetricsRegistry {
         let mut families = self.families.lock().unwrap_or_else(PoisonError::into_inner);
         let made = || -> Arc<dyn Any + Send + Sync> { Arc::new(register(&mut self.lock())) };
         let shared = Arc::clone(families.entry(TypeId::of::<T>()).or_insert_with(made));
-        shared.downcast().expect("it is found by its type")
+        shared.downcast().expect("the entry is keyed by its type id")
     }
 
     /// Encodes all metrics in the OpenMetrics text format.
@@ -102,37 +102,46 @@ impl Metrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let mut new = Registrar(registry.sub_registry_with_prefix("aether_mesh"));
         let metrics = Self {
-            sealed: new.counter("envelopes_sealed", "Envelopes sealed by this node"),
-            published: new.counter("messages_published", "Messages sealed by this node"),
-            delivered_messages: new.counter("messages_delivered", "Messages given to subscribers"),
+            sealed: new.counter(
+                "envelopes_sealed",
+                "Envelopes (signed batches of messages) published by this node",
+            ),
+            published: new.counter("messages_published", "Messages published by this node"),
+            delivered_messages: new
+                .counter("messages_delivered", "Messages delivered to subscribers"),
             delivered_envelopes: new
-                .counter("envelopes_delivered", "Envelopes given to subscribers"),
+                .counter("envelopes_delivered", "Envelopes delivered to subscribers"),
             repaired: new
-                .counter("envelopes_repaired", "Envelopes that came by repair, not gossip"),
-            served: new.counter("envelopes_served", "Envelopes given to neighbours that asked"),
-            missed: new.counter("messages_missed", "Messages given up after repair failed"),
+                .counter("envelopes_repaired", "Envelopes that gossip missed and repair recovered"),
+            served: new.counter("envelopes_served", "Envelopes resent to neighbours on request"),
+            missed: new.counter("messages_missed", "Messages lost because repair failed"),
             unread: new
                 .counter("messages_unread", "Messages dropped because a subscriber was slow"),
-            bans: new.counter("bans", "Peers dropped for their faults"),
+            bans: new.counter("bans", "Peers banned for misbehaving"),
             slow_peers: new.counter("slow_peers", "Reports of peers that gossip too slowly"),
-            cut: new.counter("peers_cut", "Peers cut because they may not be in the mesh any more"),
+            cut: new
+                .counter("peers_cut", "Peers disconnected because they lost access to the mesh"),
             refused: new.family(
                 "envelopes_refused",
                 "Envelopes not delivered, by reason",
                 &REFUSED,
             ),
-            faults: new.family("faults", "Faults of peers, by kind", &Fault::ALL.map(Fault::name)),
+            faults: new.family(
+                "faults",
+                "Protocol violations by peers, by kind",
+                &Fault::ALL.map(Fault::name),
+            ),
             over_budget: new.family(
                 "over_budget",
                 "Messages and streams refused because a peer sent too many",
                 &["gossip", "link", "streams"],
             ),
             dropped: new.family("dropped", "Events dropped because a queue was full", &DROPPED),
-            members: new.gauge("members", "Other members in the roster"),
+            members: new.gauge("members", "Known members, excluding this node"),
             peers: new.gauge("peers", "Peers connected"),
-            doubt: new.gauge("self_doubt", "How starved the node thinks it is, 0 to 8"),
-            inbox_bytes: new.bytes("inbox", "Envelopes held and cached"),
-            outbox_bytes: new.bytes("outbox", "Messages that wait to be sealed"),
+            doubt: new.gauge("self_doubt", "Local health score, from 0 (healthy) to 8 (starved)"),
+            inbox_bytes: new.bytes("inbox", "Size of buffered and cached envelopes"),
+            outbox_bytes: new.bytes("outbox", "Size of messages waiting to be published"),
             verify_seconds: new.seconds("verify", "Time to verify one envelope", VERIFY_BUCKETS),
         };
         new.build_info();

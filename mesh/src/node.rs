@@ -274,6 +274,6 @@ pub enum BlockError {
     #[error(transparent)]
     Closed(#[from] Closed),
     /// The block list is full.
-    #[error("4,096 peers are blocked, and no more can be; unblock some")]
+    #[error("block list is full (4,096 peers); unblock some first")]
     TooMany,
 }

@@ -53,7 +53,7 @@ pub(crate) fn protocol(mesh: &MeshId, name: &str) -> Option<StreamProtocol> {
 /// Returns the common protocol, under which a stream of any name can be opened.
 pub(crate) fn common_protocol(mesh: &MeshId) -> StreamProtocol {
     let name = format!("/aether/{}/stream", mesh.short());
-    StreamProtocol::try_from_owned(name).expect("begins with a slash")
+    StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
 }
 
 /// A stream of bytes to and from one peer.
@@ -173,7 +173,9 @@ pub(crate) async fn open(
     let opening = OpenRequest { protocol, reply };
     network.send(Request::Open { peer, opening }.into()).await.map_err(|_| Closed)?;
     let Ok(answer) = tokio::time::timeout(OPEN_TIMEOUT, answer).await else {
-        return Err(unreachable("no answer, or too many streams to it are open"));
+        return Err(unreachable(
+            "timed out: no response, or too many streams to this peer are open",
+        ));
     };
     match answer {
         Ok(Ok(OutboundStream { stream, in_use, permit })) => {
@@ -218,19 +220,21 @@ pub enum AcceptError {
     #[error(transparent)]
     Closed(#[from] Closed),
     /// The name is invalid.
-    #[error("a stream's name is 1 to {MAX_STREAM_NAME} visible ASCII characters, not {name:?}")]
+    #[error(
+        "invalid stream name {name:?}: expected 1 to {MAX_STREAM_NAME} visible ASCII characters"
+    )]
     Name {
         /// The name.
         name: String,
     },
     /// Another listener in this program already accepts this name.
-    #[error("streams named {name:?} are taken by another part of this program")]
+    #[error("stream name {name:?} is already in use by another listener in this program")]
     Taken {
         /// The name.
         name: String,
     },
     /// The node already accepts the maximum number of names.
-    #[error("a node takes streams under {MAX_NAMES} names at most")]
+    #[error("too many stream listeners: the limit is {MAX_NAMES} per node")]
     TooMany,
 }
 
@@ -242,13 +246,15 @@ pub enum OpenError {
     #[error(transparent)]
     Closed(#[from] Closed),
     /// The name is invalid.
-    #[error("a stream's name is 1 to {MAX_STREAM_NAME} visible ASCII characters, not {name:?}")]
+    #[error(
+        "invalid stream name {name:?}: expected 1 to {MAX_STREAM_NAME} visible ASCII characters"
+    )]
     Name {
         /// The name.
         name: String,
     },
     /// The peer is reachable but doesn't accept streams of this name.
-    #[error("{peer} takes no streams named {name:?}")]
+    #[error("peer {peer} does not accept streams named {name:?}")]
     NotTaken {
         /// The peer.
         peer: PeerId,
@@ -256,7 +262,7 @@ pub enum OpenError {
         name: String,
     },
     /// The peer can't be reached, or the connection was lost.
-    #[error("can't reach {peer}: {reason}")]
+    #[error("failed to reach {peer}: {reason}")]
     Unreachable {
         /// The peer.
         peer: PeerId,

@@ -132,11 +132,16 @@ impl Accepted {
         let peer = self.peer();
         // Checks of a port connect and leave. Errors of TLS itself have this kind.
         if error.kind() != io::ErrorKind::InvalidData {
-            tracing::debug!(listener, %peer, %error, "a client left during the TLS handshake");
+            tracing::debug!(
+                listener,
+                %peer,
+                %error,
+                "client disconnected during the TLS handshake"
+            );
         } else if let Some(skipped) = self.0.listener.failed_handshakes.admit(now()) {
             // rustls has no variant for this error.
             let hint = match error.to_string().contains("UnsupportedCertVersion") {
-                true => ": the client's certificate must be of X.509 version 3",
+                true => ": the client certificate must be X.509 version 3",
                 false => "",
             };
             tracing::warn!(listener, %peer, %error, skipped, "TLS handshake failed{hint}");

@@ -164,7 +164,12 @@ where
             Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset) => {}
             Err(error) => {
                 if let Some(skipped) = failures.admit(now()) {
-                    tracing::warn!(listener, %error, skipped, "can't accept a client: retrying");
+                    tracing::warn!(
+                        listener,
+                        %error,
+                        skipped,
+                        "failed to accept a connection: retrying"
+                    );
                 }
                 sleep(ACCEPT_PAUSE).await;
             }
@@ -251,7 +256,7 @@ impl Connections {
         let ended = async { while self.reap().await.is_some() {} };
         if timeout(limit, ended).await.is_err() {
             let open = self.tasks.len();
-            tracing::warn!(listener, open, "requests did not end in time, and are cut off");
+            tracing::warn!(listener, open, "shutdown timed out: aborting the remaining requests");
             self.tasks.shutdown().await;
         }
     }
@@ -263,7 +268,7 @@ async fn overdue(accepted: Accepted, greeting_timeout: Duration) {
     if accepted.is_established() {
         std::future::pending().await
     }
-    tracing::debug!(peer = %accepted.peer(), "closed a connection that had sent no request");
+    tracing::debug!(peer = %accepted.peer(), "closed a connection that sent no request");
 }
 
 #[cfg(test)]

@@ -111,7 +111,7 @@ impl fmt::Debug for Hash {
 
 /// The text isn't 64 lower-case hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a hash is 64 lower-case hexadecimal digits")]
+#[error("invalid hash: expected 64 lower-case hexadecimal digits")]
 pub struct ParseHashError;
 
 impl FromStr for Hash {

@@ -122,12 +122,12 @@ impl fmt::Debug for Signature {
 
 /// The signature doesn't match the key and hash, or the key or signature is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not verify")]
+#[error("invalid signature")]
 pub struct InvalidSignature;
 
 /// The bytes aren't a usable public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not an Ed25519 public key, or one of small order")]
+#[error("invalid Ed25519 public key: malformed or of small order")]
 pub struct InvalidPublicKey;
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ impl Genesis {
             Mode::Closed => 1,
         });
         writer.bytes16(self.name.as_bytes());
-        writer.u16(u16::try_from(self.admins.len()).expect("at most 64 admins"));
+        writer.u16(u16::try_from(self.admins.len()).expect("a genesis has at most 64 admins"));
         for admin in &self.admins {
             writer.array(admin.as_bytes());
         }
@@ -148,31 +148,34 @@ fn validate_name(name: String) -> Result<String, GenesisError> {
 #[non_exhaustive]
 pub enum GenesisError {
     /// The name is empty or too long.
-    #[error("a mesh's name has 1 to 255 bytes, not {len}")]
+    #[error("invalid mesh name: {len} bytes, expected 1 to 255")]
     Name {
         /// Length found, in bytes.
         len: usize,
     },
     /// The genesis was written by a later release.
-    #[error("genesis version {version} is not known here; a newer release may read it")]
+    #[error("unsupported genesis version {version}; try a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// The mode is unknown.
-    #[error("mesh mode {mode} is not known here; a newer release may read it")]
+    #[error("unsupported mesh mode {mode}; try a newer release")]
     Mode {
         /// Mode found.
         mode: u8,
     },
     /// The name isn't UTF-8.
-    #[error("the mesh's name is not UTF-8")]
+    #[error("invalid mesh name: not UTF-8")]
     NotText,
     /// The admins don't match the mode, or are too many, unsorted, or invalid keys.
-    #[error("an open mesh has no admins, a closed one has 1 to 64 Ed25519 keys, ascending")]
+    #[error(
+        "invalid admin keys: expected none for an open mesh, or 1 to 64 Ed25519 keys in ascending \
+         order for a closed mesh"
+    )]
     Admins,
     /// The input is too short or too long, or a length is out of bounds.
-    #[error("the genesis is torn")]
+    #[error("malformed genesis")]
     Torn(#[from] crate::wire::WireError),
 }
 

@@ -157,7 +157,7 @@ impl Writer {
     /// # Panics
     /// If there are more than 65,535 bytes. The caller must enforce that bound.
     pub fn bytes16(&mut self, bytes: &[u8]) -> &mut Self {
-        self.u16(u16::try_from(bytes.len()).expect("the caller bounds what it writes"));
+        self.u16(u16::try_from(bytes.len()).expect("the caller limits the length to 65535 bytes"));
         self.slice(bytes)
     }
 
@@ -199,10 +199,10 @@ pub fn count_cbor_sequence(bytes: &[u8]) -> Result<usize, WireError> {
 #[non_exhaustive]
 pub enum WireError {
     /// The input ends before the layout does.
-    #[error("the bytes end too early")]
+    #[error("unexpected end of input")]
     TooShort,
     /// A length exceeds its bound.
-    #[error("a length of {len} exceeds the bound of {max}")]
+    #[error("length {len} exceeds the limit of {max}")]
     TooLong {
         /// The declared length.
         len: usize,
@@ -210,16 +210,16 @@ pub enum WireError {
         max: usize,
     },
     /// The input continues after the end of the layout.
-    #[error("{len} bytes follow the end")]
+    #[error("{len} unexpected trailing bytes")]
     Trailing {
         /// Number of trailing bytes.
         len: usize,
     },
     /// A variable-length integer exceeds 64 bits, or isn't in its shortest form.
-    #[error("a number is too large, or longer than it need be")]
+    #[error("invalid varint: too large, or not in its shortest form")]
     Varint,
     /// Not well-formed CBOR, or not of the expected shape.
-    #[error("not the expected CBOR")]
+    #[error("malformed or unexpected CBOR")]
     Cbor,
 }
 

@@ -260,20 +260,20 @@ impl State {
         let (own, by_itself) = (self.policy.own.1, self.policy.own.0.is_renewable(wall_now()));
         match refusal {
             Refusal::Expired { at } if by_itself => format!(
-                "this node's membership ended at {at}, so members refuse it; it looks for an \
-                 admin's node, which will renew it: start one with `aether run --admin FOLDER`"
+                "this node's membership expired at {at}, so members refuse it; it will be renewed \
+                 once an admin's node is reachable: start one with `aether run --admin FOLDER`"
             ),
             Refusal::Expired { at } => {
-                format!("this node's membership ended at {at}; ask an admin for a new invite")
+                format!("this node's membership expired at {at}; ask an admin for a new invite")
             }
             Refusal::Revoked { key } if *key == own.peer || Some(*key) == own.origin => {
-                "this node, or the invite that it came by, was revoked, for ever; to come back it \
-                 needs a new key, which is a new data folder, and a new invite"
+                "this node, or the invite it joined with, was permanently revoked; to rejoin, use \
+                 a new data folder (for a new key) and a new invite"
                     .to_owned()
             }
             Refusal::Revoked { .. } if by_itself => {
-                "the admin who renewed this node was revoked, so members refuse it; it looks for \
-                 another admin's node, which will renew it"
+                "the admin who renewed this node's membership was revoked, so members refuse this \
+                 node; the membership will be renewed once another admin's node is reachable"
                     .to_owned()
             }
             refusal => refusal.to_string(),
@@ -283,7 +283,7 @@ impl State {
     /// Warns if peers refuse this node for a reason that it missed while offline.
     fn refusal_warning(&self) -> Option<String> {
         let why = self.refused.as_ref().filter(|_| self.admitted.is_empty())?;
-        Some(format!("no member is connected, and the last that was asked refused: {why}"))
+        Some(format!("not connected to any member; the last connection attempt was refused: {why}"))
     }
 
     /// Warns if the membership expires soon. Renewal starts halfway through the term, so something
@@ -295,12 +295,12 @@ impl State {
         }
         Some(match self.has_admin() {
             false => format!(
-                "this node's membership ends at {expires}, and no admin's node is here to renew \
-                 it: start one before then, with `aether run --admin FOLDER`"
+                "this node's membership expires at {expires}, and no admin's node is online to \
+                 renew it: start one before then with `aether run --admin FOLDER`"
             ),
             true => format!(
-                "this node's membership ends at {expires}, and the admin's node that is here \
-                 doesn't renew it: look at that node's own membership and clock"
+                "this node's membership expires at {expires}, and an admin's node is online but \
+                 has not renewed it: check that node's own membership and clock"
             ),
         })
     }

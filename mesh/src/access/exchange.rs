@@ -61,15 +61,15 @@ const LINGER: Duration = Duration::from_secs(1);
 pub(crate) enum ExchangeError {
     #[error("refused: {0}")]
     Refused(String),
-    #[error("not let in: {0}")]
+    #[error("peer rejected: {0}")]
     NotAdmitted(Refusal),
-    #[error("not let in: it shows no capability")]
+    #[error("peer rejected: it presented no capability")]
     NoCapability,
-    #[error("not let in: its key is not Ed25519, as every member's is")]
+    #[error("peer rejected: its key is not an Ed25519 key")]
     Key,
-    #[error("no capabilities were exchanged in time; is the other a node of a closed mesh?")]
+    #[error("capability exchange timed out; check that the peer belongs to a closed mesh")]
     Timeout,
-    #[error("the connection was lost while capabilities were exchanged")]
+    #[error("connection lost during the capability exchange")]
     Lost(#[source] io::Error),
 }
 
@@ -104,7 +104,7 @@ fn log_failure(admission: &Admission, peer: &PeerId, error: &ExchangeError) {
         ExchangeError::Refused(why) => {
             // Every attempt fails the same way, so warn only on the first.
             match admission.on_refused(why) {
-                true => tracing::warn!(%peer, why, "a node of the mesh refused this one"),
+                true => tracing::warn!(%peer, why, "a peer refused to admit this node"),
                 false => tracing::debug!(%peer, why, "refused again"),
             }
         }
@@ -231,7 +231,7 @@ async fn present(
         let renewed = renewed
             .filter(|renewed| !is_renewed && admission.accept_renewal(renewed))
             .ok_or_else(refused)?;
-        tracing::info!("an admin's node renewed the membership that members refused");
+        tracing::info!("an admin's node renewed this node's rejected membership");
         (is_renewed, message) = (true, framed(&renewed.encode()));
     }
 }
@@ -299,7 +299,7 @@ async fn read_capability(stream: &mut SubstreamBox) -> io::Result<Option<Capabil
 }
 
 fn framed(capability: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(capability.len()).expect("a capability is short");
+    let length = u16::try_from(capability.len()).expect("a capability's length fits in 16 bits");
     let mut bytes = length.to_be_bytes().to_vec();
     bytes.extend_from_slice(capability);
     bytes
@@ -317,26 +317,27 @@ fn code(refusal: &Refusal) -> u8 {
 /// Explains a refusal code to the user of the refused node.
 fn reason(code: u8, own: &Pass) -> String {
     let text = match code {
-        1 => "it takes this node for no member of its mesh; is it another mesh's node?",
+        1 => "the peer does not recognize this node as a member; check that both use the same mesh",
         2 if own.provisional => {
             return format!(
-                "the invite that this node came by ended at {}, and no admin's node had made it a \
-                 full member; ask an admin for a new invite",
+                "this node's invite expired at {} before an admin's node made it a full member; \
+                 ask an admin for a new invite",
                 own.expires
             );
         }
         2 => {
             return format!(
-                "this node's membership expired at {}; an admin's node that it meets renews it",
+                "this node's membership expired at {}; it will be renewed on connecting to an \
+                 admin's node",
                 own.expires
             );
         }
         3 => {
-            "this node, the invite that it came by or the admin who renewed it was revoked; if no \
-             admin's node lets it in, it needs a new invite and a new data folder"
+            "this node, its invite or the admin who renewed its membership was revoked; unless an \
+             admin's node readmits it, it needs a new invite and a new data folder"
         }
-        4 => "this node's capability isn't valid yet by its clock; check both clocks",
-        _ => "it speaks another version of this exchange; update the older of the two",
+        4 => "this node's capability is not yet valid by the peer's clock; check both clocks",
+        _ => "the peer uses another version of the capability exchange; upgrade the older node",
     };
     text.to_owned()
 }

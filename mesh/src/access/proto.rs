@@ -153,7 +153,7 @@ impl fmt::Display for Role {
 
 /// An error parsing a role name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no role; those are reader, writer, validator and admin")]
+#[error("invalid role {text:?}: the roles are reader, writer, validator and admin")]
 pub struct ParseRoleError {
     text: String,
 }

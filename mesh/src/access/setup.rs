@@ -72,8 +72,8 @@ pub(crate) enum OpenError {
 pub enum EnterError {
     /// The mesh is closed, and the node has no credentials for it.
     #[error(
-        "the mesh {mesh:?} is closed and this node is no member of it; \
-         ask an admin for an invite, and start with it"
+        "mesh {mesh:?} is closed and this node is not a member; ask an admin for an invite, and \
+         start the node with it"
     )]
     NoMember {
         /// The mesh's name.
@@ -81,8 +81,8 @@ pub enum EnterError {
     },
     /// The mesh is open, but a setting requires a closed one.
     #[error(
-        "the mesh {mesh:?} is open, so there is nothing to be let into; \
-         start with an invite, or with another preset than closed and no admin key"
+        "mesh {mesh:?} is open, but the `closed` preset or an admin key requires a closed mesh; \
+         start with an invite, or use another preset and no admin key"
     )]
     Open {
         /// The mesh's name.
@@ -90,8 +90,8 @@ pub enum EnterError {
     },
     /// The invite or the data folder belongs to a different mesh than the configured one.
     #[error(
-        "{what} is for the closed mesh {found:?}, not for {named:?}; \
-         name no mesh, or use another data folder"
+        "{what} belongs to the closed mesh {found:?}, not to {named:?}; omit the mesh name, or use \
+         another data folder"
     )]
     OtherMesh {
         /// The source of the mismatch.
@@ -102,7 +102,7 @@ pub enum EnterError {
         named: String,
     },
     /// The key is not an admin key of this mesh.
-    #[error("the admin key is not one of the mesh's genesis: {0}")]
+    #[error("the admin key is not listed in the mesh's genesis: {0}")]
     Admin(#[from] ChainError),
     /// The node's credentials are no longer valid.
     #[error(transparent)]

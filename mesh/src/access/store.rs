@@ -62,7 +62,7 @@ pub(crate) fn save(data: &Path, membership: &Membership) -> Result<(), Membershi
 #[non_exhaustive]
 pub enum MembershipFileError {
     /// The file can't be read or written.
-    #[error("can't read or write the membership {}", path.display())]
+    #[error("failed to read or write membership file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -71,7 +71,7 @@ pub enum MembershipFileError {
     },
     /// The file doesn't contain a valid membership.
     #[error(
-        "{} is no membership; move it away and join again with an invite", path.display()
+        "invalid membership file {}; move it away and join again with an invite", path.display()
     )]
     Torn {
         /// The file.
@@ -128,10 +128,10 @@ impl AccessStore {
             match revocation.filter(|revocation| revocation.verify(genesis).is_ok()) {
                 Some(revocation) => {
                     if revocations.insert(revocation, now) != InsertOutcome::New {
-                        tracing::debug!("a revocation that is remembered is over");
+                        tracing::debug!("skipped a stored revocation that no longer applies");
                     }
                 }
-                None => tracing::warn!("forgot a revocation that can't be read"),
+                None => tracing::warn!("ignored an unreadable stored revocation"),
             }
         }
         revocations
@@ -161,7 +161,7 @@ impl AccessStore {
             batch.put(&self.members, member.pass.peer.as_bytes(), &member.encode());
         }
         if self.store.try_commit(batch, Durability::Buffered).is_err() {
-            tracing::debug!("the store is busy: a member isn't remembered over a restart");
+            tracing::debug!("store is busy: member record not saved, and will be lost on restart");
         }
     }
 
@@ -208,7 +208,7 @@ impl AccessStore {
         let Some(data) = self.data.as_deref().filter(|_| self.is_dirty) else { return };
         match save(data, &self.membership) {
             Ok(()) => self.is_dirty = false,
-            Err(error) => tracing::warn!(%error, "can't keep the membership; trying again"),
+            Err(error) => tracing::warn!(%error, "failed to save the membership; retrying"),
         }
     }
 }

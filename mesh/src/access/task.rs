@@ -135,7 +135,10 @@ impl AccessDriver {
                     self.drive(Input::Connected { peer, capability: Box::new(capability) })
                 }
                 None => {
-                    vec![Command::Disconnect { peer, why: "it showed no capability".to_owned() }]
+                    vec![Command::Disconnect {
+                        peer,
+                        why: "the peer presented no capability".to_owned(),
+                    }]
                 }
             },
             AccessEvent::Linked { peer } => self.drive(Input::Linked { peer }),
@@ -191,13 +194,13 @@ impl AccessDriver {
             }
             Output::LockedOut(why) => {
                 // The status warning explains the remedy.
-                tracing::error!(%why, "members refuse this node from now on");
+                tracing::error!(%why, "this node has lost access to the mesh");
                 self.admission.on_refused(&why.to_string());
             }
             Output::Full => {
                 tracing::error!(
-                    "no room for another revocation: it is not in force here; \
-                     a mesh that revokes so much is best founded anew"
+                    "revocation list is full: the new revocation is not enforced on this node; \
+                     consider creating a new mesh"
                 );
             }
         }

@@ -406,7 +406,7 @@ impl DownloadTask {
 
     fn blame(&mut self, peer: PublicKey, blame: Blame) {
         let id = self.parts.id;
-        tracing::warn!(peer = %peer_id(&peer), blob = %id, %blame, "a provider lied");
+        tracing::warn!(peer = %peer_id(&peer), blob = %id, %blame, "blob provider misbehaved");
         self.emit(|id| FromDownload::Useless { id, peer });
         let fault = match blame {
             Blame::WrongBytes | Blame::FalseSize => Fault::Forged,

@@ -284,7 +284,7 @@ fn read(store: &BlobStore, id: &BlobId, range: &Range<u64>) -> Result<Bytes, Rea
 }
 
 /// A builder for a download, which starts when awaited.
-#[must_use = "a download begins when it is awaited"]
+#[must_use = "a download does nothing unless awaited"]
 #[derive(Debug)]
 pub struct GetBuilder {
     blobs: Blobs,
@@ -375,7 +375,7 @@ impl IntoFuture for GetBuilder {
 #[non_exhaustive]
 pub enum GetError {
     /// No reachable peer provides the blob.
-    #[error("nobody who can be reached sends the blob {id}{}", describe(peers))]
+    #[error("no reachable peer provides blob {id}{}", describe(peers))]
     NoProviders {
         /// The blob.
         id: BlobId,
@@ -383,13 +383,13 @@ pub enum GetError {
         peers: Arc<Vec<(PeerId, ProviderError)>>,
     },
     /// The blob can't be written. The cause is logged.
-    #[error("the blob can't be kept: see to the disk and the quota, and try again")]
+    #[error("failed to store the blob: check the disk and the quota, then try again")]
     Store,
     /// The stored data can't be read.
     #[error("{0}")]
     File(String),
     /// The range is too large for a single read.
-    #[error("{len} bytes are too many to read at once; the most is {MAX_READ}")]
+    #[error("read too large: {len} bytes, the limit is {MAX_READ}")]
     TooMuch {
         /// The number of bytes requested.
         len: u64,

@@ -25,17 +25,17 @@ impl Metrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let mut new = Registrar(registry.sub_registry_with_prefix("aether_blob"));
         Self {
-            fetched: new.counter("fetched_bytes", "Content that was fetched and verified"),
-            excess: new.counter("excess_bytes", "Content that was fetched though it was held"),
-            served: new.counter("served_bytes", "Content and hashes sent to others"),
+            fetched: new.counter("fetched_bytes", "Content bytes fetched and verified"),
+            excess: new.counter("excess_bytes", "Content bytes fetched that were already stored"),
+            served: new.counter("served_bytes", "Bytes of content and hashes sent to peers"),
             downloads: new.family(
                 "downloads",
-                "Downloads that ended, by how",
+                "Finished downloads, by outcome",
                 &["done", "failed", "cancelled"],
             ),
             stored: new.bytes("stored", "Bytes on disk"),
-            serving: new.gauge("serving", "Streams that others fetch on"),
-            fetching: new.gauge("fetching", "Downloads under way"),
+            serving: new.gauge("serving", "Open streams serving blobs to peers"),
+            fetching: new.gauge("fetching", "Downloads in progress"),
         }
     }
 

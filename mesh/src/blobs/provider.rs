@@ -96,7 +96,7 @@ pub(super) async fn run(
     let stream = match opened.await {
         Ok(stream) => stream,
         Err(error) => {
-            tracing::debug!(peer = %peer_id(&peer), %error, "a provider isn't reached");
+            tracing::debug!(peer = %peer_id(&peer), %error, "failed to reach a blob provider");
             let _ = parts.inputs.send((number, Input::Lost { peer })).await;
             return;
         }
@@ -305,7 +305,7 @@ impl ProviderStream {
             Ok(()) => Input::Verified { peer, ask: piece.ask, groups: piece.groups.clone() },
             Err(PieceError::Blame(fault)) => Input::Wrong { peer, fault },
             Err(PieceError::Store(error)) => {
-                tracing::error!(blob = %self.parts.id, error, "a blob can't be written");
+                tracing::error!(blob = %self.parts.id, error, "failed to write blob");
                 Input::StoreFailed
             }
         };

@@ -39,7 +39,7 @@ pub(super) enum FromStream {
 /// Encodes the header of a piece frame.
 pub(super) fn piece_head(ask: u32, len: usize) -> [u8; 9] {
     let mut head = [0; 9];
-    let length = u32::try_from(len + 5).expect("a piece has a bound");
+    let length = u32::try_from(len + 5).expect("a piece's length fits in 32 bits");
     head[..4].copy_from_slice(&length.to_be_bytes());
     head[4] = 5;
     head[5..].copy_from_slice(&ask.to_be_bytes());

@@ -287,7 +287,7 @@ fn recover(folder: &Folder) -> Result<Vec<(std::time::SystemTime, Arc<Blob>)>, O
             None => &[],
         };
         for kind in files.keys().filter(|kind| !keep.contains(kind)) {
-            tracing::warn!(blob = %id, ?kind, "an unfinished or torn file is removed");
+            tracing::warn!(blob = %id, ?kind, "removing an incomplete or corrupt blob file");
             let removed = folder.trash(&id, *kind);
             drop(removed.map_err(FileError::at(folder.file(&id, *kind)))?);
         }

@@ -141,7 +141,8 @@ impl BlobsDriver {
         let me = common.key.public();
         Self {
             metrics: Metrics::new(registry),
-            protocol: StreamProtocol::try_from_owned(name).expect("begins with a slash"),
+            protocol: StreamProtocol::try_from_owned(name)
+                .expect("the protocol name starts with a slash"),
             finder: Finder::new(config.finder.clone(), me, driver::seed()),
             serve: Serve::new(config.serve.clone()),
             served: 0,
@@ -415,7 +416,7 @@ impl BlobsDriver {
                 self.streams.remove(&stream);
                 self.pulls.on_local_close(stream);
                 if let Some(fault) = fault {
-                    tracing::debug!(%fault, "a peer that fetches broke the protocol");
+                    tracing::debug!(%fault, "a downloading peer violated the blob protocol");
                     self.commands.push(Command::Penalize { peer, fault: Fault::Malformed });
                 }
             }
@@ -550,7 +551,7 @@ fn encode(store: &BlobStore, id: &BlobId, groups: Range<u64>) -> Option<Bytes> {
     match written {
         Ok(()) => Some(encoding.into()),
         Err(error) => {
-            tracing::warn!(blob = %id, %error, "a piece can't be served");
+            tracing::warn!(blob = %id, %error, "failed to serve part of a blob");
             None
         }
     }

@@ -39,7 +39,7 @@ impl AddressBook {
                     known.insert(peer, (addresses, at));
                 }
                 Some(_) => {}
-                None => tracing::warn!("forgot an address book entry that can't be read"),
+                None => tracing::warn!("ignored an unreadable address book entry"),
             }
         }
         let mut address_book = Self { store, keyspace, known };

@@ -106,7 +106,8 @@ fn or_hosts_file(read: io::Result<Settings>) -> Settings {
     read.unwrap_or_else(|error| {
         tracing::warn!(
             %error,
-            "no DNS server: only names in the hosts file lead to nodes, until the system names one"
+            "no DNS server found: resolving names from the hosts file only, until the system \
+             configures one"
         );
         (ResolverConfig::from_parts(None, Vec::new(), Vec::new()), ResolverOpts::default())
     })
@@ -157,12 +158,15 @@ impl Dns {
         if let Some(settings) = servers.source.as_mut().and_then(SystemConfig::reload) {
             match build(settings.clone()) {
                 Ok(resolver) => {
-                    tracing::info!("the DNS servers of this machine have changed");
+                    tracing::info!("system DNS configuration changed");
                     servers.version += 1;
                     (servers.settings, servers.resolver) = (settings, resolver);
                     servers.status = NameServer::Unasked;
                 }
-                Err(error) => tracing::warn!(%error, "can't use the DNS servers of this machine"),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "failed to apply the system DNS configuration"
+                ),
             }
         }
         servers
@@ -279,7 +283,7 @@ impl Dns {
                 .and_then(|text| text.parse().ok());
             match address {
                 Some(address) => found.push(address),
-                None => tracing::warn!(name, "skipped a TXT record that is no dnsaddr"),
+                None => tracing::warn!(name, "skipped a TXT record that is not a valid dnsaddr"),
             }
         }
         found

@@ -49,7 +49,7 @@ impl request_response::Codec for Codec {
         }
         let Ok(_permit) = self.quota.clone().try_acquire_many_owned(length.saturating_sub(EXEMPT))
         else {
-            let reason = format!("no room for a frame of {length} bytes now");
+            let reason = format!("receive buffer is full: rejected a frame of {length} bytes");
             return Err(io::Error::new(io::ErrorKind::QuotaExceeded, reason));
         };
         // Allocate as bytes arrive, not by the announced length.

@@ -107,7 +107,7 @@ pub struct Have {
 #[non_exhaustive]
 pub enum FrameError {
     /// The kind is from a later release. The frame is ignored without a penalty.
-    #[error("frame kind {kind} is not known here")]
+    #[error("unknown frame kind {kind}")]
     UnknownKind {
         /// Kind found.
         kind: u64,

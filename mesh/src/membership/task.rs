@@ -125,7 +125,7 @@ impl RosterDriver {
                 roster::Output::Left { peer, farewell } => {
                     effects.events.push(ServicesEvent::MemberLeft { peer, farewell });
                     let peer = peer_id(&peer);
-                    tracing::info!(%peer, farewell, "member gone");
+                    tracing::info!(%peer, farewell, "member left or failed");
                     let event = match farewell {
                         true => MemberEvent::Left(peer),
                         false => MemberEvent::Failed(peer),

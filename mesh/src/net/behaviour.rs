@@ -55,12 +55,13 @@ pub(crate) fn identify_protocol(mesh: &MeshId) -> String {
 /// Returns the name of the given version of the link protocol.
 pub(crate) fn link_protocol(mesh: &MeshId, version: u32) -> StreamProtocol {
     let name = format!("/aether/{}/link/{version}", mesh.short());
-    StreamProtocol::try_from_owned(name).expect("begins with a slash")
+    StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
 }
 
 /// Returns the rendezvous namespace of a mesh.
 pub(crate) fn namespace(mesh: &MeshId) -> rendezvous::Namespace {
-    rendezvous::Namespace::new(format!("aether/{}", mesh.short())).expect("shorter than 255 bytes")
+    rendezvous::Namespace::new(format!("aether/{}", mesh.short()))
+        .expect("the namespace is shorter than 255 bytes")
 }
 
 impl Behaviour {
@@ -140,7 +141,7 @@ fn limits(config: &Config) -> ConnectionLimits {
 
 fn kademlia(local: PeerId, mesh: &MeshId, internet: bool) -> kad::Behaviour<MemoryStore> {
     let name = format!("/aether/{}/kad/1", mesh.short());
-    let name = StreamProtocol::try_from_owned(name).expect("begins with a slash");
+    let name = StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash");
     let mut config = kad::Config::new(name);
     config.set_query_timeout(Duration::from_secs(20));
     config.set_periodic_bootstrap_interval(Some(Duration::from_secs(60)));
@@ -165,7 +166,7 @@ fn ping() -> ping::Config {
 /// Burst of circuit and reservation requests allowed per peer, refilled at one per second. Each
 /// dial opens one circuit per relay address. Upstream allows 30 plus one every two minutes, and 60
 /// per IP address, which an office would soon exhaust.
-const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("more than none");
+const RELAY_BURST: NonZeroU32 = NonZeroU32::new(60).expect("the constant is not zero");
 
 /// Builds the relay server, unless this node never relays. It carries whole connections, not just
 /// hole punching, so it allows longer, larger and more circuits than upstream: members probe each

@@ -342,7 +342,7 @@ impl Network {
             Command::Unblock { peer } => self.unblock(peer),
             Command::Disconnect { peer, why } => {
                 let peer = peer_id(&peer);
-                tracing::info!(%peer, why, "cut off");
+                tracing::info!(%peer, why, "disconnecting peer");
                 let _ = self.swarm.disconnect_peer_id(peer);
             }
             Command::Stream(streams::Request::Accept { protocol, name, queue, reply }) => {
@@ -397,7 +397,8 @@ fn check_dialable(address: &Multiaddr) -> bool {
     if !is_dialable {
         tracing::warn!(
             %address,
-            "can't be dialed: write the host's address, then /udp/PORT/quic-v1 or /tcp/PORT"
+            "address cannot be dialed: expected a host address followed by /udp/PORT/quic-v1 or \
+             /tcp/PORT"
         );
     }
     is_dialable

@@ -25,7 +25,7 @@ pub enum SpawnError {
     #[error(transparent)]
     Genesis(#[from] GenesisError),
     /// An address is invalid.
-    #[error("{text:?} is no multiaddress, such as /ip4/192.0.2.1/udp/4001/quic-v1")]
+    #[error("invalid multiaddress {text:?}: expected one like /ip4/192.0.2.1/udp/4001/quic-v1")]
     Address {
         /// The invalid input.
         text: String,
@@ -43,7 +43,7 @@ pub enum SpawnError {
     #[error(transparent)]
     Access(#[from] EnterError),
     /// The data folder can't be used.
-    #[error("can't use the data folder {}", path.display())]
+    #[error("failed to open data folder {}", path.display())]
     Store {
         /// The folder.
         path: PathBuf,
@@ -51,7 +51,10 @@ pub enum SpawnError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// Listening on an address failed.
-    #[error("can't listen on {address}; is the port in use, or the address not this machine's?")]
+    #[error(
+        "failed to listen on {address}; check that the port is free and the address belongs to \
+         this machine"
+    )]
     Listen {
         /// The address.
         address: Multiaddr,
@@ -59,7 +62,7 @@ pub enum SpawnError {
         source: std::io::Error,
     },
     /// Another system error occurred during network setup.
-    #[error("can't set up the network")]
+    #[error("failed to set up the network")]
     Network(#[from] std::io::Error),
 }
 

@@ -33,7 +33,7 @@ impl AccessHandle {
 #[non_exhaustive]
 pub enum AccessError {
     /// The mesh is open, so it has no access control.
-    #[error("this node's mesh is open: there are no members to admit or revoke")]
+    #[error("this node's mesh is open: only a closed mesh can admit or revoke members")]
     Open,
     /// The revocation is invalid.
     #[error(transparent)]
@@ -42,7 +42,10 @@ pub enum AccessError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The change is in force, but the disk is full, busy or has failed. The node keeps trying.
-    #[error("it is in force, but a restart may forget it: look at the disk, then repeat this")]
+    #[error(
+        "the change is in effect but not saved, and may be lost on restart: check the disk, then \
+         try again"
+    )]
     NotDurable,
     /// The node has stopped.
     #[error(transparent)]

@@ -128,9 +128,9 @@ fn warn_unused_invite(invite: Option<&Invite>, membership: &Membership, key: &Pu
     if role != own {
         let peer = peer_id(key);
         tracing::warn!(
-            "this node is a member already, as {own}; the invite, which is for a {role}, changes \
-             nothing. To change the role, an admin runs `aether mesh admit {peer} --role {role}`, \
-             and `aether mesh accept TOKEN` here takes what that prints"
+            "this node is already a member with role {own}, so the invite for role {role} has no \
+             effect; to change the role, have an admin run `aether mesh admit {peer} --role \
+             {role}`, then pass the printed token to `aether mesh accept TOKEN` on this node"
         );
     }
 }

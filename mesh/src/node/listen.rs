@@ -146,7 +146,7 @@ pub(super) async fn listen(
     let mut listeners: Vec<(ListenerId, Multiaddr)> = Vec::new();
     for address in addresses {
         if is_left_out && is_any_ip6(&address) {
-            tracing::info!(%address, "not listened on: this host has no IPv6");
+            tracing::info!(%address, "skipping listen address: this host has no IPv6");
             continue;
         }
         let previous = ports.with_last_port(address);
@@ -178,7 +178,7 @@ fn listen_on(swarm: &mut Swarm<Behaviour>, address: &Multiaddr) -> Result<Listen
     check_port_free(address).map_err(failed)?;
     swarm.listen_on(address.clone()).map_err(|error| match error {
         libp2p::TransportError::MultiaddrNotSupported(_) => {
-            failed(io::Error::other("no transport of this node listens there"))
+            failed(io::Error::other("no transport supports this address"))
         }
         libp2p::TransportError::Other(source) => failed(source),
     })

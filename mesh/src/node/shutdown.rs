@@ -92,7 +92,7 @@ impl Drop for ShutdownGuard {
             let _ = sender.send(());
         });
         if ended.recv_timeout(DROP_TIMEOUT).is_err() {
-            tracing::debug!("the node goes on to end, and nobody waits for it");
+            tracing::debug!("timed out waiting for shutdown: it continues in the background");
         }
     }
 }
@@ -258,7 +258,7 @@ impl ShutdownTask {
         let unsent: Vec<Unsent> =
             unsent.filter(|unsent| unsent.unread + unsent.unpulled > 0).collect();
         for unsent in &unsent {
-            tracing::warn!("the node stops with messages that are lost: {unsent}");
+            tracing::warn!("shutting down with undelivered messages, which are lost: {unsent}");
         }
         *node.shutdown.unsent.lock().unwrap_or_else(PoisonError::into_inner) = unsent;
     }
@@ -276,7 +276,9 @@ impl ShutdownTask {
             let _ = task.await;
         }
         if !have_ended && !node.shutdown.subsystems.wait_stopped().await {
-            tracing::warn!("part of the program still uses the node's store: it stays open");
+            tracing::warn!(
+                "the node's store stays open: another part of the program is still using it"
+            );
         }
     }
 }

@@ -117,7 +117,7 @@ fn retry_while_locked<T, E>(
 /// Marks a locked folder for deletion once it is unlocked.
 fn mark(folder: &Path) {
     if let Err(error) = fs::write(folder.join(MARKER_FILE), "") {
-        tracing::debug!(%error, "a temporary folder would stay if the program were killed");
+        tracing::debug!(%error, "failed to mark a temporary folder for cleanup after a crash");
     }
 }
 
@@ -133,7 +133,7 @@ fn remove_abandoned(among: &Path) {
         if !files::is_held(&entry.path())
             && let Err(error) = fs::remove_dir_all(entry.path())
         {
-            tracing::debug!(%error, "an abandoned folder stays");
+            tracing::debug!(%error, "failed to delete an abandoned temporary folder");
         }
     }
 }

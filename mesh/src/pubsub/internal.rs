@@ -24,7 +24,7 @@ pub(crate) async fn join_internal(
     });
     let publish = move |bytes: &[u8]| {
         if let Err(error) = topic.try_publish(&Value::Bytes(bytes.to_vec())) {
-            tracing::debug!(%error, topic = name, "a message wasn't published");
+            tracing::debug!(%error, topic = name, "failed to publish a message");
         }
     };
     Some(InternalTopic { publish: Box::new(publish), messages: Box::pin(messages) })

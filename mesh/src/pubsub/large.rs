@@ -67,19 +67,19 @@ impl Retained {
 #[non_exhaustive]
 pub enum PullError {
     /// The message exceeds the subscription's [limit](super::Subscription::pull_up_to).
-    #[error("it is larger than what is pulled here, {max} bytes")]
+    #[error("message too large: the subscription's limit is {max} bytes")]
     TooLarge {
         /// The limit.
         max: u64,
     },
     /// The blob's size differs from the size that the author claimed.
-    #[error("it has not the {said} bytes that its author said")]
+    #[error("message size differs from the {said} bytes that its author announced")]
     OtherSize {
         /// The claimed size.
         said: u64,
     },
     /// The download timed out.
-    #[error("nobody sent it within {} seconds", PULL_TIMEOUT.as_secs())]
+    #[error("message download timed out after {} seconds", PULL_TIMEOUT.as_secs())]
     Late,
     /// The blob can't be fetched or stored.
     #[error(transparent)]
@@ -134,7 +134,7 @@ impl LargeMessages {
         let pulled = pulled.await.unwrap_or(Err(PullError::Late));
         if pulled.is_ok() {
             if let Err(error) = self.retain(blobs, reference, is_user_blob).await {
-                tracing::debug!(%error, "a message that was read isn't kept for others");
+                tracing::debug!(%error, "failed to keep a downloaded message for other peers");
             }
         } else if !is_user_blob {
             let store = blobs.store().clone();
@@ -194,7 +194,7 @@ fn forget(store: &BlobStore, id: &BlobId) {
     let removed = store.unpin(id, PIN).map_err(|error| error.to_string());
     let removed = removed.and_then(|()| store.remove(id).map_err(|error| error.to_string()));
     if let Err(error) = removed {
-        tracing::debug!(blob = %id, error, "a large message stays");
+        tracing::debug!(blob = %id, error, "failed to remove a large message's blob");
     }
 }
 

@@ -167,10 +167,15 @@ impl<T: DeserializeOwned> Subscription<T> {
                 Event::Message(message) => return Some(message),
                 Event::Missed(count) => tracing::warn!(count, "missed messages"),
                 Event::Undecodable { author, error, .. } => {
-                    tracing::debug!(%author, error, "passed over a message of another type");
+                    tracing::debug!(%author, error, "skipped a message that failed to decode");
                 }
                 Event::Unpulled { author, id, error, .. } => {
-                    tracing::warn!(%author, blob = %id, %error, "missed a large message");
+                    tracing::warn!(
+                        %author,
+                        blob = %id,
+                        %error,
+                        "failed to download a large message"
+                    );
                 }
             }
         }

@@ -108,7 +108,7 @@ fn encode<T: Serialize>(message: &T, max: usize) -> Result<Bytes, PublishError> 
         return Err(PublishError::TooLarge { len: bytes.len(), max });
     }
     if Reference::is_tagged(&bytes) {
-        let why = "the tag that it begins with is that of references to large messages";
+        let why = "the value starts with the tag reserved for references to large messages";
         return Err(PublishError::Encode(why.to_owned()));
     }
     Ok(bytes)
@@ -268,7 +268,7 @@ impl Receipt {
 #[non_exhaustive]
 pub enum PublishError {
     /// The message exceeds the general size limit, or [that of `try_publish`](Topic::try_publish).
-    #[error("a message has at most {max} bytes encoded here, and this one has {len}")]
+    #[error("message too large: {len} bytes encoded, the limit is {max}")]
     TooLarge {
         /// Its length in bytes.
         len: usize,
@@ -276,13 +276,13 @@ pub enum PublishError {
         max: usize,
     },
     /// A large message can't be stored on disk.
-    #[error("the message doesn't fit an envelope and can't be kept as a blob: {0}")]
+    #[error("failed to store a large message as a blob: {0}")]
     Store(String),
     /// The outbox is full; only from [`Topic::try_publish`].
-    #[error("the outbox of this topic is full; wait with `publish`, or try again")]
+    #[error("the topic's outbox is full; use `publish` to wait for space, or try again")]
     Full,
     /// Serializing the message failed.
-    #[error("the message can't be encoded as CBOR: {0}")]
+    #[error("failed to encode the message as CBOR: {0}")]
     Encode(String),
     /// The node has stopped.
     #[error(transparent)]
@@ -294,16 +294,16 @@ pub enum PublishError {
 #[non_exhaustive]
 pub enum TopicError {
     /// The name is empty or too long.
-    #[error("a topic's name has 1 to {MAX_TOPIC_NAME} bytes, not {len}")]
+    #[error("invalid topic name: {len} bytes, expected 1 to {MAX_TOPIC_NAME}")]
     Name {
         /// Its length in bytes.
         len: usize,
     },
     /// The name has the prefix reserved for the node's internal topics.
-    #[error("topic names that begin with {OWN_TOPICS:?} are the node's own; choose another")]
+    #[error("topic names starting with {OWN_TOPICS:?} are reserved; choose another name")]
     Reserved,
     /// The node has reached its topic limit.
-    #[error("the node has joined {max} topics, which is its limit; leave one first")]
+    #[error("too many topics: the limit is {max} per node; leave one first")]
     TooMany {
         /// The limit.
         max: usize,

@@ -148,7 +148,7 @@ impl Client {
 }
 
 /// A builder for a call, which is made when awaited.
-#[must_use = "a call is made when it is awaited"]
+#[must_use = "a call does nothing unless awaited"]
 pub struct CallBuilder<R> {
     client: Client,
     endpoint: Arc<str>,
@@ -210,7 +210,7 @@ impl<R> CallBuilder<R> {
         match public_key(peer) {
             Some(peer) => self.target = Target::Peer(peer),
             None => {
-                let reason = format!("{peer} holds no Ed25519 key");
+                let reason = format!("peer id {peer} does not contain an Ed25519 key");
                 self.body = Err(CallFailed::Unreachable { reason });
             }
         }
@@ -490,14 +490,16 @@ impl From<View> for ServiceInstance {
 #[non_exhaustive]
 pub enum CallFailed {
     /// The handler's own error.
-    #[error("the service answered with error {}: {}", .0.code, .0.message)]
+    #[error("the service returned error {}: {}", .0.code, .0.message)]
     Service(Failure),
     /// The instance can't handle the call: it has no such endpoint, can't decode the arguments,
     /// panicked, or produced too large a reply.
     #[error("the call failed: {0}")]
     Refused(CallError),
     /// No instance was found before the deadline.
-    #[error("no instance of the service {service:?} was found; is its name right, does it run?")]
+    #[error(
+        "no instance of service {service:?} found; check the name, and that the service is running"
+    )]
     NoInstance {
         /// The service.
         service: String,
@@ -510,19 +512,19 @@ pub enum CallFailed {
         retry_after: Duration,
     },
     /// All instances failed recently and are temporarily excluded.
-    #[error("all instances failed of late; try again in {retry_after:?}")]
+    #[error("all instances failed recently; try again in {retry_after:?}")]
     Unavailable {
         /// The suggested delay before retrying.
         retry_after: Duration,
     },
     /// The deadline passed. The handler may have run.
-    #[error("the deadline passed")]
+    #[error("deadline exceeded")]
     DeadlineExceeded,
     /// The instance was lost during the call. The handler may have run.
-    #[error("the instance was lost before it had answered in full")]
+    #[error("lost the connection to the instance before its reply was complete")]
     Lost,
     /// The instance couldn't be reached. The handler hasn't run.
-    #[error("the instance can't be reached: {reason}")]
+    #[error("failed to reach the instance: {reason}")]
     Unreachable {
         /// The cause.
         reason: String,
@@ -531,10 +533,10 @@ pub enum CallFailed {
     #[error("the call was cancelled")]
     Cancelled,
     /// This client has too many calls in flight.
-    #[error("too many calls of this service are under way on this node; wait for some to end")]
+    #[error("too many concurrent calls to this service from this node; wait for some to finish")]
     Busy,
     /// The arguments are too large.
-    #[error("arguments have at most {max} bytes encoded, not {len}; send a blob's id instead")]
+    #[error("arguments too large: {len} bytes encoded, the limit is {max}; send a blob id instead")]
     TooLarge {
         /// The encoded length in bytes.
         len: usize,
@@ -542,19 +544,19 @@ pub enum CallFailed {
         max: usize,
     },
     /// The service or endpoint name is invalid.
-    #[error("services and endpoints have names of 1 to {MAX_NAME} bytes, not {name:?}")]
+    #[error("invalid service or endpoint name {name:?}: expected 1 to {MAX_NAME} bytes")]
     Name {
         /// The name.
         name: String,
     },
     /// serde can't encode the arguments.
-    #[error("the arguments can't be encoded as CBOR: {reason}")]
+    #[error("failed to encode the arguments as CBOR: {reason}")]
     Encode {
         /// The encoder's error message.
         reason: String,
     },
     /// The reply can't be decoded as the expected type.
-    #[error("the reply isn't of the expected type: {reason}")]
+    #[error("failed to decode the reply as the expected type: {reason}")]
     Decode {
         /// The decoder's error message.
         reason: String,

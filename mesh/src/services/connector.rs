@@ -53,9 +53,11 @@ impl Connector {
         let opening = streams::open(&self.network, peer, self.protocol.clone(), "services");
         match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(stream)) => Ok(Box::new(stream)),
-            Ok(Err(OpenError::NotTaken { .. })) => Err(format!("{peer} serves nothing")),
+            Ok(Err(OpenError::NotTaken { .. })) => {
+                Err(format!("peer {peer} does not accept service calls"))
+            }
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no connection within {OPEN_TIMEOUT:?}")),
+            Err(_) => Err(format!("connection timed out after {OPEN_TIMEOUT:?}")),
         }
     }
 

@@ -81,7 +81,7 @@ pub enum ServeError {
     #[error(transparent)]
     Closed(#[from] Closed),
     /// The node already serves a service with this name.
-    #[error("this node serves {name:?} already; add the endpoints to that service")]
+    #[error("service {name:?} already exists on this node; add the endpoints to that service")]
     Taken {
         /// The name.
         name: String,

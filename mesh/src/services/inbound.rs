@@ -204,7 +204,7 @@ impl ServerSession {
             HandlerResult::Reply(reply)
                 if !self.parts.registry.reserve_reply(&mut active.permit, reply.len()) =>
             {
-                let message = "the node has no room for the reply";
+                let message = "the node has no buffer space for the reply";
                 Input::Fail { call, error: CallError::new(Code::Dropped, message) }
             }
             HandlerResult::Reply(reply) => Input::Reply { call, reply },
@@ -247,7 +247,11 @@ impl ServerSession {
                 Output::Ended { call, ending } => self.on_ended(call, ending),
                 Output::Drained => self.is_closed = true,
                 Output::Close { fault } => {
-                    tracing::debug!(peer = %self.caller, %fault, "session closed: a fault");
+                    tracing::debug!(
+                        peer = %self.caller,
+                        %fault,
+                        "closing session: protocol violation"
+                    );
                     (self.is_closed, is_faulty) = (true, true);
                 }
             }

@@ -49,14 +49,14 @@ impl Metrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let mut new = Registrar(registry.sub_registry_with_prefix("aether_service"));
         Self {
-            calls: new.family("calls", "Calls made by this node, by how they ended", &CALLS),
-            decisions: new.family("decisions", "What balancers decided", &DECISIONS),
-            handled: new.family("handled", "Calls taken on, by how they ended", &HANDLED),
-            refused: new.family("refused", "Calls of others not taken on", &REFUSED),
-            call_seconds: new.seconds("call", "Time of a call, retries included", SECONDS),
-            instances: new.gauge("instances", "Live instances known, of all services"),
-            sessions: new.gauge("sessions", "Streams that others call this node on"),
-            held_bytes: new.bytes("room", "Requests and replies that are held"),
+            calls: new.family("calls", "Calls made by this node, by outcome", &CALLS),
+            decisions: new.family("decisions", "Load balancer decisions, by kind", &DECISIONS),
+            handled: new.family("handled", "Incoming calls accepted, by outcome", &HANDLED),
+            refused: new.family("refused", "Incoming calls rejected, by reason", &REFUSED),
+            call_seconds: new.seconds("call", "Call duration, including retries", SECONDS),
+            instances: new.gauge("instances", "Known live instances of all services"),
+            sessions: new.gauge("sessions", "Open inbound service sessions"),
+            held_bytes: new.bytes("room", "Size of buffered requests and replies"),
         }
     }
 

@@ -139,7 +139,7 @@ impl Sessions {
                 open.call(self.now, outbound);
                 self.drive(number);
             }
-            None => unreachable!("a session that is over isn't current"),
+            None => unreachable!("a closed session is never the current one"),
         }
         number
     }
@@ -162,7 +162,7 @@ impl Sessions {
     pub(super) fn retain(&mut self, peers: &BTreeSet<PublicKey>) {
         let gone = self.all.iter().filter(|(_, session)| !peers.contains(&session.peer));
         for number in gone.map(|(number, _)| *number).collect::<Vec<_>>() {
-            self.end(number, "it serves no more");
+            self.end(number, "the peer no longer provides the service");
         }
     }
 
@@ -363,7 +363,7 @@ impl OpenSession {
                 }
                 Output::GoingAway => self.is_draining = true,
                 Output::Close { fault } => {
-                    tracing::debug!(%fault, "session closed: a fault");
+                    tracing::debug!(%fault, "closing session: protocol violation");
                     (self.is_closed, self.is_faulty) = (true, true);
                 }
             }

@@ -125,15 +125,16 @@ impl ServiceRegistry {
             instances.get(&*request.service).cloned()
         };
         let Some(instance) = found else {
-            let message = format!("no service {:?} here", request.service);
+            let message = format!("service {:?} not found on this node", request.service);
             return Err(CallError::new(Code::NotFound, message));
         };
         let Some(endpoint) = instance.service.endpoints.get(&*request.endpoint).cloned() else {
-            let message = format!("{:?} has no endpoint {:?}", instance.name, request.endpoint);
+            let message =
+                format!("service {:?} has no endpoint {:?}", instance.name, request.endpoint);
             return Err(CallError::new(Code::NotFound, message));
         };
         if matches!(endpoint, Endpoint::Items(_)) && !request.streaming {
-            let message = "this endpoint answers with a stream of items: ask for one";
+            let message = "this is a streaming endpoint: make a streaming call";
             return Err(CallError::new(Code::Malformed, message));
         }
         if self.is_draining.load(Ordering::Relaxed) || instance.is_draining() {
@@ -141,12 +142,12 @@ impl ServiceRegistry {
         }
         if let Err(wait) = instance.take_token(now, caller) {
             let retry_after = Some(wait);
-            let message = "you call too often";
+            let message = "rate limit exceeded";
             return Err(CallError { retry_after, ..CallError::new(Code::Overloaded, message) });
         }
         let memory = request.length as usize + if request.streaming { STREAM_QUOTA } else { 0 };
         let Some(memory) = self.reserve(memory) else {
-            return Err(instance.overloaded(now, "the node has no room for the request"));
+            return Err(instance.overloaded(now, "the node has no buffer space for the request"));
         };
         let permit = instance.try_acquire(now, memory);
         let permit = permit.ok_or_else(|| instance.overloaded(now, "all handlers are busy"))?;

@@ -233,7 +233,8 @@ impl<T: Serialize> Items<T> {
     pub async fn send(&mut self, item: &T) -> Result<(), Failure> {
         let item = encode(item).map_err(|error| Failure::new(0, error.message))?;
         if item.len() > MAX_ITEM {
-            let message = format!("an item has at most {MAX_ITEM} bytes, not {}", item.len());
+            let message =
+                format!("stream item too large: {} bytes, the limit is {MAX_ITEM}", item.len());
             return Err(Failure::new(0, message));
         }
         self.raw.send(item).await;
@@ -261,6 +262,6 @@ impl RawItems {
 
 fn encode<T: Serialize>(value: &T) -> Result<Bytes, CallError> {
     cbor::encode(value).map_err(|error| {
-        CallError::new(Code::Dropped, format!("the reply can't be encoded: {error}"))
+        CallError::new(Code::Dropped, format!("failed to encode the reply: {error}"))
     })
 }

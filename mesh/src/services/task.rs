@@ -155,7 +155,7 @@ struct ClientEntry {
 /// Returns the stream protocol name of sessions.
 fn protocol(mesh: &aether_core::MeshId) -> StreamProtocol {
     let name = format!("/aether/{}/service/1", mesh.short());
-    StreamProtocol::try_from_owned(name).expect("begins with a slash")
+    StreamProtocol::try_from_owned(name).expect("the protocol name starts with a slash")
 }
 
 fn provider_key(service: &str) -> ProviderKey {
@@ -408,7 +408,7 @@ impl ServicesDriver {
 
     fn serve(&mut self, Inbound { caller, pipe }: Inbound) {
         let Some(permit) = self.limits.try_acquire(caller) else {
-            tracing::debug!(%caller, "no room for one more session");
+            tracing::debug!(%caller, "rejected a session: too many sessions");
             return;
         };
         let parts = inbound::Parts {

@@ -140,7 +140,9 @@ impl Behaviour {
             return self.push_action(ToSwarm::NotifyHandler { peer_id: peer, handler, event });
         }
         if self.waiting.values().map(Vec::len).sum::<usize>() >= MAX_WAITING {
-            let reason = format!("{MAX_WAITING} streams wait for connections already");
+            let reason = format!(
+                "too many streams are waiting for a connection: the limit is {MAX_WAITING}"
+            );
             let _ = request.reply.send(Err(OpenFailure::Unreachable(reason)));
             return;
         }
@@ -172,7 +174,7 @@ impl Behaviour {
         self.unknown.retain(|peer, ticks| {
             *ticks += 1;
             if *ticks > MAX_WAIT_TICKS {
-                refuse(waiting.remove(peer), "no address of it is known");
+                refuse(waiting.remove(peer), "no known address for the peer");
             }
             *ticks <= MAX_WAIT_TICKS
         });

@@ -126,7 +126,9 @@ impl Framed {
     /// Flushes queued frames and closes the write half. Times out if the peer doesn't read.
     pub(crate) async fn finish(&mut self) {
         if tokio::time::timeout(LINGER, self.write_all()).await.is_err() {
-            tracing::debug!("a stream was left before all was written: the other end doesn't read");
+            tracing::debug!(
+                "timed out flushing a stream before closing it: the peer is not reading"
+            );
         }
     }
 

@@ -292,7 +292,9 @@ impl ConnectionHandler for Handler {
                         OpenFailure::Unsupported
                     }
                     StreamUpgradeError::Apply(error) => OpenFailure::Unreachable(error.to_string()),
-                    StreamUpgradeError::Timeout => OpenFailure::Unreachable("no answer".to_owned()),
+                    StreamUpgradeError::Timeout => {
+                        OpenFailure::Unreachable("timed out opening the stream".to_owned())
+                    }
                     StreamUpgradeError::Io(error) => OpenFailure::Unreachable(error.to_string()),
                 };
                 let _ = request.reply.send(Err(refusal));

@@ -150,7 +150,7 @@ impl Batch {
         if key.is_empty() || key.len() > MAX_KEY {
             return self.refuse(CommitError::Length { len: key.len(), max: MAX_KEY });
         }
-        assert!(self.dedicated.is_none(), "what is for a log apart is a batch of its own");
+        assert!(self.dedicated.is_none(), "a dedicated log needs its own batch");
         self.bytes += (key.len() + value.as_ref().map_or(0, Vec::len)) as u64;
         self.changes.push(Change { keyspace: keyspace.index, key, value });
         self
@@ -171,10 +171,7 @@ impl Batch {
         }
         let dedicated = log.is_dedicated.then_some(log.index);
         let is_first = self.changes.is_empty() && self.logs.is_empty();
-        assert!(
-            is_first || self.dedicated == dedicated,
-            "what is for a log apart is a batch of its own"
-        );
+        assert!(is_first || self.dedicated == dedicated, "a dedicated log needs its own batch");
         self.dedicated = dedicated;
         self.bytes += total as u64;
         self.logs.push((log.index, write));
@@ -183,7 +180,7 @@ impl Batch {
 
     fn bind_store(&mut self, store: u64) {
         let own = *self.store.get_or_insert(store);
-        assert_eq!(own, store, "a batch changes keyspaces and logs of one store");
+        assert_eq!(own, store, "a batch must not span more than one store");
     }
 
     fn refuse(&mut self, error: CommitError) -> &mut Self {

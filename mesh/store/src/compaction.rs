@@ -93,7 +93,7 @@ impl Compactor {
         self.is_stopping.store(true, Relaxed);
         drop(self.queue);
         if self.thread.join().is_err() {
-            tracing::error!("the thread that merges tables panicked");
+            tracing::error!("the compaction thread panicked");
         }
     }
 }
@@ -132,7 +132,7 @@ fn compact_due(
             Some(Ok(())) if keyspace.tree.current_version().id() != before => {}
             Some(Err(error)) => {
                 // No data is lost. The next flush triggers a retry.
-                tracing::error!(%error, keyspace = %keyspace.name(), "tables can't be merged");
+                tracing::error!(%error, keyspace = %keyspace.name(), "compaction failed");
                 return;
             }
             _ => return,

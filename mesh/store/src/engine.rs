@@ -84,7 +84,7 @@ pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Opened, OpenErr
     let cut = |(number, end): (&u64, &u64)| end.saturating_sub(*after.get(number).unwrap_or(end));
     let trimmed = before.iter().map(cut).sum();
     if trimmed > 0 {
-        tracing::warn!(trimmed, "the engine cut off its journal where it couldn't read on");
+        tracing::warn!(trimmed, "the storage engine truncated its journal at an unreadable record");
     }
     if let Some(faults) = &options.faults {
         faults.synced_engine(&engine).map_err(failed)?;

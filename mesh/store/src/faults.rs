@@ -165,11 +165,11 @@ impl Faults {
             .unwrap_or_else(PoisonError::into_inner);
         if let Some(keep) = state.tear.take() {
             state.crash = Some(keep);
-            return Err(io::Error::other("power failed (a fault on order)"));
+            return Err(io::Error::other("power failed (injected fault)"));
         }
         if mem::take(&mut state.fail_sync) {
             state.has_failed = true;
-            return Err(io::Error::other("the sync failed (a fault on order)"));
+            return Err(io::Error::other("sync failed (injected fault)"));
         }
         Ok(())
     }

@@ -52,8 +52,8 @@ pub(crate) enum State {
 pub enum OpenError {
     /// Another store has the folder open, in this process or another.
     #[error(
-        "{} is open already: stop the other process, or choose another data folder; if this \
-         program had it open, drop its last handles to that node",
+        "data folder {} is already in use: stop the other process, or choose another folder; if \
+         this program opened it, drop all remaining handles to that node",
         path.display()
     )]
     Locked {
@@ -62,7 +62,7 @@ pub enum OpenError {
     },
     /// The folder contains unrelated files. Nothing was modified.
     #[error(
-        "{} isn't empty and isn't a data folder of aether: choose an empty or a new one",
+        "{} is not empty and is not an Aether data folder: choose an empty or new folder",
         path.display()
     )]
     Foreign {
@@ -71,7 +71,8 @@ pub enum OpenError {
     },
     /// A newer release wrote the folder. Nothing was modified.
     #[error(
-        "{} has format {version}, this release reads up to {VERSION}: upgrade",
+        "{} has unsupported format version {version} (this release reads up to {VERSION}): upgrade \
+         to a newer release",
         path.display()
     )]
     Newer {
@@ -87,13 +88,13 @@ pub enum OpenError {
         path: PathBuf,
     },
     /// A file has changed since the store was closed. Nothing was modified.
-    #[error("{} is damaged: repair the data folder, or restore it from a backup", path.display())]
+    #[error("{} is corrupt: repair the data folder, or restore it from a backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
     },
     /// An I/O operation failed.
-    #[error("can't open the data folder at {}{}", path.display(), hint(source))]
+    #[error("failed to open data folder {}{}", path.display(), hint(source))]
     Io {
         /// The file or folder concerned.
         path: PathBuf,
@@ -103,7 +104,7 @@ pub enum OpenError {
     },
     /// The engine can't parse its files, or can't write.
     #[error(
-        "the engine can't open {}: repair the data folder, or restore it from a backup",
+        "the storage engine failed to open {}: repair the data folder, or restore it from a backup",
         path.display()
     )]
     Engine {
@@ -118,7 +119,7 @@ pub enum OpenError {
 fn hint(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::PermissionDenied => {
-            ": give this user the right to read and write there, or choose another"
+            ": give this user read and write permission, or choose another folder"
         }
         _ => "",
     }
@@ -228,11 +229,11 @@ impl Folder {
             if is_stray(&name.to_string_lossy()) {
                 let strays = self.path.join(STRAYS);
                 let mut names = (1_u64..).map(|n| strays.join(format!("{n}-{}", name.display())));
-                let to = names.find(|to| !to.exists()).expect("there are more numbers than files");
+                let to = names.find(|to| !to.exists()).expect("some numbered file name is unused");
                 fs::create_dir_all(&strays).or_else(at(&strays))?;
                 fs::rename(&path, &to).or_else(at(&path))?;
                 let (from, to) = (path.display(), to.display());
-                tracing::warn!(%from, %to, "moved a stray file away");
+                tracing::warn!(%from, %to, "moved an unexpected file out of the store");
             } else if entry.file_type().or_else(at(&path))?.is_dir() {
                 self.clear_strays(&path)?;
             }
@@ -307,7 +308,7 @@ impl Drop for Folder {
         if let Some(faults) = &self.faults
             && let Err(error) = faults.on_close(&self.engine())
         {
-            tracing::error!(%error, "the crash that was ordered couldn't be simulated");
+            tracing::error!(%error, "failed to simulate the injected crash");
         }
         let is_orderly = self.is_closed.load(Ordering::Acquire) && !self.is_temporary();
         if is_orderly && !self.faults.as_ref().is_some_and(Faults::is_crashed) {
@@ -315,7 +316,10 @@ impl Drop for Folder {
             let path = self.path.join(CLOSED);
             let written = inventory.and_then(|text| replace(&path, text.as_bytes(), None));
             if let Err(error) = written {
-                tracing::warn!(%error, "damage to the lists of tables won't be found");
+                tracing::warn!(
+                    %error,
+                    "failed to write checksums on close: corrupt table manifests will go undetected"
+                );
             }
         }
     }

@@ -106,16 +106,23 @@ pub struct Opened {
 #[non_exhaustive]
 pub enum LogError {
     /// The name is invalid: it needs 1 to 128 of `a-z 0-9 . _ -`, and no leading dot.
-    #[error("{name:?} can't name a log: use 1 to 128 of a-z 0-9 . _ -, not beginning with a dot")]
+    #[error(
+        "invalid log name {name:?}: expected 1 to 128 characters from a-z 0-9 . _ -, not starting \
+         with a dot"
+    )]
     Name {
         /// The name.
         name: String,
     },
     /// A write or sync of the store failed, so the file may hold unacknowledged records.
-    #[error("a write or sync failed: reopen the store before its logs")]
+    #[error("an earlier write or sync failed: reopen the store before opening its logs")]
     Poisoned,
     /// A newer release wrote the log.
-    #[error("{} has format {version}, this release reads {VERSION}: upgrade", path.display())]
+    #[error(
+        "{} has unsupported format version {version} (this release reads {VERSION}): upgrade to a \
+         newer release",
+        path.display()
+    )]
     Newer {
         /// The log's file.
         path: PathBuf,
@@ -124,7 +131,8 @@ pub enum LogError {
     },
     /// The file failed verification.
     #[error(
-        "{} is corrupt at byte {offset}: restore it, or move it away if what it guards can be lost",
+        "{} is corrupt at byte {offset}: restore it from a backup, or move it away if losing its \
+         records is acceptable",
         path.display()
     )]
     Corrupt {
@@ -134,7 +142,7 @@ pub enum LogError {
         offset: u64,
     },
     /// The file can't be read or created.
-    #[error("can't open the log {}", path.display())]
+    #[error("failed to open log {}", path.display())]
     Io {
         /// The log's file.
         path: PathBuf,
@@ -164,7 +172,7 @@ impl Chain {
     }
 
     fn checksum(self) -> [u8; 16] {
-        *self.0.as_bytes().first_chunk().expect("a hash is longer than half a hash")
+        *self.0.as_bytes().first_chunk().expect("a hash has at least 16 bytes")
     }
 
     /// Computes the next link.
@@ -185,7 +193,7 @@ fn put_record(chain: &mut Chain, parts: &[impl AsRef<[u8]>], out: &mut Vec<u8>) 
     // Joined, the parts hash faster too.
     parts.iter().for_each(|part| out.extend_from_slice(part.as_ref()));
     let (head, payload) = out[start..].split_at_mut(HEADER_LEN);
-    let len = u32::try_from(payload.len()).expect("a batch bounds its records");
+    let len = u32::try_from(payload.len()).expect("a batch limits the size of its records");
     let len = len.to_be_bytes();
     *chain = chain.next(len, payload);
     head[..4].copy_from_slice(&len);
@@ -355,7 +363,11 @@ impl LogFile {
             folder::replace(&path, &head, None).map_err(io)?;
         }
         if let Err(error) = File::create(path.with_extension(MARKER)) {
-            tracing::debug!(%error, log = name, "it won't be noticed if this log is deleted");
+            tracing::debug!(
+                %error,
+                log = name,
+                "failed to create the marker file: deletion of this log will go undetected"
+            );
         }
         let bytes = std::fs::read(&path).map_err(io)?;
         let Decoded { records, end, chain } = decode(name, &bytes).map_err(|bad| match bad {
@@ -367,7 +379,11 @@ impl LogFile {
         let len = end as u64;
         let truncated = (bytes.len() - end) as u64;
         if truncated > 0 {
-            tracing::warn!(log = name, truncated, "cut off a torn tail");
+            tracing::warn!(
+                log = name,
+                truncated,
+                "truncated an incomplete write at the end of the log"
+            );
             // Windows can't truncate a file that is open for appending.
             let file = File::options().write(true).open(&path).map_err(io)?;
             file.set_len(len).and_then(|()| file.sync_all()).map_err(io)?;

@@ -133,7 +133,10 @@ impl Worker {
             if self.queue.is_abandoned()
                 && abandoned.get_or_insert_with(now).elapsed() > JOIN_TIMEOUT
             {
-                tracing::error!("the store's folder stays locked until this process ends");
+                tracing::error!(
+                    "timed out waiting for a store thread: the folder stays locked until this \
+                     process exits"
+                );
                 return;
             }
             thread::sleep(Duration::from_millis(1));

@@ -68,13 +68,13 @@ pub enum ReadError {
         key: Vec<u8>,
     },
     /// The owner of this part of the keyspace has closed it to readers.
-    #[error("what is read of keyspace {keyspace} was closed")]
+    #[error("this part of keyspace {keyspace} is closed for reading")]
     Closed {
         /// Name of the keyspace.
         keyspace: String,
     },
     /// The engine can't read its files.
-    #[error("the engine can't read keyspace {keyspace}")]
+    #[error("the storage engine failed to read keyspace {keyspace}")]
     Engine {
         /// Name of the keyspace.
         keyspace: String,
@@ -87,7 +87,7 @@ pub enum ReadError {
 /// Returns the initial checksum state for a keyspace.
 pub(crate) fn seed(keyspace: &str) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&[u8::try_from(keyspace.len()).expect("names have at most 128 bytes")]);
+    hasher.update(&[u8::try_from(keyspace.len()).expect("keyspace names have at most 128 bytes")]);
     hasher.update(keyspace.as_bytes());
     hasher.finalize()
 }
@@ -253,7 +253,10 @@ impl Snapshot {
     }
 
     fn assert_same_store(&self, keyspace: &Keyspace) {
-        assert_eq!(self.store.id, keyspace.store.id, "a snapshot is of its own store's keyspaces");
+        assert_eq!(
+            self.store.id, keyspace.store.id,
+            "the snapshot and the keyspace must belong to the same store"
+        );
     }
 }
 

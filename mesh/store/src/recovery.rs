@@ -69,7 +69,7 @@ pub enum CopyError {
     #[error(transparent)]
     Commit(#[from] CommitError),
     /// The folder can't be read.
-    #[error("can't read {}", path.display())]
+    #[error("failed to read {}", path.display())]
     Io {
         /// The folder's path.
         path: PathBuf,
@@ -238,7 +238,11 @@ impl ScratchCopy {
 impl Drop for ScratchCopy {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, path = %self.0.display(), "a copy is left, and can be deleted");
+            tracing::warn!(
+                %error,
+                path = %self.0.display(),
+                "failed to remove a scratch copy: it is safe to delete"
+            );
         }
     }
 }

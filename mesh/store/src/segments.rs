@@ -131,7 +131,11 @@ pub(crate) fn link(log: &Path, segment: u64) -> io::Result<()> {
     }
     match fs::hard_link(log, folder.join(segment.to_string())) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            tracing::debug!(%error, log = %log.display(), "a log can't have segments here");
+            tracing::debug!(
+                %error,
+                log = %log.display(),
+                "failed to hard-link the log as a segment"
+            );
             Ok(())
         }
         linked => linked.and_then(|()| files::sync_dir(&folder)),

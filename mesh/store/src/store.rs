@@ -67,14 +67,15 @@ impl Default for Options {
 pub enum KeyspaceError {
     /// The name is invalid: it needs 1 to 128 of `a-z 0-9 . _ -`, and no leading dot.
     #[error(
-        "{name:?} can't name a keyspace: use 1 to 128 of a-z 0-9 . _ -, not beginning with a dot"
+        "invalid keyspace name {name:?}: expected 1 to 128 characters from a-z 0-9 . _ -, not \
+         starting with a dot"
     )]
     Name {
         /// The name.
         name: String,
     },
     /// The engine can't create the keyspace.
-    #[error("the engine can't make keyspace {name}")]
+    #[error("the storage engine failed to create keyspace {name}")]
     Engine {
         /// The name.
         name: String,
@@ -311,7 +312,7 @@ impl Store {
     /// Creates a job and its ticket. If the batch can't be written, fails the ticket instead.
     fn job(&self, mut batch: Batch, durability: Durability) -> (Option<Job>, Ticket) {
         let own = batch.store.is_none_or(|store| store == self.inner.id);
-        assert!(own, "a batch is committed to the store of its keyspaces");
+        assert!(own, "the batch belongs to another store");
         let (done, ticket) = Ticket::new();
         match batch.refused.take().or_else(|| self.health().err()) {
             Some(error) => {
@@ -365,7 +366,7 @@ impl Store {
 
 impl Inner {
     fn running(&self) -> &(Worker, Watchdog) {
-        self.running.as_ref().expect("a store runs until it is dropped")
+        self.running.as_ref().expect("the store's threads run until it is dropped")
     }
 
     /// Returns the queue of the thread that writes `batch`.

@@ -18,7 +18,7 @@ use crate::CommitError;
 /// an error, none of it is visible until the store is reopened; if the error was
 /// [`CommitError::Poisoned`], it may then be either fully present or absent.
 #[derive(Debug)]
-#[must_use = "a commit is known to be done only when its ticket says so"]
+#[must_use = "await the ticket to learn whether the commit succeeded"]
 pub struct Ticket(oneshot::Receiver<Result<(), CommitError>>);
 
 /// The sending side of a ticket. Dropping it unused reports [`CommitError::Closed`].

@@ -85,7 +85,7 @@ impl Views {
             // Failing to delete a file is harmless, so retry with a folder that has no files.
             let taken = versions.maintenance(path, end);
             let taken = taken.or_else(|_| versions.maintenance(Path::new(NOWHERE), end));
-            taken.expect("nothing is removed where nothing is");
+            taken.expect("cleanup cannot fail in a folder without files");
             if versions.len() < left {
                 left = versions.len();
                 needed.push(versions.get_version_for_snapshot(OLDEST));

@@ -66,7 +66,7 @@ impl Watchdog {
     pub(crate) fn stop(self) {
         drop(self.shutdown);
         if self.thread.join().is_err() {
-            tracing::error!("the watch over the store panicked");
+            tracing::error!("the store's watchdog thread panicked");
         }
     }
 }
@@ -74,7 +74,7 @@ impl Watchdog {
 fn check_queue(shared: &Shared, queue: &Queue, timeout: Duration) {
     let ticks = queue.tick();
     if ticks == WARNING_TICK {
-        tracing::warn!("a commit takes seconds: the disk hangs, or has too much to do");
+        tracing::warn!("a commit is taking several seconds: the disk is stalled or overloaded");
     } else if ticks > if shared.is_awaiting_compaction() { MAX_COMPACTION_TICKS } else { MAX_TICKS }
     {
         let why = match shared.check_poison() {

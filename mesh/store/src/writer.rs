@@ -36,8 +36,8 @@ pub enum CommitError {
     },
     /// Not enough disk space. Nothing was written; commits succeed again once space is freed.
     #[error(
-        "the disk is nearly full: {needed} bytes are to be written, and without what stays in \
-         reserve there is room for {room}: make room and try again"
+        "the disk is nearly full: {needed} bytes needed, {room} available above the reserve; free \
+         some space and try again"
     )]
     DiskFull {
         /// Bytes of keys, values and records in this commit's group.
@@ -46,7 +46,10 @@ pub enum CommitError {
         room: u64,
     },
     /// A key, value or record of the batch is too long, or a key is empty. Nothing was written.
-    #[error("{len} bytes can't be stored: at most {max} can, and a key has at least one")]
+    #[error(
+        "invalid key, value or record length: {len} bytes (the limit is {max}, and keys must not \
+         be empty)"
+    )]
     Length {
         /// The offending length, in bytes.
         len: usize,
@@ -63,7 +66,7 @@ pub enum CommitError {
 #[non_exhaustive]
 pub enum WriteError {
     /// Writing a log failed.
-    #[error("can't write {}", path.display())]
+    #[error("failed to write {}", path.display())]
     Log {
         /// The log's file.
         path: PathBuf,
@@ -72,16 +75,19 @@ pub enum WriteError {
         source: io::Error,
     },
     /// Writing to the engine failed.
-    #[error("the engine can't write")]
+    #[error("the storage engine failed to write")]
     Engine(#[source] fjall::Error),
     /// The store's files are gone. Writes to them would succeed, but be lost on restart.
-    #[error("files in {} were deleted or moved while it was open", path.display())]
+    #[error("files in {} were deleted or moved while the store was open", path.display())]
     Gone {
         /// The data folder.
         path: PathBuf,
     },
     /// The write timed out.
-    #[error("the disk or the engine has not answered for {} seconds", since.as_secs())]
+    #[error(
+        "write timed out: no response from the disk or the storage engine for {} seconds",
+        since.as_secs()
+    )]
     Hangs {
         /// How long the disk or engine has been unresponsive.
         since: Duration,
@@ -207,8 +213,8 @@ impl Shared {
         self.refused.store(if capacity.is_err() { group.bytes } else { 0 }, Relaxed);
         // Log the change, since not every writer awaits its ticket.
         match (&capacity, self.is_full.swap(capacity.is_err(), Relaxed)) {
-            (Err(error), false) => tracing::warn!(%error, "commits wait, or are refused"),
-            (Ok(()), true) => tracing::info!("there is room on the disk again"),
+            (Err(error), false) => tracing::warn!(%error, "commits are being delayed or rejected"),
+            (Ok(()), true) => tracing::info!("disk space is available again"),
             _ => {}
         }
         match capacity {
@@ -282,7 +288,7 @@ impl Shared {
     /// Fails if a power loss has been injected.
     fn check_power(&self) -> Result<(), WriteError> {
         match self.faults().is_some_and(Faults::is_crashed) {
-            true => Err(io::Error::other("power failed (a fault on order)").into()),
+            true => Err(io::Error::other("power failed (injected fault)").into()),
             false => Ok(()),
         }
     }
@@ -292,7 +298,7 @@ impl Shared {
         let error = Arc::new(error);
         // Logging may block, so it comes second.
         let cause = Arc::clone(self.poison.get_or_init(|| Arc::clone(&error)));
-        tracing::error!(%error, "the store takes no more writes until it is reopened");
+        tracing::error!(%error, "write failed: the store rejects all writes until it is reopened");
         CommitError::Poisoned { cause }
     }
 
@@ -440,7 +446,10 @@ impl Shared {
         let flush = || self.flush_logs(&mut self.disk(), true);
         match self.check_power().and_then(|()| flush()).and_then(|_| self.persist(true)) {
             Ok(()) => self.folder.close(),
-            Err(error) => tracing::error!(%error, "what was buffered may be lost"),
+            Err(error) => tracing::error!(
+                %error,
+                "failed to flush on close: buffered writes may be lost"
+            ),
         }
     }
 }

@@ -86,31 +86,31 @@ impl Grant {
 #[non_exhaustive]
 pub enum ChainError {
     /// The chain is empty or too long.
-    #[error("a chain of grants has 1 to 4 links")]
+    #[error("invalid grant chain length: expected 1 to 4 links")]
     Links,
     /// The chain ends with an invite.
-    #[error("the chain does not end with a peer")]
+    #[error("the grant chain ends with an invite instead of a peer")]
     NoPeer,
     /// A link expires before it is issued, or lasts too long.
-    #[error("a grant lasts at least a second and at most 366 days")]
+    #[error("invalid grant lifetime: expected 1 second to 366 days")]
     Lasting,
     /// The term is zero or too long.
-    #[error("the term of a membership is from a second to 366 days")]
+    #[error("invalid membership term: expected 1 second to 366 days")]
     Term,
     /// A peer that isn't an admin extended the chain.
     #[error("only an admin may admit others")]
     NotAdmin,
     /// The granted role exceeds the signer's.
-    #[error("nobody can grant a wider role than their own")]
+    #[error("the granted role exceeds the signer's own role")]
     Role,
     /// The grant outlasts the signer's.
-    #[error("nobody can grant anything for longer than they have it themselves")]
+    #[error("the grant would expire later than the signer's own grant")]
     Outlives,
     /// The first signer is not an admin of the mesh.
-    #[error("the key is no admin's of this mesh")]
+    #[error("the key is not an admin key of this mesh")]
     Admin,
     /// The signing key is not the one that the chain ends with.
-    #[error("the key is not the one that the chain ends with")]
+    #[error("the signing key does not match the last key in the grant chain")]
     Key,
 }
 
@@ -183,16 +183,16 @@ pub enum Refusal {
     #[error("the capability is for another mesh")]
     OtherMesh,
     /// The capability is bound to another peer.
-    #[error("the capability is another peer's")]
+    #[error("the capability was issued to another peer")]
     OtherPeer,
     /// The chain breaks a rule.
-    #[error("the capability is worthless: {0}")]
+    #[error("invalid capability: {0}")]
     Broken(#[from] ChainError),
     /// A signature doesn't verify.
-    #[error("the capability is forged")]
+    #[error("the capability has an invalid signature")]
     Forged,
     /// The capability is dated in the future.
-    #[error("the capability holds from {issued} on; is a clock wrong?")]
+    #[error("the capability is not valid until {issued}; check the clocks")]
     NotYet {
         /// Start of validity.
         issued: Wall,
@@ -233,7 +233,7 @@ impl Capability {
     }
 
     pub(super) fn last(&self) -> &Grant {
-        &self.links.last().expect("a chain has a link").grant
+        &self.links.last().expect("a chain has at least one link").grant
     }
 
     /// Returns a short hash that identifies the capability.
@@ -389,7 +389,7 @@ impl Capability {
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(HEADER + self.links.len() * LINK);
         writer.u8(1).array(self.mesh.as_hash().as_bytes()).array(self.admin.as_bytes());
-        writer.u8(u8::try_from(self.links.len()).expect("at most four"));
+        writer.u8(u8::try_from(self.links.len()).expect("a chain has at most 4 links"));
         for link in &self.links {
             link.write(&mut writer);
         }
@@ -485,15 +485,15 @@ fn digest(mesh: &MeshId, before: Option<&Link>, grant: &Grant) -> Hash {
 #[non_exhaustive]
 pub enum CapabilityError {
     /// Written by a later release.
-    #[error("version {version} is not known here; a newer release may read it")]
+    #[error("unsupported capability version {version}; try a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// A field has an invalid value.
-    #[error("not a capability")]
+    #[error("malformed capability: invalid field value")]
     Malformed,
     /// Too short or too long.
-    #[error("the capability is torn")]
+    #[error("malformed capability")]
     Torn(#[from] WireError),
 }

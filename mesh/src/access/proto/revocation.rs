@@ -143,22 +143,22 @@ pub enum RevocationError {
     #[error("the revocation is not signed by an admin of the mesh")]
     NoAdmin,
     /// The signature doesn't verify.
-    #[error("the revocation is forged")]
+    #[error("the revocation has an invalid signature")]
     Forged,
     /// The revocation is too old for any node to accept.
-    #[error("the revocation is dated {at}, so no node would take it; is a clock wrong?")]
+    #[error("the revocation is dated {at}, too old for any node to accept; check the clocks")]
     Over {
         /// Its date.
         at: Wall,
     },
     /// Written by a later release.
-    #[error("version {version} is not known here; a newer release may read it")]
+    #[error("unsupported revocation version {version}; try a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// Too short or too long.
-    #[error("the revocation is torn")]
+    #[error("malformed revocation")]
     Torn(#[from] WireError),
 }
 

@@ -91,7 +91,7 @@ pub fn parse_genesis(text: &str) -> Result<Genesis, TokenError> {
 #[non_exhaustive]
 pub enum TokenError {
     /// The text is not a token.
-    #[error("this is no token; {expected} begins with {prefix}")]
+    #[error("invalid token: expected {expected}, which starts with {prefix}")]
     NoToken {
         /// The expected kind of token.
         expected: &'static str,
@@ -99,7 +99,7 @@ pub enum TokenError {
         prefix: &'static str,
     },
     /// The token is of another kind.
-    #[error("this is {found}, not {expected}")]
+    #[error("wrong kind of token: expected {expected}, found {found}")]
     OtherKind {
         /// The expected kind of token.
         expected: &'static str,
@@ -107,13 +107,15 @@ pub enum TokenError {
         found: &'static str,
     },
     /// The token is truncated or modified.
-    #[error("this is not the whole of {expected}, or it was changed; copy it again")]
+    #[error(
+        "invalid token: expected {expected}, but the text is truncated or altered; copy it again"
+    )]
     Torn {
         /// The expected kind of token.
         expected: &'static str,
     },
     /// Written by a later release.
-    #[error("token version {version} is not known here; a newer release may read it")]
+    #[error("unsupported token version {version}; try a newer release")]
     Version {
         /// Version found.
         version: u8,
@@ -125,7 +127,7 @@ pub enum TokenError {
     #[error("the token's addresses are malformed")]
     Addresses,
     /// The embedded genesis is invalid.
-    #[error("the token's genesis can't be used")]
+    #[error("the token contains an invalid genesis")]
     Genesis(#[from] GenesisError),
     /// The embedded capability is invalid.
     #[error(transparent)]
@@ -203,7 +205,7 @@ impl Invite {
 
     /// Returns the invite's grant.
     pub fn grant(&self) -> &Grant {
-        self.capability.grants().last().expect("a chain has a link")
+        self.capability.grants().last().expect("a chain has at least one link")
     }
 
     /// Derives a narrower invite to pass on. Revoking this invite also invalidates the derived one.
@@ -338,7 +340,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<(Genesis, Capability), TokenErro
 }
 
 fn write_addresses(addresses: &[String], writer: &mut Writer) {
-    writer.u8(u8::try_from(addresses.len()).expect("at most 8"));
+    writer.u8(u8::try_from(addresses.len()).expect("a token has at most 8 addresses"));
     for address in addresses {
         writer.bytes16(address.as_bytes());
     }

@@ -124,10 +124,13 @@ impl Fetch {
     /// # Panics
     /// If a limit in `config` that must be positive is zero.
     pub fn new(config: Config, id: BlobId, held: Option<(u64, Ranges)>) -> Self {
-        assert!(config.max_parallel > 0 && config.max_peers > 0, "bounds are positive");
+        assert!(
+            config.max_parallel > 0 && config.max_peers > 0,
+            "max_parallel and max_peers must be positive"
+        );
         assert!(
             (1..=super::frame::MAX_ASK_GROUPS).contains(&config.max_ask),
-            "an ask has 1 to 1024 groups"
+            "max_ask must be between 1 and 1024 chunk groups"
         );
         let (size, held) = held.map_or((None, Ranges::new()), |(size, held)| {
             (held.contains(last_group(size)).then_some(size), held)

@@ -145,16 +145,16 @@ pub enum EndReason {
 #[non_exhaustive]
 pub enum FrameError {
     /// The frame length is invalid.
-    #[error("a frame can't have {len} bytes")]
+    #[error("invalid frame length: {len} bytes")]
     Length {
         /// Length found.
         len: usize,
     },
     /// The runs or groups are too many, unexpectedly empty, out of order, or beyond the size.
-    #[error("the groups are out of bounds or out of order")]
+    #[error("chunk groups are out of bounds or out of order")]
     Groups,
     /// The request number is 0.
-    #[error("an ask has a number above zero")]
+    #[error("invalid request number 0")]
     Number,
     /// The body doesn't match the frame's kind.
     #[error("the frame is malformed")]
@@ -180,7 +180,7 @@ impl Frame {
             }
         };
         let body = writer.finish();
-        let len = u32::try_from(body.len()).expect("pieces and runs are bounded");
+        let len = u32::try_from(body.len()).expect("a frame's length fits in 32 bits");
         out.extend_from_slice(&len.to_be_bytes());
         out.extend_from_slice(&body);
     }
@@ -291,7 +291,8 @@ fn read_number(reader: &mut Reader<'_>) -> Result<u32, FrameError> {
 }
 
 fn write_runs<'a>(writer: &'a mut Writer, groups: &Ranges) -> &'a mut Writer {
-    let count = u16::try_from(groups.runs().len()).expect("whoever made the frame bounds its runs");
+    let count =
+        u16::try_from(groups.runs().len()).expect("the frame's creator limits the number of runs");
     groups
         .runs()
         .iter()

@@ -122,8 +122,14 @@ impl Serve {
     /// # Panics
     /// If a bound is zero.
     pub fn new(config: Config) -> Self {
-        assert!(config.max_streams > 0 && config.max_peer_streams > 0, "bounds are positive");
-        assert!(config.max_reads > 0 && config.max_unsent > 0, "bounds are positive");
+        assert!(
+            config.max_streams > 0 && config.max_peer_streams > 0,
+            "max_streams and max_peer_streams must be positive"
+        );
+        assert!(
+            config.max_reads > 0 && config.max_unsent > 0,
+            "max_reads and max_unsent must be positive"
+        );
         Self {
             config,
             streams: BTreeMap::new(),

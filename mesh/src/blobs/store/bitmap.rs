@@ -59,7 +59,7 @@ impl Header {
         let mut bytes = writer.finish();
         let checksum = blake3::hash(&bytes);
         bytes.extend_from_slice(&checksum.as_bytes()[..8]);
-        bytes.try_into().expect("the layout has this length")
+        bytes.try_into().expect("the encoding has a fixed length")
     }
 
     fn decode(bytes: &[u8; HEADER as usize]) -> Option<Self> {

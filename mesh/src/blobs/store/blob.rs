@@ -189,7 +189,7 @@ pub(super) struct BlobGuard {
 impl Clone for BlobGuard {
     fn clone(&self) -> Self {
         let blob = self.store.index().acquire(&self.blob.id);
-        Self { store: self.store.clone(), blob: blob.expect("a blob in use has a slot") }
+        Self { store: self.store.clone(), blob: blob.expect("a blob in use is in the index") }
     }
 }
 
@@ -317,7 +317,11 @@ impl BlobGuard {
             }
             // The file was removed externally.
             Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
-                tracing::warn!(blob = %self.id(), file = %error.path.display(), "a file is gone");
+                tracing::warn!(
+                    blob = %self.id(),
+                    file = %error.path.display(),
+                    "blob file is missing"
+                );
                 inner.state = State::Absent;
                 self.store.index().set_charge(self.id(), 0, &mut 0);
                 Err(ReadError::Damaged { groups: 0..tree::groups(size) })

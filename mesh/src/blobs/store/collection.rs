@@ -101,7 +101,7 @@ impl Collection {
     /// Encodes the collection in the format described above.
     pub fn encode(&self) -> Result<Vec<u8>, CollectionError> {
         let mut writer = Writer::default();
-        let count = u32::try_from(self.entries.len()).expect("entries are bounded");
+        let count = u32::try_from(self.entries.len()).expect("the entry count fits in 32 bits");
         writer.array(MAGIC).u8(VERSION).u32(count);
         for (name, entry) in &self.entries {
             writer.bytes16(name.as_bytes()).array(entry.id.as_bytes()).u64(entry.size);
@@ -169,48 +169,48 @@ fn check_name(name: &str) -> Result<(), CollectionError> {
 #[non_exhaustive]
 pub enum CollectionError {
     /// The magic prefix is missing.
-    #[error("these bytes are no collection")]
+    #[error("not a collection: the magic prefix is missing")]
     NotOne,
     /// Written by a later release.
-    #[error("collection version {version} is not known here; a newer release may read it")]
+    #[error("unsupported collection version {version}; try a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// A name isn't safe to use as a relative path.
-    #[error("\"{name}\" can't be a name in a collection: rename the file")]
+    #[error("invalid file name \"{name}\" in a collection: rename the file")]
     Name {
         /// The name, escaped and truncated.
         name: String,
     },
     /// A name isn't UTF-8.
-    #[error("a name isn't UTF-8: rename the file")]
+    #[error("file name is not valid UTF-8: rename the file")]
     NotText,
     /// A name occurs twice.
-    #[error("{name:?} is there twice")]
+    #[error("duplicate collection entry {name:?}")]
     Twice {
         /// The name.
         name: String,
     },
     /// The names aren't in ascending order.
-    #[error("{name:?} is out of order")]
+    #[error("collection entry {name:?} is out of order")]
     Order {
         /// The name.
         name: String,
     },
     /// A name is used for both a file and a folder.
-    #[error("{name:?} is a file and a folder")]
+    #[error("collection entry {name:?} is both a file and a folder")]
     Folder {
         /// One of the conflicting names.
         name: String,
     },
     /// Too many entries.
-    #[error("a collection has at most 131072 entries: split it")]
+    #[error("collection too large: more than 131072 entries; split it")]
     TooMany,
     /// The encoding is too long.
-    #[error("a collection has at most 16 MiB of names and hashes: split it")]
+    #[error("collection too large: more than 16 MiB of names and hashes; split it")]
     TooLong,
     /// The encoding is truncated, has trailing bytes, or contains an out-of-bounds length.
-    #[error("the collection is torn")]
+    #[error("malformed collection")]
     Torn(#[from] WireError),
 }

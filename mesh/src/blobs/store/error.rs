@@ -6,7 +6,7 @@ use super::collection::CollectionError;
 
 /// An I/O error on a file or folder.
 #[derive(Debug, thiserror::Error)]
-#[error("can't use {}{}", path.display(), hint(source))]
+#[error("failed to access {}{}", path.display(), hint(source))]
 pub struct FileError {
     /// The affected file or folder.
     pub path: PathBuf,
@@ -23,11 +23,11 @@ impl FileError {
 
 fn hint(source: &io::Error) -> &'static str {
     match source.kind() {
-        io::ErrorKind::PermissionDenied => ": give this user the right to read and write there",
+        io::ErrorKind::PermissionDenied => ": give this user read and write permission",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            ": the disk is full, free some room and try again; nothing that was stored is lost"
+            ": the disk is full, free some space and try again; no stored data was lost"
         }
-        io::ErrorKind::FileTooLarge => ": the file system has no files that large",
+        io::ErrorKind::FileTooLarge => ": the file is too large for this file system",
         _ => "",
     }
 }
@@ -35,8 +35,8 @@ fn hint(source: &io::Error) -> &'static str {
 /// The quota would be exceeded even after evicting everything possible. Nothing was evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{needed} bytes more don't fit into the quota of {quota}, of which {pinned} are pinned or in \
-     use: raise the quota, or unpin something"
+    "blob quota exceeded: {needed} more bytes needed, but {pinned} of the {quota} bytes allowed \
+     are pinned or in use; raise the quota, or unpin some blobs"
 )]
 pub struct QuotaExceeded {
     /// The disk space requested, in bytes.
@@ -53,7 +53,7 @@ pub struct QuotaExceeded {
 pub enum OpenError {
     /// Another store has the folder open, in this process or another.
     #[error(
-        "{} is open already: stop the other process, or choose another folder",
+        "blob store {} is already in use: stop the other process, or choose another folder",
         path.display()
     )]
     Locked {
@@ -62,7 +62,7 @@ pub enum OpenError {
     },
     /// The folder contains unrelated files. Nothing was modified.
     #[error(
-        "{} isn't empty and isn't a blob store of aether: choose an empty or a new folder",
+        "{} is not empty and is not an Aether blob store: choose an empty or new folder",
         path.display()
     )]
     Foreign {
@@ -70,7 +70,10 @@ pub enum OpenError {
         path: PathBuf,
     },
     /// A newer release wrote the folder. Nothing was modified.
-    #[error("{} has format {version}, which this release doesn't read: upgrade", path.display())]
+    #[error(
+        "{} has unsupported format version {version}: upgrade to a newer release",
+        path.display()
+    )]
     Newer {
         /// The folder.
         path: PathBuf,
@@ -93,13 +96,17 @@ pub enum AddError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The reader failed.
-    #[error("the content can't be read")]
+    #[error("failed to read the content")]
     Read(#[source] io::Error),
     /// The content exceeds [`MAX_SIZE`](super::MAX_SIZE).
     #[error("the content is larger than 1 EiB")]
     TooLarge,
     /// A path is neither a file nor a folder, for example a symbolic link.
-    #[error("{} is neither a file nor a folder: leave it out, or copy its content", path.display())]
+    #[error(
+        "{} is not a regular file or folder: leave it out, or replace it with a copy of its \
+         content",
+        path.display()
+    )]
     Kind {
         /// The offending path.
         path: PathBuf,
@@ -124,7 +131,7 @@ pub enum BeginError {
     },
     /// The blob is stored, completely or partially, with a different size. If that size isn't
     /// proved, prove the new one: see [`BlobStore::prove`](super::BlobStore::prove).
-    #[error("the blob is held with a size of {size} bytes")]
+    #[error("size mismatch: the blob is already stored with a size of {size} bytes")]
     OtherSize {
         /// The stored size.
         size: u64,
@@ -142,22 +149,22 @@ pub enum BeginError {
 pub enum WriteError {
     /// The data isn't part of the blob, or the claimed size is false. Nothing from that point on
     /// was stored. If the size is proved, the sender is at fault.
-    #[error("what came doesn't have the blob's hash, in chunk groups {groups:?}")]
+    #[error("received data does not match the blob's hash in chunk groups {groups:?}")]
     Wrong {
         /// The groups that failed verification: one, or all under a pair of hashes.
         groups: Range<u64>,
     },
     /// The encoding continues past the end of the range.
-    #[error("{excess} bytes follow the encoding's end")]
+    #[error("{excess} unexpected bytes after the end of the encoded range")]
     TooLong {
         /// The number of trailing bytes.
         excess: usize,
     },
     /// The encoding ended early. The groups before that point are stored.
-    #[error("the encoding ends in the middle")]
+    #[error("the encoded range is truncated")]
     TooShort,
     /// The blob turned out to have a different size. Restart the download.
-    #[error("the claimed size was replaced by a proved one")]
+    #[error("the blob's verified size differs from the claimed size: restart the download")]
     Superseded,
     /// The quota would be exceeded.
     #[error(transparent)]
@@ -172,7 +179,7 @@ pub enum WriteError {
 #[non_exhaustive]
 pub enum ProveError {
     /// The size or the proof is false, and its sender is at fault.
-    #[error("this is no proof that the blob has {size} bytes")]
+    #[error("invalid proof for a blob size of {size} bytes")]
     Wrong {
         /// The claimed size.
         size: u64,
@@ -187,22 +194,22 @@ pub enum ProveError {
 #[non_exhaustive]
 pub enum ReadError {
     /// No part of the blob is stored.
-    #[error("the blob is not here: fetch it first")]
+    #[error("blob not found locally: fetch it first")]
     Absent,
     /// Part of the requested range is missing.
-    #[error("chunk groups {groups:?} are not here: fetch them first")]
+    #[error("chunk groups {groups:?} not found locally: fetch them first")]
     Missing {
         /// The first missing run.
         groups: Range<u64>,
     },
     /// The data on disk was corrupt and has been dropped. Fetch it again.
-    #[error("chunk groups {groups:?} were damaged on the disk and dropped: fetch them again")]
+    #[error("chunk groups {groups:?} were corrupt on disk and have been dropped: fetch them again")]
     Damaged {
         /// The dropped groups: one, or all under a damaged pair of hashes.
         groups: Range<u64>,
     },
     /// The range is beyond the end of the blob.
-    #[error("the blob has only {size} bytes")]
+    #[error("range out of bounds: the blob has only {size} bytes")]
     OutOfRange {
         /// The blob's proved or claimed size.
         size: u64,
@@ -227,10 +234,10 @@ impl From<ReadError> for io::Error {
 #[non_exhaustive]
 pub enum RemoveError {
     /// The blob isn't stored.
-    #[error("the blob is not here")]
+    #[error("blob not found locally")]
     Absent,
     /// The blob is pinned, directly or through a collection.
-    #[error("the blob is pinned, itself or by a collection: unpin it first")]
+    #[error("the blob is pinned, directly or through a collection: unpin it first")]
     Pinned,
     /// The blob is being read, written or served.
     #[error("the blob is in use: try again later")]
@@ -245,10 +252,10 @@ pub enum RemoveError {
 #[non_exhaustive]
 pub enum PinError {
     /// The pin's name is invalid.
-    #[error("a pin's name has 1 to 64 of a-z, 0-9, '_' and '-'")]
+    #[error("invalid pin name: expected 1 to 64 characters from a-z, 0-9, '_' and '-'")]
     Name,
     /// The blob was to be pinned as a collection, but isn't one.
-    #[error("the blob is no collection: pin it as a blob")]
+    #[error("the blob is not a collection: pin it as a single blob")]
     NotACollection(#[source] CollectionError),
     /// The blob was to be pinned as a collection, but can't be read.
     #[error(transparent)]
@@ -266,7 +273,7 @@ pub enum ExportError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// A file of the collection can't be read.
-    #[error("can't export {name:?} of the collection")]
+    #[error("failed to export collection entry {name:?}")]
     Entry {
         /// The file's name.
         name: String,
@@ -275,10 +282,10 @@ pub enum ExportError {
         source: ReadError,
     },
     /// The blob isn't a collection.
-    #[error("the blob is no collection")]
+    #[error("the blob is not a collection")]
     Collection(#[from] CollectionError),
     /// The target already exists.
-    #[error("{} is there already: choose a new name", path.display())]
+    #[error("{} already exists: choose another name", path.display())]
     Exists {
         /// The target.
         path: PathBuf,

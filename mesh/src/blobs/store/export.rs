@@ -110,10 +110,14 @@ impl BlobGuard {
                 self.store.index().set_children(*self.id(), children);
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, blob = %self.id(), "pinned as a collection, isn't one");
+                tracing::warn!(
+                    %error,
+                    blob = %self.id(),
+                    "blob is pinned as a collection but is not a valid collection"
+                );
             }
             Err(error) => {
-                tracing::warn!(%error, blob = %self.id(), "a pinned collection can't be read");
+                tracing::warn!(%error, blob = %self.id(), "failed to read a pinned collection");
             }
         }
     }

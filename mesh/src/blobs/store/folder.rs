@@ -151,7 +151,10 @@ impl Folder {
             let entry = entry.map_err(FileError::at(path.clone()))?;
             let name = entry.file_name();
             let Some((id, kind)) = name.to_str().and_then(parse) else {
-                tracing::warn!(file = %entry.path().display(), "not a blob's file, left alone");
+                tracing::warn!(
+                    file = %entry.path().display(),
+                    "ignoring an unexpected file in the blob store"
+                );
                 continue;
             };
             let file = entry.metadata().and_then(|metadata| {
@@ -232,7 +235,11 @@ impl Drop for TempFile {
         if let Some(path) = &self.path
             && let Err(error) = fs::remove_file(path)
         {
-            tracing::warn!(%error, file = %path.display(), "a temporary file stays until restart");
+            tracing::warn!(
+                %error,
+                file = %path.display(),
+                "failed to delete a temporary file: it remains until restart"
+            );
         }
     }
 }
@@ -244,7 +251,11 @@ pub(super) struct TrashedFile(PathBuf);
 impl Drop for TrashedFile {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.0) {
-            tracing::warn!(%error, file = %self.0.display(), "a removed blob stays until restart");
+            tracing::warn!(
+                %error,
+                file = %self.0.display(),
+                "failed to delete a removed blob's file: it remains until restart"
+            );
         }
     }
 }
@@ -253,7 +264,7 @@ impl Drop for TrashedFile {
 pub(super) fn touch(file: &File) {
     let now = UNIX_EPOCH + Duration::from_millis(Clock::wall_millis());
     if let Err(error) = file.set_modified(now) {
-        tracing::debug!(%error, "the use of a blob isn't remembered over a restart");
+        tracing::debug!(%error, "failed to record a blob's last use on disk");
     }
 }
 
@@ -283,7 +294,7 @@ struct Lock(File);
 impl Drop for Lock {
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
-            tracing::warn!(%error, "the folder of a blob store stays locked");
+            tracing::warn!(%error, "failed to unlock the blob store folder");
         }
     }
 }

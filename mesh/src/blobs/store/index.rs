@@ -128,7 +128,7 @@ impl Index {
         self.used += charge;
         self.kept += if slot.is_protected() { charge } else { 0 };
         let before = self.slots.insert(slot.blob.id, slot);
-        assert!(before.is_none(), "a blob has one slot");
+        assert!(before.is_none(), "a blob must not be indexed twice");
     }
 
     /// Signals that all blobs found on opening have been inserted.
@@ -181,7 +181,11 @@ impl Index {
         (
             true,
             folder.trash_all(id).unwrap_or_else(|error| {
-                tracing::warn!(%error, blob = %id, "files of a blob that came to nothing stay");
+                tracing::warn!(
+                    %error,
+                    blob = %id,
+                    "failed to delete the files of an abandoned blob"
+                );
                 Vec::new()
             }),
         )

@@ -86,7 +86,10 @@ pub(super) fn load(folder: &Folder) -> Result<BTreeMap<(BlobId, String), PinScop
     for entry in fs::read_dir(&pins).map_err(FileError::at(pins.clone()))? {
         let entry = entry.map_err(FileError::at(pins.clone()))?;
         let Some(pin) = entry.file_name().to_str().and_then(parse) else {
-            tracing::warn!(file = %entry.path().display(), "not a pin, left alone");
+            tracing::warn!(
+                file = %entry.path().display(),
+                "ignoring an unexpected file in the pins folder"
+            );
             continue;
         };
         let reach = found.entry((pin.id, pin.name)).or_insert(pin.reach);

@@ -138,7 +138,7 @@ impl S3Fifo {
             .estimated_items_capacity(remembered as usize)
             .weight_capacity(capacity)
             .build()
-            .expect("both capacities are given");
+            .expect("both cache capacities were set above");
         let lifecycle = EvictionListener(victims.clone());
         let hasher = DefaultHashBuilder::default();
         Self { cache: Cache::with_options(options, ByWeight, hasher, lifecycle), victims, quota }

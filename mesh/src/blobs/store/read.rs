@@ -75,7 +75,7 @@ impl Walk {
         match self.steps.next() {
             None => Ok(None),
             Some(Step::Parent { node, is_root, left, right }) => {
-                let expected = self.stack.pop().expect("a walk expects a hash for each node");
+                let expected = self.stack.pop().expect("the stack holds a hash for each tree node");
                 let at = self.tree.pair_at(node);
                 if !self.load_pair(at, &expected, is_root).map_err(|e| self.io_error(e))? {
                     let groups = self.tree.groups_under(node);
@@ -93,7 +93,8 @@ impl Walk {
             Some(Step::Leaf { group, len, is_root }) => {
                 let at = group * GROUP;
                 self.leaf.resize(len, 0);
-                let expected = self.stack.pop().expect("a walk expects a hash for each group");
+                let expected =
+                    self.stack.pop().expect("the stack holds a hash for each chunk group");
                 let read = match self.source.files.data.read_exact_at(&mut self.leaf, at) {
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => false,
                     read => read.map(|()| true).map_err(|e| self.io_error(e))?,
@@ -108,7 +109,7 @@ impl Walk {
 
     /// Maps a pair's outboard offset to its range in the window.
     fn window_range(&self, at: u64) -> Range<usize> {
-        let start = usize::try_from(at - self.window_at).expect("a window fits in memory");
+        let start = usize::try_from(at - self.window_at).expect("a window offset fits in usize");
         start..start + PAIR as usize
     }
 
@@ -118,7 +119,7 @@ impl Walk {
         if at < self.window_at || at + PAIR > end {
             self.window_at = (at + PAIR).saturating_sub(WINDOW);
             let len = at + PAIR - self.window_at;
-            self.window.resize(usize::try_from(len).expect("a window fits in memory"), 0);
+            self.window.resize(usize::try_from(len).expect("a window length fits in usize"), 0);
             self.source.files.read_pairs(self.source.size, &mut self.window, self.window_at)?;
         }
         let (left, right) = split(&self.window[self.window_range(at)]);
@@ -142,7 +143,8 @@ impl Walk {
         let mut builder = Builder::new(groups.start, tmp);
         for group in groups.clone() {
             let len = tree::run_len(*size, &(group..group + 1));
-            self.leaf.resize(usize::try_from(len).expect("a group fits in memory"), 0);
+            self.leaf
+                .resize(usize::try_from(len).expect("a chunk group's length fits in usize"), 0);
             read_or_zeros(&files.data, &mut self.leaf, group * GROUP)?;
             builder.push(&self.leaf, false)?;
         }
@@ -161,7 +163,7 @@ impl Walk {
             files.data.write_all_at(&bytes[..len], place)?;
             place += len as u64;
         }
-        tracing::warn!(file = %files.path.display(), ?groups, "mended damaged hashes");
+        tracing::warn!(file = %files.path.display(), ?groups, "repaired corrupt hashes of a blob");
         self.window.clear();
         self.load_pair(at, expected, is_root)
     }
@@ -172,7 +174,7 @@ impl Walk {
 }
 
 fn split(pair: &[u8]) -> (Hash, Hash) {
-    tree::split_pair(pair.try_into().expect("a pair has 64 bytes"))
+    tree::split_pair(pair.try_into().expect("a hash pair has 64 bytes"))
 }
 
 impl BlobGuard {
@@ -210,7 +212,7 @@ impl BlobGuard {
             return Err(ReadError::OutOfRange { size });
         }
         let end = offset.saturating_add(buffer.len() as u64).min(size);
-        let len = usize::try_from(end - offset).expect("a buffer fits in memory");
+        let len = usize::try_from(end - offset).expect("a buffer length fits in usize");
         if len == 0 {
             return Ok(0);
         }
@@ -282,7 +284,8 @@ impl Reader {
         if !buffered.contains(&self.at) {
             self.fill()?;
         }
-        let from = usize::try_from(self.at - self.buffer_at).expect("a buffer fits in memory");
+        let from =
+            usize::try_from(self.at - self.buffer_at).expect("a buffer offset fits in usize");
         self.at = self.buffer_at + self.buffer.len() as u64;
         Ok(&self.buffer[from..])
     }

@@ -70,7 +70,11 @@ impl BlobGuard {
         for kind in [Kind::Held, Kind::Tree, Kind::Part] {
             // Leftovers are removed when the store is next opened.
             if let Err(error) = self.store.folder.trash(self.id(), kind) {
-                tracing::debug!(%error, blob = %self.id(), "a leftover stays until restart");
+                tracing::debug!(
+                    %error,
+                    blob = %self.id(),
+                    "failed to delete a leftover file: it remains until restart"
+                );
             }
         }
     }
@@ -111,7 +115,7 @@ impl BlobGuard {
         reservation: &mut Reservation,
     ) -> Result<(), WriteError> {
         let Some(files) = self.files_to_write(size)? else { return Ok(()) };
-        let (tree, _) = files.part.as_ref().expect("a partial blob has an outboard");
+        let (tree, _) = files.part.as_ref().expect("a partial blob has a hash tree file");
         let new = self.unwritten_pairs(pairs);
         let written = write_pairs(tree, new);
         let written = written.and_then(|()| files.data.write_all_at(data, group * GROUP));
@@ -145,7 +149,7 @@ impl BlobGuard {
             State::Partial(part) if part.size == size => part,
             _ => return Err(WriteError::Superseded),
         };
-        let (_, bits) = files.part.as_ref().expect("a partial blob has bits");
+        let (_, bits) = files.part.as_ref().expect("a partial blob has a bitmap file");
         part.held.insert(groups.clone());
         if let Err(error) = bitmap::write(bits, &part.held, groups.clone()) {
             part.held.remove(groups);
@@ -197,7 +201,7 @@ impl BlobGuard {
         if !inner.files.as_ref().is_some_and(|files| Arc::ptr_eq(files, read_from)) {
             return Ok(());
         }
-        tracing::warn!(blob = %self.id(), ?groups, "damaged on the disk, dropped");
+        tracing::warn!(blob = %self.id(), ?groups, "dropped blob data that is corrupt on disk");
         match &mut inner.state {
             State::Absent => return Ok(()),
             State::Partial(part) => {

@@ -114,7 +114,7 @@ impl Tree {
     /// Returns the offset of a node's pair in the outboard.
     pub(super) fn pair_at(&self, node: TreeNode) -> u64 {
         let offset = self.tree.post_order_offset(node);
-        offset.expect("the walk visits nodes of this tree alone").value() * PAIR
+        offset.expect("the walk visits only nodes of this tree").value() * PAIR
     }
 
     /// Returns the groups under a node.
@@ -153,7 +153,7 @@ pub(super) fn leaf_hash(group: u64, data: &[u8], is_root: bool) -> Hash {
 
 pub(super) fn split_pair(pair: &[u8; PAIR as usize]) -> (Hash, Hash) {
     let (left, right) = pair.split_at(32);
-    let hash = |half: &[u8]| Hash::from_slice(half).expect("half a pair has 32 bytes");
+    let hash = |half: &[u8]| Hash::from_slice(half).expect("a hash has 32 bytes");
     (hash(left), hash(right))
 }
 
@@ -195,8 +195,8 @@ impl Builder {
     }
 
     fn merge(&mut self, is_root: bool) -> io::Result<()> {
-        let right = self.stack.pop().expect("two subtrees are there");
-        let left = self.stack.pop().expect("two subtrees are there");
+        let right = self.stack.pop().expect("a merge has two subtrees on the stack");
+        let left = self.stack.pop().expect("a merge has two subtrees on the stack");
         self.outboard.write_all(left.as_bytes())?;
         self.outboard.write_all(right.as_bytes())?;
         self.stack.push(parent_hash(&left, &right, is_root));
@@ -209,7 +209,7 @@ impl Builder {
             let is_last = self.stack.len() == 2;
             self.merge(is_root && is_last)?;
         }
-        let root = self.stack.pop().expect("a blob has a group");
+        let root = self.stack.pop().expect("a blob has at least one chunk group");
         io::Seek::rewind(&mut self.outboard)?;
         Ok((root, self.outboard))
     }

@@ -73,10 +73,10 @@ impl Decoder {
     }
 
     fn verify_item(&mut self, bytes: &[u8], store: GroupSink<'_>) -> Result<(), WriteError> {
-        let expected = self.stack.pop().expect("a walk expects a hash for each step");
-        match self.next.take().expect("an item belongs to a step") {
+        let expected = self.stack.pop().expect("the stack holds a hash for each step");
+        match self.next.take().expect("a step is pending for each item") {
             Step::Parent { node, is_root, left, right } => {
-                let pair = bytes.try_into().expect("a pair has 64 bytes");
+                let pair = bytes.try_into().expect("a hash pair has 64 bytes");
                 let (l, r) = tree::split_pair(pair);
                 if tree::parent_hash(&l, &r, is_root) != expected {
                     return Err(WriteError::Wrong { groups: self.tree.groups_under(node) });

@@ -39,7 +39,11 @@ impl Writeback {
             let mut failed =
                 syncing.writeback.failed.lock().unwrap_or_else(PoisonError::into_inner);
             if let Err(error) = syncing.data.sync_data() {
-                tracing::warn!(file = %syncing.path.display(), %error, "can't sync a download");
+                tracing::warn!(
+                    file = %syncing.path.display(),
+                    %error,
+                    "failed to sync a download to disk"
+                );
                 *failed = Some(error.kind());
             }
             drop(failed);

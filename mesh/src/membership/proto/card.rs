@@ -142,7 +142,7 @@ impl<C> Encode<C> for Card {
 
 impl<'b, C> Decode<'b, C> for Card {
     fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
-        let malformed = || minicbor::decode::Error::message("malformed card");
+        let malformed = || minicbor::decode::Error::message("malformed member card");
         if d.array()? != Some(2) {
             return Err(malformed());
         }
@@ -167,9 +167,9 @@ impl<'b, C> Decode<'b, C> for Card {
 #[non_exhaustive]
 pub enum CardError {
     /// A field is over its limit.
-    #[error("the card is larger than a card may be")]
+    #[error("member card too large: a field exceeds its limit")]
     TooLarge,
     /// The card is not signed by its owner.
-    #[error("the card is not signed by its owner")]
+    #[error("member card is not signed by its owner")]
     Forged(#[from] InvalidSignature),
 }

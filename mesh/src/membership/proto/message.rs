@@ -113,9 +113,9 @@ mod news {
         d: &mut Decoder<'b>,
         context: &mut C,
     ) -> Result<Vec<Update>, minicbor::decode::Error> {
-        let count = d
-            .array()?
-            .ok_or_else(|| minicbor::decode::Error::message("updates of unknown length"))?;
+        let count = d.array()?.ok_or_else(|| {
+            minicbor::decode::Error::message("expected a definite-length array of updates")
+        })?;
         let mut updates = Vec::new();
         for _ in 0..count {
             let mut ahead = d.probe();

@@ -16,7 +16,7 @@ impl Network {
         while let Some(output) = self.budget.poll_output() {
             match output {
                 budget::Output::Ban { peer, fault } => {
-                    tracing::warn!(peer = %peer_id(&peer), %fault, "dropped a misbehaving peer");
+                    tracing::warn!(peer = %peer_id(&peer), %fault, "banned a misbehaving peer");
                     self.metrics.bans.inc();
                     self.deny_peer(peer_id(&peer));
                 }

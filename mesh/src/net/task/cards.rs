@@ -79,7 +79,7 @@ impl Network {
         let restarted = before.is_some_and(|before| before < incarnation);
         let connections = self.peers.get(&peer).map_or(0, |peer| peer.connections.len());
         if restarted && connections > 1 {
-            self.reset_peer(peer, "it has restarted");
+            self.reset_peer(peer, "the peer restarted");
         }
     }
 
@@ -88,7 +88,7 @@ impl Network {
     /// first for the peer too, so the peer redials: our dial could arrive before it has noticed the
     /// close.
     pub(super) fn reset_peer(&mut self, peer: PeerId, why: &str) {
-        tracing::debug!(%peer, why, "closed: the next connection is fresh");
+        tracing::debug!(%peer, why, "closing all connections to reset the peer's state");
         let _ = self.swarm.disconnect_peer_id(peer);
         self.dialer.defer(peer, self.clock.now() + REDIAL_DELAY);
     }

@@ -49,7 +49,11 @@ impl Network {
             }
             SwarmEvent::ListenerClosed { listener_id, reason, .. } => {
                 match self.relays.on_closed(self.clock.now(), listener_id) {
-                    Some(relay) => tracing::info!(%relay, ?reason, "not reached through the relay"),
+                    Some(relay) => tracing::info!(
+                        %relay,
+                        ?reason,
+                        "stopped listening through the relay"
+                    ),
                     None if reason.is_ok() => tracing::debug!("stopped listening"),
                     None => tracing::warn!(?reason, "stopped listening"),
                 }
@@ -117,7 +121,7 @@ impl Network {
         let is_gone =
             matches!(event.result, Err(ping::Failure::Timeout | ping::Failure::Other { .. }));
         if is_gone && self.config.preset != Preset::Local {
-            tracing::info!(peer = %event.peer, "closed: it doesn't answer any more");
+            tracing::info!(peer = %event.peer, "closing connection: ping failed");
             self.swarm.close_connection(event.connection);
         }
     }
@@ -168,7 +172,7 @@ impl Network {
     #[tracing::instrument(level = "debug", skip_all, fields(%peer))]
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint) {
         let Some(key) = public_key(&peer) else {
-            tracing::info!(%peer, "closed: every member has an Ed25519 key, this one hasn't");
+            tracing::info!(%peer, "closing connection: the peer's key is not an Ed25519 key");
             let _ = self.swarm.disconnect_peer_id(peer);
             return;
         };
@@ -247,8 +251,8 @@ impl Network {
             {
                 let address = discovery::split_peer(address.clone()).0;
                 tracing::warn!(
-                    "at the seed {address} answers {found}, and not {peer}: if it was installed \
-                     anew, use {address}/p2p/{found}"
+                    "seed {address} has peer id {found}, expected {peer}: if it was reinstalled, \
+                     use {address}/p2p/{found}"
                 );
             }
         }
@@ -258,7 +262,7 @@ impl Network {
     fn on_identified(&mut self, peer: PeerId, connection: ConnectionId, info: identify::Info) {
         let theirs = &info.protocol_version;
         if theirs.starts_with("/aether/") && *theirs != identify_protocol(&self.mesh) {
-            tracing::info!(%peer, theirs, "closed: a node of another mesh");
+            tracing::info!(%peer, theirs, "closing connection: the peer belongs to another mesh");
             let _ = self.swarm.disconnect_peer_id(peer);
             return;
         }

@@ -91,7 +91,7 @@ impl Network {
         if self.has_inbound_link() {
             self.external.inbound.on_reached(&address);
         } else if self.external.inbound.on_failed(&address) {
-            tracing::warn!(%address, "others can't reach this address: a firewall may be closed");
+            tracing::warn!(%address, "peers cannot reach this address: check the firewall");
             self.on_addresses();
         }
     }
@@ -173,7 +173,7 @@ impl Network {
         let outdated: Vec<Multiaddr> =
             self.swarm.external_addresses().filter(is_outdated).cloned().collect();
         for address in &outdated {
-            tracing::info!(%address, "others see this node elsewhere now");
+            tracing::info!(%address, "removing an outdated external address");
             self.swarm.remove_external_address(address);
         }
         if !outdated.is_empty() {
@@ -210,10 +210,10 @@ impl Network {
         tracing::info!(
             is_public,
             relays,
-            "others reach this node {}",
+            "this node is reachable {}",
             match is_public {
                 true => "directly",
-                false => "through relays alone",
+                false => "only through relays",
             }
         );
     }
@@ -269,7 +269,7 @@ impl Network {
     pub(super) fn on_punched(&mut self, peer: PeerId, connection: ConnectionId) {
         let state = self.peers.get_mut(&peer);
         if let Some(link) = state.and_then(|state| state.connections.get_mut(&connection)) {
-            tracing::debug!(%peer, "reached without the relay from now on");
+            tracing::debug!(%peer, "hole punching succeeded: connected directly");
             link.punched = true;
         }
     }
@@ -310,7 +310,7 @@ impl Network {
         let sockets: BTreeSet<u16> = own.filter_map(udp_port).collect();
         let nat = nat::mapping(&sockets, &seen[usize::from(is_ip6)]);
         if std::mem::replace(&mut self.external.nat, nat) != nat {
-            tracing::debug!(?nat, "others see where this node's connections come from");
+            tracing::debug!(?nat, "detected NAT type changed");
             self.announce();
         }
     }
@@ -367,7 +367,7 @@ impl Network {
             match self.swarm.listen_on(relay.clone().with(Protocol::P2pCircuit)) {
                 Ok(listener) => self.relays.on_listening(&relay, listener),
                 Err(error) => {
-                    tracing::warn!(%relay, %error, "can't listen through the relay");
+                    tracing::warn!(%relay, %error, "failed to listen through the relay");
                     self.relays.on_refused(now, &relay);
                 }
             }

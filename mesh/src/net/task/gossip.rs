@@ -11,10 +11,10 @@ impl Network {
         self.topics.insert(name.hash(), topic);
         let gossip = &mut self.swarm.behaviour_mut().gossip;
         if let Err(reason) = gossip.set_topic_params(name.clone(), topic_score()) {
-            tracing::warn!(reason, "topic scores are off");
+            tracing::warn!(reason, "failed to enable peer scoring for the topic");
         }
         if let Err(error) = gossip.subscribe(&name) {
-            tracing::error!(%error, ?topic, "gossipsub refused the topic");
+            tracing::error!(%error, ?topic, "failed to subscribe to gossipsub topic");
         }
         // Pick up the peers that subscribed before we joined the topic.
         let hash = name.hash();
@@ -46,7 +46,7 @@ impl Network {
             Err(gossipsub::PublishError::NoPeersSubscribedToTopic) => Outcome::NoReaders,
             Err(gossipsub::PublishError::AllQueuesFull(_)) => Outcome::Full,
             Err(error) => {
-                tracing::error!(%error, ?topic, "gossipsub refused an envelope");
+                tracing::error!(%error, ?topic, "failed to publish an envelope to gossipsub");
                 Outcome::Full
             }
         };
@@ -66,7 +66,7 @@ impl Network {
         let id = MessageId::from(id.as_slice());
         let gossip = &mut self.swarm.behaviour_mut().gossip;
         if !gossip.report_message_validation_result(&id, &peer_id(&from), acceptance) {
-            tracing::debug!("a verdict came after its message had left the cache");
+            tracing::debug!("message left the gossipsub cache before its validation finished");
         }
     }
 
@@ -103,7 +103,7 @@ impl Network {
                 self.to_topics.send(TopicsEvent::NotNeighbour { topic, peer: key });
             }
             gossipsub::Event::GossipsubNotSupported { peer_id } => {
-                tracing::debug!(peer = %peer_id, "doesn't speak gossipsub");
+                tracing::debug!(peer = %peer_id, "peer does not support gossipsub");
             }
             gossipsub::Event::SlowPeer { peer_id, failed_messages } => {
                 self.metrics.slow_peers.inc();

@@ -30,7 +30,7 @@ impl Network {
         }
         let options = DialOpts::peer_id(peer).condition(PeerCondition::Always).addresses(near);
         if let Err(error) = self.swarm.dial(options.build()) {
-            tracing::debug!(%peer, %error, "a neighbour isn't dialed");
+            tracing::debug!(%peer, %error, "failed to dial a peer on the local network");
         }
     }
 }

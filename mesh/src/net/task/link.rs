@@ -43,11 +43,11 @@ impl Network {
                 }
             },
             request_response::Event::OutboundFailure { peer, request_id, error, .. } => {
-                tracing::debug!(%peer, %error, "frame not delivered");
+                tracing::debug!(%peer, %error, "failed to send frame");
                 self.requests.remove(&request_id);
             }
             request_response::Event::InboundFailure { peer, error, .. } => {
-                tracing::debug!(%peer, %error, "frame not received");
+                tracing::debug!(%peer, %error, "failed to receive frame");
                 // The codec returns this kind for an oversized frame.
                 if let request_response::InboundFailure::Io(error) = error
                     && error.kind() == io::ErrorKind::InvalidData
@@ -96,7 +96,7 @@ impl Network {
                 }
             }
             Err(FrameError::UnknownKind { kind }) => {
-                tracing::debug!(%peer, kind, "ignored a frame of a later release");
+                tracing::debug!(%peer, kind, "ignored an unknown frame kind from a newer release");
             }
             Err(error) => {
                 tracing::debug!(%peer, %error, "malformed frame");

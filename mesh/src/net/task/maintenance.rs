@@ -38,7 +38,7 @@ impl Network {
                 continue;
             }
             if let (Err(error), Dial::Peer(peer, _)) = (result, &dial) {
-                tracing::debug!(%peer, %error, "not dialed");
+                tracing::debug!(%peer, %error, "failed to dial peer");
                 self.dialer.on_dial_failed(self.clock.now(), *peer);
             }
         }
@@ -126,7 +126,7 @@ impl Network {
         let namespace = crate::net::behaviour::namespace(&self.mesh);
         let client = &mut self.swarm.behaviour_mut().rendezvous_client;
         if let Err(error) = client.register(namespace.clone(), point, None) {
-            tracing::debug!(%error, %point, "not registered at rendezvous");
+            tracing::debug!(%error, %point, "failed to register at the rendezvous point");
         }
         client.discover(Some(namespace), None, None, point);
     }
@@ -152,7 +152,7 @@ impl Network {
             surplus.extend(streams.surplus(peer));
         }
         for connection in surplus {
-            tracing::debug!(%connection, "closing a second connection to one peer");
+            tracing::debug!(%connection, "closing a duplicate connection");
             self.swarm.close_connection(connection);
         }
     }
@@ -173,7 +173,7 @@ impl Network {
             let is_settled = state.linked && state.connections.values().all(is_old);
             if is_settled && !self.resets.contains_key(&peer) {
                 self.resets.insert(peer, now);
-                self.reset_peer(peer, "it has announced no topic");
+                self.reset_peer(peer, "the peer announced no topics");
             }
         }
     }
@@ -193,7 +193,7 @@ impl Network {
         let is_idle = |peer: &&PeerId| !needed.contains(peer) && !streams.has_streams(peer);
         let idle: Vec<PeerId> = self.peers.keys().filter(is_idle).copied().collect();
         for peer in idle.into_iter().take(surplus) {
-            tracing::debug!(%peer, "let go: near the limit of connections, and idle");
+            tracing::debug!(%peer, "disconnecting an idle peer: near the connection limit");
             let _ = self.swarm.disconnect_peer_id(peer);
         }
     }

@@ -45,7 +45,7 @@ impl Network {
             let Some(probed) = links.values().find_map(|link| link.probed.filter(is_over)) else {
                 continue;
             };
-            tracing::info!(%peer, "closed: no answer since a network changed");
+            tracing::info!(%peer, "closing connection: no response since a network change");
             // If no old connection survives, the peer has started over. Close the new ones too, or
             // gossipsub won't resend our subscriptions.
             let is_lost =

@@ -24,7 +24,7 @@ const MAX_SEARCHES: usize = 64;
 const MAX_FOUND: usize = 64;
 
 /// Maximum remote records stored.
-const MAX_RECORDS: NonZeroUsize = NonZeroUsize::new(16_384).expect("more than none");
+const MAX_RECORDS: NonZeroUsize = NonZeroUsize::new(16_384).expect("the constant is not zero");
 
 /// Local records republished per tick.
 const REPUBLISH_BATCH: usize = 8;
@@ -64,7 +64,10 @@ impl Network {
     pub(super) fn provide(&mut self, key: &ProviderKey) {
         // Kademlia republishes every 12 hours, and expires remote records after 48.
         if let Err(error) = self.swarm.behaviour_mut().kad.start_providing(record_key(key)) {
-            tracing::warn!(%error, "no provider record: others find this only by gossip");
+            tracing::warn!(
+                %error,
+                "failed to publish a DHT provider record: peers must rely on gossip"
+            );
         }
     }
 
@@ -78,7 +81,7 @@ impl Network {
             store.remove_provider(&key, &provider);
         }
         if let Err(error) = store.add_provider(record) {
-            tracing::debug!(%error, "a provider record isn't kept");
+            tracing::debug!(%error, "failed to store a DHT provider record");
         }
     }
 

@@ -154,16 +154,16 @@ impl Network {
     pub(super) fn on_clock(&mut self, peer: PeerId, ahead: i64) {
         if ahead == 0 {
             self.clocks.remove(&peer);
-            return tracing::info!(%peer, "the clocks of this node and of a peer agree again");
+            return tracing::info!(%peer, "peer's clock is back in sync with this node's");
         }
         self.clocks.insert(peer, ahead);
         let minutes = ahead.unsigned_abs() / 60_000;
         let side = if ahead > 0 { "ahead of" } else { "behind" };
         tracing::warn!(
             %peer,
-            "a peer's clock is {minutes} minutes {side} this node's: messages on topics between \
-             nodes with such clocks are refused, unless the two are connected. Set the clock that \
-             is wrong; nothing needs a restart"
+            "peer's clock is {minutes} minutes {side} this node's: topic messages between the two \
+             are rejected unless they are directly connected; correct the wrong clock (no restart \
+             needed)"
         );
     }
 }

@@ -54,7 +54,7 @@ impl Network {
             for addresses in [direct, circuit].into_iter().filter(|it| !it.is_empty()) {
                 let options = DialOpts::peer_id(*peer).condition(PeerCondition::Always);
                 if let Err(error) = self.swarm.dial(options.addresses(addresses).build()) {
-                    tracing::debug!(%peer, %error, "stays relayed");
+                    tracing::debug!(%peer, %error, "failed to dial peer: connection stays relayed");
                 }
             }
         }

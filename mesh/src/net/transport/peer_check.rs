@@ -22,7 +22,7 @@ use crate::discovery::{is_relayed, split_peer};
 
 /// A different peer answered than the one dialed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("another node answers there: {0}")]
+#[error("unexpected peer id at this address: {0}")]
 pub(crate) struct WrongPeer(pub(crate) PeerId);
 
 impl WrongPeer {

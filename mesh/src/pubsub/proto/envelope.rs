@@ -96,7 +96,10 @@ impl Envelope {
         header: Header,
         payload: &[u8],
     ) -> Self {
-        assert!(!payload.is_empty() && payload.len() <= MAX_PAYLOAD, "the outbox bounds payloads");
+        assert!(
+            !payload.is_empty() && payload.len() <= MAX_PAYLOAD,
+            "the outbox limits the payload size"
+        );
         let author = key.public();
         let mut writer = Writer::with_capacity(OVERHEAD + payload.len());
         writer.u8(1).array(author.as_bytes());
@@ -106,7 +109,7 @@ impl Envelope {
         let signature = key.sign(&digest(mesh, topic, &signed));
         let mut bytes = signed;
         bytes.extend_from_slice(signature.as_bytes());
-        Self::decode(bytes.into()).expect("what was just sealed is well-formed")
+        Self::decode(bytes.into()).expect("a newly sealed envelope is well-formed")
     }
 
     /// Decodes an envelope without authenticating it; see [`verify`](Self::verify).
@@ -177,7 +180,7 @@ fn digest(mesh: &MeshId, topic: &TopicId, signed: &[u8]) -> Hash {
 #[non_exhaustive]
 pub enum EnvelopeError {
     /// Written by a later release. The forwarding peer is not at fault.
-    #[error("envelope version {version} is not known here")]
+    #[error("unsupported envelope version {version}")]
     Version {
         /// Version found.
         version: u8,
@@ -189,7 +192,7 @@ pub enum EnvelopeError {
         len: usize,
     },
     /// The envelope has no messages, or an invalid sequence number.
-    #[error("an envelope holds at least one message, and counts from 1")]
+    #[error("the envelope has no messages or an invalid sequence number")]
     Empty,
     /// Too short, or the payload isn't a CBOR sequence.
     #[error("the envelope is malformed")]

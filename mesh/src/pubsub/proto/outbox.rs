@@ -212,7 +212,10 @@ impl Outbox {
     /// If `max_batch` is over the largest payload of an envelope, or a bound is zero.
     pub fn new(config: Config) -> Self {
         assert!(config.max_batch > 0 && config.max_batch <= MAX_PAYLOAD, "max_batch out of range");
-        assert!(config.window > 0 && config.max_handing > 0, "bounds are positive");
+        assert!(
+            config.window > 0 && config.max_handing > 0,
+            "window and max_handing must be positive"
+        );
         Self {
             config,
             topics: BTreeMap::new(),

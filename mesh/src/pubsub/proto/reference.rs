@@ -45,7 +45,7 @@ impl Reference {
     /// # Panics
     /// If the message would fit an envelope.
     pub fn encode(&self) -> Vec<u8> {
-        assert!(self.size > MAX_PAYLOAD as u64, "small messages go as they are");
+        assert!(self.size > MAX_PAYLOAD as u64, "only large messages are sent by reference");
         let mut encoder = Encoder::new(Vec::new());
         let done = encoder.tag(Tag::new(TAG)).and_then(|encoder| encoder.array(2));
         let done = done.and_then(|encoder| encoder.u64(self.size));

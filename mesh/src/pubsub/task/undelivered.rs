@@ -30,11 +30,11 @@ impl fmt::Display for Unsent {
         let Self { topic, unread, unpulled } = self;
         write!(f, "topic {topic:?}: ")?;
         if *unread > 0 {
-            write!(f, "{unread} not sent, as no other node reads it")?;
+            write!(f, "{unread} not sent because no other node subscribes")?;
         }
         if *unpulled > 0 {
             let and = if *unread > 0 { "; " } else { "" };
-            write!(f, "{and}{unpulled} above 64 KiB not fetched by every node that reads it")?;
+            write!(f, "{and}{unpulled} larger than 64 KiB not fetched by every subscriber")?;
         }
         Ok(())
     }

@@ -106,8 +106,11 @@ impl Balancer {
     /// # Panics
     /// If a bound is zero, or fewer calls are allowed than instances.
     pub fn new(config: Config, seed: u64) -> Self {
-        assert!(config.max_instances > 0, "bounds are positive");
-        assert!(config.max_calls >= config.max_instances, "a call to every instance must fit");
+        assert!(config.max_instances > 0, "max_instances must be positive");
+        assert!(
+            config.max_calls >= config.max_instances,
+            "max_calls must be at least max_instances"
+        );
         Self {
             rng: ChaCha12Rng::seed_from_u64(seed),
             instances: Instances::default(),
@@ -147,7 +150,7 @@ impl Balancer {
     }
 
     fn on_call(&mut self, call: Call, can_queue: bool) {
-        assert!(!self.calls.contains_key(&call.id), "two calls have one number");
+        assert!(!self.calls.contains_key(&call.id), "duplicate call id");
         let mut named = match call.target {
             Target::Every | Target::Peer(_) => self.instances.accepting(),
             Target::Any | Target::Owner(_) => Vec::new(),

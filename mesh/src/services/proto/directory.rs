@@ -109,9 +109,9 @@ impl Directory {
     /// If a page can't hold an announcement, `ttl` is less than twice `refresh`, or `max_instances`
     /// is zero.
     pub fn new(config: Config, mesh: MeshId, key: SecretKey, incarnation: u64, seed: u64) -> Self {
-        assert!(config.page >= MAX_ANNOUNCEMENT, "an announcement must fit into a page");
-        assert!(config.ttl >= config.refresh * 2, "a single loss must not end an announcement");
-        assert!(config.max_instances > 0, "bounds are positive");
+        assert!(config.page >= MAX_ANNOUNCEMENT, "page must be large enough for one announcement");
+        assert!(config.ttl >= config.refresh * 2, "ttl must be at least twice refresh");
+        assert!(config.max_instances > 0, "max_instances must be positive");
         Self {
             config,
             mesh,

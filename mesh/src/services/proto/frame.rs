@@ -102,19 +102,19 @@ pub enum Shape {
 #[non_exhaustive]
 pub enum FrameError {
     /// The frame length is invalid.
-    #[error("a frame can't have {len} bytes")]
+    #[error("invalid frame length: {len} bytes")]
     Length {
         /// Length found.
         len: usize,
     },
     /// A name is empty or too long.
-    #[error("a name of {len} bytes is not allowed")]
+    #[error("invalid name length: {len} bytes")]
     Name {
         /// Length found.
         len: usize,
     },
     /// A piece is empty where it must not be, or too long.
-    #[error("a piece of {len} bytes is not allowed")]
+    #[error("invalid chunk length: {len} bytes")]
     Piece {
         /// Length found.
         len: usize,
@@ -147,7 +147,8 @@ impl Frame {
             Payload::Grant(bytes) => out.extend_from_slice(&bytes.to_be_bytes()),
             Payload::Cancel | Payload::GoingAway => {}
         }
-        let len = u32::try_from(out.len() - start - LENGTH).expect("heads and pieces are bounded");
+        let len =
+            u32::try_from(out.len() - start - LENGTH).expect("a frame's length fits in 32 bits");
         out[start..start + LENGTH].copy_from_slice(&len.to_be_bytes());
     }
 

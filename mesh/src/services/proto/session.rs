@@ -75,27 +75,27 @@ pub enum Fault {
     #[error("malformed frame")]
     Malformed(#[from] FrameError),
     /// Sent a frame that only the other end may send.
-    #[error("a frame that only the other end may send")]
+    #[error("unexpected frame: only the other side of the session may send it")]
     Direction,
     /// Sent a call number that isn't greater than all earlier ones.
-    #[error("a call's number came twice or out of order")]
+    #[error("duplicate or out-of-order call number")]
     Number,
     /// Referred to a call that was never made.
-    #[error("a frame about a call that was never made")]
+    #[error("unexpected frame for an unknown call")]
     NoCall,
     /// Sent a frame that the call's state or shape doesn't allow.
-    #[error("a frame that doesn't fit the call")]
+    #[error("unexpected frame for the call's state or type")]
     Sequence,
     /// Sent more than the announced length, or an oversized item.
-    #[error("more bytes than announced")]
+    #[error("received more bytes than announced, or an oversized item")]
     Length,
     /// Exceeded its credit, or granted an impossible amount.
-    #[error("more bytes than granted")]
+    #[error("flow control violation: credit exceeded or invalid")]
     Credit,
 }
 
 fn deadline_exceeded() -> CallError {
-    CallError::new(Code::DeadlineExceeded, "the deadline passed")
+    CallError::new(Code::DeadlineExceeded, "the call timed out")
 }
 
 #[cfg(test)]

@@ -41,7 +41,10 @@ pub fn lock_dir(path: &Path) -> io::Result<File> {
 pub fn hold_dir(path: &Path) -> io::Result<File> {
     let folder = File::open(path)?;
     if let Err(error) = folder.try_lock_shared() {
-        tracing::debug!(%error, "the system may delete the folder once it is unused for days");
+        tracing::debug!(
+            %error,
+            "failed to lock the folder: the system's temporary file cleanup may delete it"
+        );
     }
     Ok(folder)
 }

@@ -85,7 +85,11 @@ fn restrict(path: &Path, rights: &str) {
     icacls.arg(path).args(["/inheritance:r", "/grant:r"]);
     icacls.args(TRUSTED.map(|id| format!("*{id}:{rights}"))).creation_flags(CREATE_NO_WINDOW);
     if !icacls.output().is_ok_and(|output| output.status.success()) {
-        tracing::warn!(path = %path.display(), "other users may read this: keep it on NTFS");
+        tracing::warn!(
+            path = %path.display(),
+            "failed to restrict access, so other users may be able to read this path: use an NTFS \
+             volume"
+        );
     }
 }
 

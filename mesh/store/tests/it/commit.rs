@@ -270,7 +270,7 @@ fn what_is_too_long_is_refused_whole() {
 }
 
 #[test]
-#[should_panic(expected = "a batch changes keyspaces and logs of one store")]
+#[should_panic(expected = "a batch must not span more than one store")]
 fn a_batch_of_two_stores_is_a_bug() {
     let (a, b) = (Store::temporary(Options::default()), Store::temporary(Options::default()));
     let (a, b) = (a.unwrap().keyspace("k").unwrap(), b.unwrap().keyspace("k").unwrap());
@@ -278,7 +278,7 @@ fn a_batch_of_two_stores_is_a_bug() {
 }
 
 #[test]
-#[should_panic(expected = "a batch is committed to the store of its keyspaces")]
+#[should_panic(expected = "the batch belongs to another store")]
 fn a_batch_of_another_store_is_a_bug() {
     let (a, b) = (Store::temporary(Options::default()), Store::temporary(Options::default()));
     let batch = put(&a.unwrap().keyspace("k").unwrap(), "k", "v");

@@ -29,7 +29,7 @@ fn a_failed_sync_poisons_until_the_store_is_reopened() {
         for (key, durability) in [(b"b", Durability::Synced), (b"c", Durability::Buffered)] {
             let error = commit(&store, key, durability).unwrap_err();
             assert!(matches!(error, CommitError::Poisoned { .. }));
-            assert!(chain(&error).contains("the sync failed (a fault on order)"), "{error}");
+            assert!(chain(&error).contains("sync failed (injected fault)"), "{error}");
         }
         assert!(store.health().is_err());
         assert!(matches!(store.log("log"), Err(LogError::Poisoned)));

@@ -180,7 +180,7 @@ fn a_missing_permission_is_named_with_what_to_do() {
     } else {
         let error = refused(&data).to_string();
         assert!(error.contains(&data.display().to_string()), "{error}");
-        assert!(error.contains("give this user the right"), "{error}");
+        assert!(error.contains("give this user read and write permission"), "{error}");
     }
 }
 

@@ -138,7 +138,7 @@ fn a_log_apart_waits_for_nothing_else_and_is_read_like_others() {
 }
 
 #[test]
-#[should_panic(expected = "a batch of its own")]
+#[should_panic(expected = "needs its own batch")]
 fn what_is_for_a_log_apart_is_a_batch_of_its_own() {
     let folder = tempfile::tempdir().unwrap();
     let (store, _) = open(folder.path());

@@ -191,14 +191,14 @@ async fn what_can_not_let_a_node_in_is_refused_at_the_start() {
     // Bound to another peer.
     let others = admin.admit(&fresh(), Role::Writer, wall_now());
     let error = refused(admin.enter(&key, others)).await;
-    assert!(error.to_string().contains("another peer's"), "{error}");
+    assert!(error.to_string().contains("issued to another peer"), "{error}");
     // Forged.
     let mut forged = admin.admit(&key, Role::Writer, wall_now());
     let mut bytes = forged.capability.encode();
     bytes[67] = 3;
     forged.capability = Capability::decode(&bytes).unwrap();
     let error = refused(admin.enter(&key, forged)).await;
-    assert!(error.to_string().contains("forged"), "{error}");
+    assert!(error.to_string().contains("invalid signature"), "{error}");
     // An open mesh where a closed one is required, and a mismatched name.
     let closed = Node::builder(Preset::Closed).listen(["/ip4/127.0.0.1/tcp/0"]);
     assert!(matches!(refused(closed).await, EnterError::Open { .. }));

@@ -42,15 +42,15 @@ fn a_torn_or_changed_paste_is_found() {
 fn what_was_pasted_instead_is_named() {
     let membership = invite(Role::Writer).join(public(5), NOW).unwrap().to_text();
     let error = Invite::parse(&membership).unwrap_err().to_string();
-    assert_eq!(error, "this is a membership, not an invite");
+    assert_eq!(error, "wrong kind of token: expected an invite, found a membership");
     assert!(matches!(Ticket::parse(&membership), Ok(Ticket::Membership(_))));
     assert!(matches!(Ticket::parse(&invite(Role::Reader).to_text()), Ok(Ticket::Invite(_))));
     let genesis = genesis_text(&genesis());
     assert!(parse_genesis(&genesis).is_ok_and(|read| read == super::genesis()));
     let error = Ticket::parse(&genesis).unwrap_err().to_string();
-    assert_eq!(error, "this is a genesis, not an invite");
+    assert_eq!(error, "wrong kind of token: expected an invite, found a genesis");
     let error = Invite::parse("hello").unwrap_err().to_string();
-    assert_eq!(error, "this is no token; an invite begins with aether_invite1_");
+    assert_eq!(error, "invalid token: expected an invite, which starts with aether_invite1_");
 }
 
 #[test]

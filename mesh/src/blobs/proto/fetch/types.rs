@@ -243,16 +243,16 @@ pub enum Output {
 #[non_exhaustive]
 pub enum Blame {
     /// Sent bytes that aren't the blob's.
-    #[error("sent bytes that are not the content")]
+    #[error("sent data that does not match the blob's hash")]
     WrongBytes,
     /// Claimed a false size, or two different sizes.
-    #[error("claimed a false size")]
+    #[error("reported a wrong blob size")]
     FalseSize,
     /// Failed too often to send groups it had advertised.
-    #[error("claimed to hold what it does not")]
+    #[error("advertised data that it failed to send")]
     FalseClaim,
     /// Sent a malformed or unexpected frame.
-    #[error("broke the protocol")]
+    #[error("violated the protocol")]
     Protocol,
 }
 
@@ -264,22 +264,22 @@ pub enum ProviderError {
     #[error(transparent)]
     Lied(#[from] Blame),
     /// The provider holds no part of the blob.
-    #[error("does not hold the blob")]
+    #[error("does not have the blob")]
     NotHeld,
     /// The provider claims a size above the limit.
-    #[error("claims a blob larger than allowed")]
+    #[error("reported a blob size above the limit")]
     TooLarge,
     /// The provider never responded, or stalled.
-    #[error("stopped answering")]
+    #[error("stopped responding")]
     Silent,
     /// The stream couldn't be opened, or ended.
-    #[error("the connection was lost")]
+    #[error("could not be reached or disconnected")]
     Lost,
     /// The provider has no capacity.
     #[error("is busy")]
     Busy,
     /// The provider can't read its own store.
-    #[error("can not read what it holds")]
+    #[error("failed to read the blob from its store")]
     Failed,
 }
 
@@ -301,10 +301,10 @@ pub enum Reason {
     #[error("the download was cancelled")]
     Cancelled,
     /// The store failed.
-    #[error("the blob can not be written; see to the disk and try again")]
+    #[error("failed to write the blob; check the disk and try again")]
     Store,
     /// No data arrived within the `patience` timeout.
-    #[error("nobody who can be reached sends the blob; try again when a holder is online")]
+    #[error("no reachable peer provides the blob; try again when a peer that has it is online")]
     NoProviders,
 }
 

@@ -165,19 +165,19 @@ pub enum Fault {
     #[error("malformed frame")]
     Malformed(#[from] FrameError),
     /// Sent a frame that only a provider may send.
-    #[error("a frame that only a provider may send")]
+    #[error("unexpected frame: only a provider may send it")]
     Direction,
     /// Sent a request before naming a blob, or named a second blob.
-    #[error("a stream names one blob, before all else")]
+    #[error("unexpected frame: a request before the blob id, or a second blob id")]
     Sequence,
     /// Sent a request number that isn't greater than all earlier ones.
-    #[error("an ask's number came twice or out of order")]
+    #[error("duplicate or out-of-order request number")]
     Number,
     /// Exceeded the limit on outstanding requests.
-    #[error("too many asks at a time")]
+    #[error("too many concurrent requests")]
     TooMany,
     /// Kept sending requests without reading the responses.
-    #[error("asks and does not read")]
+    #[error("peer keeps sending requests without reading the responses")]
     Flood,
 }
 

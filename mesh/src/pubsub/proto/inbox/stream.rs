@@ -93,7 +93,7 @@ impl Stream {
 
     pub(super) fn hold(&mut self, held: Buffered, from: PublicKey, now: Time) {
         let (number, len) = (held.envelope.number, held.envelope.bytes().len());
-        debug_assert!(!self.has(number), "the caller has checked");
+        debug_assert!(!self.has(number), "the caller checked for duplicates");
         self.active = now;
         self.gap.source = Some(from);
         self.held_bytes += len;

@@ -280,7 +280,7 @@ impl Instances {
             self.recent.add(ran, config.max_samples);
         }
         let instance = self.table.get_mut(&sent.instance)?;
-        assert!(instance.in_flight > 0, "what ends was in flight");
+        assert!(instance.in_flight > 0, "a finished attempt was counted as in flight");
         instance.in_flight -= 1;
         let verdict = match feedback {
             Feedback::Answered => Verdict::Success,
@@ -373,7 +373,7 @@ impl Instances {
 /// Returns the highest-ranked instance for a key.
 fn owner(among: &[InstanceId], key: &OwnerKey) -> (InstanceId, PickReason) {
     let highest = among.iter().max_by_key(|id| (id.weight(key), **id));
-    (*highest.expect("one at least can be asked"), PickReason::Owner)
+    (*highest.expect("at least one instance is eligible"), PickReason::Owner)
 }
 
 /// Returns a random number below the non-zero `n`.

@@ -299,16 +299,19 @@ pub enum AnnouncementError {
     #[error("the announcement is malformed")]
     Malformed(#[from] WireError),
     /// More than [`MAX_ANNOUNCEMENT`] bytes.
-    #[error("an announcement has at most {MAX_ANNOUNCEMENT} bytes")]
+    #[error("announcement too large: the limit is {MAX_ANNOUNCEMENT} bytes")]
     TooLarge,
     /// More than [`MAX_INSTANCES`].
-    #[error("a node has at most {MAX_INSTANCES} instances")]
+    #[error("too many service instances: the limit is {MAX_INSTANCES} per node")]
     TooManyInstances,
     /// More than [`MAX_ENDPOINTS`].
-    #[error("an instance has at most {MAX_ENDPOINTS} endpoints")]
+    #[error("too many endpoints: the limit is {MAX_ENDPOINTS} per instance")]
     TooManyEndpoints,
     /// A service name, version or endpoint name is invalid.
-    #[error("a name has 1 to {MAX_NAME} bytes and no control character")]
+    #[error(
+        "invalid service name, version or endpoint name: expected 1 to {MAX_NAME} bytes without \
+         control characters"
+    )]
     Name,
     /// Two instances of one service have the same id.
     #[error("two instances of a service have the same id")]

@@ -135,7 +135,8 @@ impl Directory {
         let version = (self.incarnation, revision, self.wall);
         let instances = self.local.instances().cloned().collect();
         let announcement = Announcement::sign(&self.key, &self.mesh, version, instances);
-        let announcement = announcement.expect("what is served was checked to fit");
+        let announcement =
+            announcement.expect("instances were checked against the limits when added");
         self.outputs.push_back(Output::Announce(announcement.bytes().clone()));
         self.local.announced = Some((announcement, self.now));
         self.local.refresh = self.now + self.jittered(self.config.refresh);

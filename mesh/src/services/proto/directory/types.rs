@@ -225,7 +225,7 @@ pub enum Output {
 #[non_exhaustive]
 pub enum Refusal {
     /// The announcement would violate a limit with this instance.
-    #[error("the instance can't be announced")]
+    #[error("failed to announce the service instance")]
     Limit(#[from] AnnouncementError),
     /// The node has stopped serving.
     #[error("the node has stopped serving")]

@@ -59,10 +59,16 @@ impl Caller {
     /// sizes is 4 GiB or more, or `max_unsent` is below its minimum.
     pub fn new(config: Config) -> Self {
         let largest = config.max_request.max(config.max_reply).max(config.stream_window);
-        assert!(u32::try_from(largest).is_ok(), "lengths and grants have 32 bits");
-        assert!(config.reply_room >= config.max_reply, "the room holds the largest reply");
-        assert!(config.stream_window >= STREAM_CREDIT, "a window holds the largest item");
-        assert!(config.stream_room >= config.stream_window, "the room holds a stream");
+        assert!(
+            u32::try_from(largest).is_ok(),
+            "max_request, max_reply and stream_window must fit in 32 bits"
+        );
+        assert!(config.reply_room >= config.max_reply, "reply_room must be at least max_reply");
+        assert!(config.stream_window >= STREAM_CREDIT, "stream_window must hold the largest item");
+        assert!(
+            config.stream_room >= config.stream_window,
+            "stream_room must be at least stream_window"
+        );
         let outgoing = Outgoing::new(config.max_unsent);
         let (reply_quota, stream_quota) =
             (Quota::new(config.reply_room), Quota::new(config.stream_room));
@@ -126,7 +132,7 @@ impl Caller {
     }
 
     fn on_call(&mut self, number: u64, call: Call) {
-        assert!(number > self.last, "the driver numbers calls upwards");
+        assert!(number > self.last, "call numbers must increase");
         self.last = number;
         let remaining = call.deadline.since(self.now);
         let Call { service, endpoint, deadline, idempotent, streaming, trace, body } = call;
@@ -167,7 +173,7 @@ impl Caller {
 
     fn send_grant(&mut self, call: u64, bytes: usize) {
         if bytes > 0 {
-            let bytes = u32::try_from(bytes).expect("a window and a reply fit 32 bits");
+            let bytes = u32::try_from(bytes).expect("window and reply sizes fit in 32 bits");
             self.send(call, Payload::Grant(bytes));
         }
     }
@@ -198,7 +204,7 @@ impl Caller {
 
     fn on_cancel(&mut self, call: u64) {
         if self.calls.contains_key(&call) {
-            self.abandon(call, CallError::new(Code::Cancelled, "the caller cancelled"));
+            self.abandon(call, CallError::new(Code::Cancelled, "cancelled by the caller"));
         }
         if self.unread.remove(&call).is_some() {
             self.stream_quota.release(call);
@@ -223,7 +229,7 @@ impl Caller {
         while let Some((call, bytes)) = self.reply_quota.grant_next() {
             let reply = self.calls.get_mut(&call).map(|active| &mut active.reply);
             let Some(Reply::Whole(assembly)) = reply else {
-                unreachable!("only a reply that is under way waits for room")
+                unreachable!("only a reply being received waits for buffer space")
             };
             assembly.grant(bytes);
             self.send_grant(call, bytes);
@@ -286,7 +292,8 @@ impl Caller {
             Shape::Whole(length) if !streaming => {
                 let length = length as usize;
                 if length > self.config.max_reply {
-                    let message = format!("a reply of {length} bytes is too large for its caller");
+                    let message =
+                        format!("reply too large: {length} bytes exceed the caller's limit");
                     self.abandon(call, CallError::new(Code::Dropped, message));
                     return Ok(());
                 }

@@ -55,7 +55,7 @@ impl Transfer {
         let piece = front.len().min(MAX_CHUNK);
         let cost = self.cost(piece);
         self.credit = self.credit.checked_sub(cost as u64)?;
-        let front = self.queue.front_mut().expect("it was there just now");
+        let front = self.queue.front_mut().expect("the queue was checked above");
         let piece = front.split_to(piece);
         let is_whole = front.is_empty();
         self.queued -= piece.len();
@@ -73,7 +73,7 @@ impl Transfer {
 
 impl Outgoing {
     pub(super) fn new(max_unsent: usize) -> Self {
-        assert!(max_unsent >= 2 * MAX_CHUNK, "pieces alone never clog a session");
+        assert!(max_unsent >= 2 * MAX_CHUNK, "max_unsent must hold at least two chunks");
         let (transfers, ready) = (BTreeMap::new(), VecDeque::new());
         Self { max_unsent, unsent: 0, transfers, ready }
     }
@@ -81,13 +81,13 @@ impl Outgoing {
     /// Starts sending a non-empty body or single reply. If it fits in one piece and no other call
     /// is scheduled, returns the frame to send at once.
     pub(super) fn send_whole(&mut self, call: u64, kind: Kind, bytes: Bytes) -> Option<ReadyFrame> {
-        const { assert!(MAX_CHUNK <= FREE_CREDIT, "a piece needs no permission") };
-        assert!(!bytes.is_empty(), "an empty body has no pieces");
+        const { assert!(MAX_CHUNK <= FREE_CREDIT, "one chunk must fit in the initial credit") };
+        assert!(!bytes.is_empty(), "the body must not be empty");
         if self.ready.is_empty() && self.unsent < self.max_unsent && bytes.len() <= MAX_CHUNK {
             let payload = match kind {
                 Kind::Body => Payload::Chunk(bytes),
                 Kind::Reply => Payload::Part(bytes),
-                Kind::Items => unreachable!("items are not sent whole"),
+                Kind::Items => unreachable!("stream items never use send_whole"),
             };
             let frame = Frame::new(call, payload);
             self.add_unsent(&frame);
@@ -159,7 +159,8 @@ impl Outgoing {
     pub(super) fn next(&mut self) -> Option<ReadyFrame> {
         while self.unsent < self.max_unsent {
             let call = self.ready.pop_front()?;
-            let transfer = self.transfers.get_mut(&call).expect("a removed call has no turn");
+            let transfer =
+                self.transfers.get_mut(&call).expect("a call in the ready queue has a transfer");
             transfer.is_scheduled = false;
             let Some(payload) = transfer.next() else {
                 continue;

@@ -22,7 +22,7 @@ impl Quota {
 
     /// Queues a call's reservation of `bytes`, which must not exceed `max`.
     pub(super) fn enqueue(&mut self, call: u64, bytes: usize) {
-        assert!(bytes <= self.max, "what can never be lent is refused before");
+        assert!(bytes <= self.max, "requests above the quota were rejected earlier");
         self.waiting.push_back((call, bytes));
     }
 

@@ -75,8 +75,11 @@ impl Server {
     /// If the quota in `config` can't hold one maximum-size request, that size is 4 GiB or more, or
     /// `max_unsent` is below its minimum.
     pub fn new(config: Config) -> Self {
-        assert!(config.request_room >= config.max_request, "the room holds the largest request");
-        assert!(u32::try_from(config.max_request).is_ok(), "grants have 32 bits");
+        assert!(
+            config.request_room >= config.max_request,
+            "request_room must be at least max_request"
+        );
+        assert!(u32::try_from(config.max_request).is_ok(), "max_request must fit in 32 bits");
         let outgoing = Outgoing::new(config.max_unsent);
         let (request_quota, send_quota) =
             (Quota::new(config.request_room), Quota::new(config.send_room));
@@ -141,9 +144,9 @@ impl Server {
         self.last = call;
         let length = request.length as usize;
         let error = if self.drain != Drain::No {
-            CallError::new(Code::Overloaded, "the server is going away")
+            CallError::new(Code::Overloaded, "the server is shutting down")
         } else if length > self.config.max_request {
-            CallError::new(Code::Malformed, format!("a body of {length} bytes is too large"))
+            CallError::new(Code::Malformed, format!("request body too large: {length} bytes"))
         } else if self.calls.len() >= self.config.max_calls {
             self.overloaded("too many calls are in progress")
         } else if request.streaming && !self.send_quota.reserve(call, STREAM_QUOTA) {
@@ -213,10 +216,10 @@ impl Server {
         while let Some((call, bytes)) = self.request_quota.grant_next() {
             let stage = self.calls.get_mut(&call).map(|active| &mut active.stage);
             let Some(Stage::Receiving(body)) = stage else {
-                unreachable!("only a body that is under way waits for room")
+                unreachable!("only a body being received waits for buffer space")
             };
             body.grant(bytes);
-            let bytes = u32::try_from(bytes).expect("a request has less than 4 GiB");
+            let bytes = u32::try_from(bytes).expect("a request is smaller than 4 GiB");
             self.send(call, Payload::Grant(bytes));
         }
     }
@@ -253,7 +256,7 @@ impl Server {
         let reserved =
             u32::try_from(reply.len()).ok().filter(|_| self.send_quota.reserve(call, reply.len()));
         let Some(length) = reserved else {
-            let message = format!("no room for a reply of {} bytes", reply.len());
+            let message = format!("no buffer space for a reply of {} bytes", reply.len());
             return self.fail(call, CallError::new(Code::Dropped, message));
         };
         self.send(call, Payload::Reply(Ok(Shape::Whole(length))));
@@ -271,7 +274,7 @@ impl Server {
             return;
         };
         if !active.streaming || !has_capacity || item.len() > MAX_ITEM {
-            let message = format!("no room for an item of {} bytes", item.len());
+            let message = format!("no buffer space for a stream item of {} bytes", item.len());
             return self.fail(call, CallError::new(Code::Dropped, message));
         }
         self.send_stream_head(call);
@@ -290,7 +293,9 @@ impl Server {
                 self.outgoing.end(call, None);
                 self.handler_done(call, true, Ending::Replied);
             }
-            Some(_) => self.fail(call, CallError::new(Code::Dropped, "the handler gave no reply")),
+            Some(_) => {
+                self.fail(call, CallError::new(Code::Dropped, "the handler returned no reply"))
+            }
             None => {}
         }
     }

@@ -172,18 +172,18 @@ impl Outcome {
 #[non_exhaustive]
 pub enum Unsent {
     /// Too many calls are in progress, or too much data is unsent or unread.
-    #[error("the session is full")]
+    #[error("the session is full: too many calls or too much buffered data")]
     Full,
     /// The server is draining.
-    #[error("the server is going away")]
+    #[error("the server is shutting down")]
     GoingAway,
     /// The session has ended.
     #[error("the session has ended")]
     Closed,
     /// The body is too large.
-    #[error("the body is too large")]
+    #[error("the request body is too large")]
     TooLarge,
     /// A name is empty or too long.
-    #[error("a name is empty or too long")]
+    #[error("the service or endpoint name is empty or too long")]
     Name,
 }

@@ -145,7 +145,7 @@ fn nothing_is_delivered_after_a_cancellation() {
     assert_eq!(others, [Output::Item { call: 1, item: zeros(5), credit: 5 + ITEM_OVERHEAD }]);
     let (frames, others) = end.handle(Input::Cancel { call: 1 });
     assert_eq!(frames, [Frame::new(1, Payload::Cancel)]);
-    let error = CallError::new(Code::Cancelled, "the caller cancelled");
+    let error = CallError::new(Code::Cancelled, "cancelled by the caller");
     assert_eq!(others, finished(1, Outcome::Failed(error)));
     assert_eq!(end.gets(1, Payload::Item(zeros(5))), (vec![], vec![]));
     assert_eq!(end.handle(Input::Cancel { call: 1 }), (vec![], vec![]));
