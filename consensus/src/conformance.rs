@@ -62,9 +62,10 @@ pub fn check<S: StateMachine>(
     blocks: impl IntoIterator<Item = Vec<S::Command>>,
 ) -> Result<(), Violation> {
     let genesis = genesis();
-    let group = genesis.id().expect("it is in bounds");
+    let group = genesis.id().expect("the test genesis is valid");
     let blocks = chain_of(&group, blocks)?;
-    let blobs = BlobStore::temporary(blobs::Options::default()).expect("a temporary folder");
+    let blobs = BlobStore::temporary(blobs::Options::default())
+        .expect("failed to create a temporary store");
     let mut through = Instance::new(make(), &genesis);
     let mut again = Instance::new(make(), &genesis);
     let mut late: Option<Instance<S>> = None;
@@ -73,10 +74,10 @@ pub fn check<S: StateMachine>(
         through.apply(block);
         again.apply(block);
         again.restart(make(), &genesis);
-        through.compare(&again, "made anew from its rows")?;
+        through.compare(&again, "reopened from its rows")?;
         if let Some(late) = &mut late {
             late.apply(block);
-            through.compare(late, "that began with a snapshot")?;
+            through.compare(late, "restored from a snapshot")?;
         }
         if at + 1 == middle {
             let header = block.header();
@@ -95,7 +96,7 @@ pub fn check<S: StateMachine>(
 #[non_exhaustive]
 pub enum Violation {
     /// A command does not survive an encoding round trip.
-    #[error("command {index} of block {height} isn't read back as it was written")]
+    #[error("command {index} of block {height} changes when it is encoded and decoded")]
     Command {
         /// The block height.
         height: u64,
@@ -104,8 +105,8 @@ pub enum Violation {
     },
     /// Two instances have different rows after applying the same commands.
     #[error(
-        "after block {height} a state machine {which} has another state than one that went \
-         through, first at the row {row}: it isn't determined by commands and rows alone"
+        "state diverged after block {height}, first at row {row}: an instance {which} differs from \
+         one that ran without interruption; state must depend only on commands and rows"
     )]
     State {
         /// The block height.
@@ -116,7 +117,7 @@ pub enum Violation {
         row: String,
     },
     /// Two instances with the same rows produce different snapshots.
-    #[error("after block {height} two members make different snapshots")]
+    #[error("two members built different snapshots after block {height}")]
     Snapshot {
         /// The block height.
         height: u64,
@@ -130,7 +131,7 @@ fn genesis() -> Genesis {
         mesh: MeshId::from_hash(Hash::from_bytes([1; 32])),
         name: "conformance".to_owned(),
         time: 0,
-        validators: Validators::new(validators).expect("four that differ"),
+        validators: Validators::new(validators).expect("the four keys are distinct"),
         application: Vec::new(),
     }
 }
@@ -152,7 +153,7 @@ fn batches_of<C: serde::Serialize + serde::de::DeserializeOwned>(
             if batches.last().is_none_or(|batch| batch.len() > MAX_LOT / 2) {
                 batches.push(Vec::new());
             }
-            Commands::push(batches.last_mut().expect("there is one"), &part);
+            Commands::push(batches.last_mut().expect("a batch was pushed above"), &part);
         }
     }
     Ok(batches)
@@ -170,7 +171,7 @@ fn chain_of<C: serde::Serialize + serde::de::DeserializeOwned>(
             number += 1;
             let (id, expires) =
                 (CommandBatchId { session: [1; 16], number }, height * 1000 + LASTING);
-            let commands = Commands::read(&batch).expect("it was just written");
+            let commands = Commands::read(&batch).expect("the batch was encoded above");
             let item = Item::Lot { id, expires, commands }.encode();
             while !payload.push(&item) {
                 payloads.push(std::mem::take(&mut payload));
@@ -187,7 +188,7 @@ fn chain_of<C: serde::Serialize + serde::de::DeserializeOwned>(
             view: height,
             parent_view: height - 1,
             parent,
-            proposer: u16::try_from(height % 4).expect("below 4"),
+            proposer: u16::try_from(height % 4).expect("a remainder of 4 fits in a u16"),
             time: height * 1000,
             items: 0,
             payload: merkle::root(&[]),
@@ -218,10 +219,12 @@ struct Instance<S: StateMachine> {
 
 impl<S: StateMachine> Instance<S> {
     fn new(machine: S, genesis: &Genesis) -> Self {
-        let store = Store::temporary(Options::default()).expect("a temporary folder");
-        let group = genesis.id().expect("it is in bounds");
-        let chain = Chain::open(&store, group, genesis).expect("there is nothing yet");
-        let execution = Execution::open(machine, &chain, genesis).expect("there is nothing yet");
+        let store =
+            Store::temporary(Options::default()).expect("failed to create a temporary store");
+        let group = genesis.id().expect("the test genesis is valid");
+        let chain = Chain::open(&store, group, genesis).expect("failed to open an empty chain");
+        let execution =
+            Execution::open(machine, &chain, genesis).expect("failed to open an empty state");
         Self { group, store, chain, execution, pool: Pool::new([2; 16], 0, metrics::finality()) }
     }
 
@@ -234,20 +237,22 @@ impl<S: StateMachine> Instance<S> {
     ) -> Self {
         let mut run = Self::new(machine, genesis);
         snapshots::install(&run.group, &run.store, blobs, (&meta.snapshot, &[]), &run.chain)
-            .expect("what was just made is read back");
+            .expect("failed to install the snapshot that was just built");
         run.load(genesis);
         run
     }
 
     fn load(&mut self, genesis: &Genesis) {
-        self.chain = Chain::open(&self.store, self.group, genesis).expect("it is read back");
-        self.execution.load(&self.chain).expect("it is read back");
+        self.chain =
+            Chain::open(&self.store, self.group, genesis).expect("failed to reopen the chain");
+        self.execution.load(&self.chain).expect("failed to reload the state");
     }
 
     fn restart(&mut self, machine: S, genesis: &Genesis) {
-        self.chain = Chain::open(&self.store, self.group, genesis).expect("it is read back");
+        self.chain =
+            Chain::open(&self.store, self.group, genesis).expect("failed to reopen the chain");
         let opened = Execution::open(machine, &self.chain, genesis);
-        self.execution = opened.expect("it is read back");
+        self.execution = opened.expect("failed to reopen the state");
     }
 
     fn apply(&mut self, block: &Arc<Block>) {
@@ -266,7 +271,7 @@ impl<S: StateMachine> Instance<S> {
             StoredBlock { view: block.header().view, finalization: None, block: block.clone() };
         let mut batch = Batch::new();
         let applied = self.execution.apply(&stored, &mut batch, &mut self.pool);
-        drop(applied.expect("a temporary folder is read"));
+        drop(applied.expect("failed to apply a block"));
         self.chain.push(block.clone(), None);
         drop(self.chain.take());
         self.chain.on_applied(stored.clone(), self.execution.state().1);
@@ -278,7 +283,7 @@ impl<S: StateMachine> Instance<S> {
 
     fn commit(&self, batch: Batch) {
         let committed = self.store.commit(batch, Durability::Buffered).wait();
-        committed.expect("a temporary folder is written");
+        committed.expect("failed to write to the temporary store");
     }
 
     fn snapshot(&self, header: &Header, blobs: &BlobStore) -> SnapshotMeta {
@@ -288,7 +293,7 @@ impl<S: StateMachine> Instance<S> {
         self.commit(batch);
         let stop = CancellationToken::new();
         let meta = snapshots::build(&self.group, &self.store, blobs, &self.chain.rows, &stop);
-        meta.expect("a temporary folder is written")
+        meta.expect("failed to build a snapshot")
     }
 
     fn compare(&self, other: &Self, which: &'static str) -> Result<(), Violation> {

@@ -11,43 +11,44 @@ use crate::simplex::proto::record::RecordError;
 #[non_exhaustive]
 pub enum OpenError {
     /// The group belongs to another mesh.
-    #[error("the group is of another mesh than the node")]
+    #[error("the group belongs to a different mesh than this node")]
     Mesh,
     /// The group is already open in this program.
-    #[error("the group is open in this program already")]
+    #[error("the group is already open in this process")]
     Taken,
     /// The node has stopped.
     #[error("the node has stopped")]
     Closed,
     /// The genesis is out of bounds.
-    #[error("the group has no such genesis")]
+    #[error("invalid genesis")]
     Genesis(#[from] GenesisError),
     /// A keyspace can't be opened.
-    #[error("the group's rows can't be opened")]
+    #[error("failed to open the group's keyspace")]
     Keyspace(#[from] KeyspaceError),
     /// The vote log can't be read. Without it, the member does not know how it voted.
-    #[error("the log of votes can't be opened")]
+    #[error("failed to open the vote log")]
     Log(#[from] LogError),
     /// The vote log contains an invalid record.
-    #[error("the log of votes can't be read")]
+    #[error("invalid record in the vote log")]
     Record(#[from] RecordError),
     /// Rows can't be read.
-    #[error("the group's rows can't be read")]
+    #[error("failed to read the group's data")]
     Read(#[from] ReadError),
     /// Rows can't be written.
-    #[error("the group's rows can't be written")]
+    #[error("failed to write the group's data")]
     Store(#[from] CommitError),
     /// A row is corrupt.
-    #[error(
-        "a row of the group, its {row}, isn't what was written: restore a backup of the data folder"
-    )]
+    #[error("corrupt {row} row in the group's data: restore a backup of the data folder")]
     Row {
         /// The kind of row.
         row: &'static str,
     },
     /// A finalized block is missing or damaged in a segment of the vote log. The member goes on,
     /// but can't serve or prove that block.
-    #[error("block {height} is lost on this member: ask another, or restore a backup")]
+    #[error(
+        "block {height} is missing or corrupt on this member: ask another member, or restore a \
+         backup"
+    )]
     Block {
         /// The block's height.
         height: u64,
@@ -56,7 +57,7 @@ pub enum OpenError {
         source: LogError,
     },
     /// The driver thread can't be spawned.
-    #[error("the group's thread can't be started")]
+    #[error("failed to start the group's thread")]
     Thread(#[source] std::io::Error),
 }
 
@@ -65,14 +66,14 @@ pub enum OpenError {
 #[non_exhaustive]
 pub enum SubmitError {
     /// The command can't be encoded. It was not accepted.
-    #[error("the command can't be encoded: {reason}")]
+    #[error("failed to encode the command: {reason}")]
     Encode {
         /// The reason.
         reason: String,
     },
     /// The command is too long for a state machine that takes no [large
     /// ones](crate::StateMachine::max_command). It was not accepted.
-    #[error("a command has at most 65,536 bytes, not {len}")]
+    #[error("command too large: {len} bytes, the limit is 65,536")]
     Long {
         /// Length in bytes.
         len: usize,
@@ -84,16 +85,18 @@ pub enum SubmitError {
         reason: String,
     },
     /// Too many commands are pending. The command was not accepted: try again later.
-    #[error("too many commands wait to be agreed on: try again later")]
+    #[error("too many pending commands: try again later")]
     Busy,
     /// The command expired before it was seen to be final. Its outcome is unknown.
-    #[error("the group did not agree in time: a quorum of its voters has to be up and linked")]
+    #[error(
+        "timed out waiting for consensus: a quorum of the group's voters must be up and connected"
+    )]
     Expired,
     /// Like [`Expired`](Self::Expired), with a known cause: this member has no block and no link,
     /// and validators that it is connected to don't have the group open. The outcome is unknown.
     #[error(
-        "{} of the validators are connected, but they know no such group: they have not opened \
-         it, or their genesis differs from this one",
+        "group not found on {} of the connected validators: they have not opened it, or their \
+         genesis differs from this node's",
         peers.len()
     )]
     UnknownGroup {
@@ -102,7 +105,10 @@ pub enum SubmitError {
     },
     /// The command, or a part of a large one, became final while this member was far behind. The
     /// member then caught up from a snapshot, which has no replies. The outcome is unknown.
-    #[error("this member caught up past the command, and has no reply: read the state to learn it")]
+    #[error(
+        "the command's reply was lost because this member caught up from a snapshot: query the \
+         state to learn the outcome"
+    )]
     ReplyLost,
     /// A panic has stopped the member. The command's outcome is unknown. A finalized command that
     /// panics does so on every member, and again on reopening, until the state machine is fixed.
@@ -112,10 +118,10 @@ pub enum SubmitError {
         message: String,
     },
     /// The state machine does not make this row provable.
-    #[error("rows with such a key aren't proved by this state machine")]
+    #[error("the state machine does not support proofs for this key")]
     Unproved,
     /// The state can't be read.
-    #[error("the state can't be read: {reason}")]
+    #[error("failed to read the state: {reason}")]
     Read {
         /// The reason.
         reason: String,
@@ -128,13 +134,13 @@ pub enum SubmitError {
     Removed,
     /// Another Raft group has taken this one's place, and this member has stopped for good. It
     /// keeps its copy. The command's outcome is unknown.
-    #[error("superseded: it was recovered or restored, and goes on with a new ticket at {by}")]
+    #[error("the group was superseded by a recovered or restored one: get a new ticket from {by}")]
     Superseded {
         /// A node of the new group.
         by: PeerId,
     },
     /// The member has stopped. The command's outcome is unknown.
-    #[error("the group was left")]
+    #[error("the group is closed on this node")]
     Closed,
 }
 

@@ -1,4 +1,4 @@
-//! Groups whose members may crash, but do not lie: Raft.
+//! Groups whose members may crash, but are not Byzantine: Raft.
 //!
 //! A [`RaftGroup`] replicates the same [`StateMachine`](crate::StateMachine) as a Simplex
 //! [`Group`](crate::Group). It needs three voters instead of four to survive a failure, signs

@@ -7,6 +7,6 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
     let Ok(genesis) = Genesis::decode(data) else { return };
-    assert_eq!(genesis.encode().expect("what was read is in bounds"), data);
-    genesis.id().expect("what was read is in bounds");
+    assert_eq!(genesis.encode().expect("a decoded genesis is within the limits"), data);
+    genesis.id().expect("a decoded genesis is within the limits");
 });

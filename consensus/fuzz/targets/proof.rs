@@ -11,6 +11,6 @@ fuzz_target!(|data: &[u8]| {
     let Ok(proof) = Proof::decode(data) else { return };
     assert_eq!(proof.encode(), data);
     let nobody = Validator { key: PublicKey::from_bytes([9; 32]), stake: 1 };
-    let set = Validators::unchecked(vec![nobody]).expect("one is enough");
+    let set = Validators::unchecked(vec![nobody]).expect("one validator is a valid set");
     assert!(proof.verify(&group, &set, &Strict).is_err());
 });

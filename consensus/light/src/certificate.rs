@@ -86,8 +86,8 @@ impl Certificate {
     /// If there are more signatures than a group can have validators.
     pub fn write(&self, writer: &mut Writer) {
         self.vote.write(writer);
-        assert!(self.signatures.len() <= Validators::MAX, "each validator signs once");
-        writer.u16(u16::try_from(self.signatures.len()).expect("at most 256"));
+        assert!(self.signatures.len() <= Validators::MAX, "too many signatures in a certificate");
+        writer.u16(u16::try_from(self.signatures.len()).expect("length was checked above"));
         for (signer, signature) in &self.signatures {
             writer.u16(*signer).array(signature.as_bytes());
         }
@@ -134,10 +134,10 @@ impl Certificate {
 #[non_exhaustive]
 pub enum CertificateError {
     /// A signer is repeated or out of order.
-    #[error("a certificate's signers are strictly ascending")]
+    #[error("invalid certificate: signers are repeated or out of order")]
     Order,
     /// The signers do not form a quorum.
-    #[error("validators with a stake of {stake} signed, a quorum has {quorum}")]
+    #[error("no quorum: the signers have a stake of {stake}, but {quorum} is required")]
     Quorum {
         /// The total stake of the signers.
         stake: u64,
@@ -151,7 +151,7 @@ pub enum CertificateError {
         signer: u16,
     },
     /// A signature is invalid.
-    #[error("the signature of validator {signer} does not verify")]
+    #[error("invalid signature from validator {signer}")]
     Signature {
         /// The signer's index.
         signer: u16,

@@ -168,13 +168,15 @@ impl LightClient {
 #[non_exhaustive]
 pub enum LightError {
     /// The client's latest block is older than the trust period.
-    #[error("block {height} is older than the trust period: start from a newer one that you trust")]
+    #[error(
+        "trusted block {height} is older than the trust period: start from a newer trusted block"
+    )]
     Expired {
         /// The height of the client's latest block.
         height: u64,
     },
     /// The block is not newer than the client's latest.
-    #[error("block {height} is not above block {newest}, which is known")]
+    #[error("block {height} is not newer than the latest verified block {newest}")]
     Older {
         /// The block's height.
         height: u64,
@@ -182,7 +184,7 @@ pub enum LightError {
         newest: u64,
     },
     /// The block is from another epoch. The last block of each epoch between must come first.
-    #[error("the block is of epoch {epoch}, and what comes next is of epoch {expected}")]
+    #[error("unexpected epoch: the block is from epoch {epoch}, expected epoch {expected}")]
     Epoch {
         /// The header's epoch.
         epoch: u64,
@@ -193,13 +195,13 @@ pub enum LightError {
     #[error("the certificate does not finalize this block")]
     Other,
     /// The next validator set is missing or does not match the header.
-    #[error("the next epoch's validators are not those that the header names")]
+    #[error("the next epoch's validator set is missing or does not match the block header")]
     Next,
     /// The certificate is invalid.
-    #[error("the certificate proves nothing")]
+    #[error("invalid certificate")]
     Certificate(#[from] CertificateError),
     /// The proof is invalid.
-    #[error("the proof proves nothing")]
+    #[error("invalid proof")]
     Proof(#[from] ProofError),
 }
 

@@ -83,15 +83,15 @@ impl Evidence {
 #[non_exhaustive]
 pub enum EvidenceError {
     /// The votes differ in validator, epoch or view.
-    #[error("the votes are not of one validator in one view")]
+    #[error("invalid evidence: the votes differ in validator, epoch or view")]
     Apart,
     /// The votes do not conflict.
-    #[error("the votes don't contradict each other")]
+    #[error("invalid evidence: the votes do not conflict")]
     Harmless,
     /// The higher vote comes first.
-    #[error("the votes are out of order")]
+    #[error("invalid evidence: the votes are out of order")]
     Order,
     /// The input is truncated or has trailing bytes.
-    #[error("the evidence is torn")]
+    #[error("malformed evidence")]
     Torn(#[from] WireError),
 }

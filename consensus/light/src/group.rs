@@ -129,28 +129,28 @@ impl Genesis {
 #[non_exhaustive]
 pub enum GenesisError {
     /// The genesis was written by a newer release.
-    #[error("the genesis has format {version}, this release reads 1: upgrade")]
+    #[error("unsupported genesis format {version}, this release reads format 1: upgrade Aether")]
     Version {
         /// The format version.
         version: u8,
     },
     /// The name is empty, too long or not UTF-8.
-    #[error("a group's name has 1 to 64 bytes of UTF-8, not {len}")]
+    #[error("invalid group name of {len} bytes: expected 1 to 64 bytes of UTF-8")]
     Name {
         /// Length in bytes.
         len: usize,
     },
     /// The application data is too long.
-    #[error("an application begins with at most 16,384 bytes, not {len}")]
+    #[error("application data in the genesis is too large: {len} bytes, the limit is 16,384")]
     Application {
         /// Length in bytes.
         len: usize,
     },
     /// The validator set is invalid.
-    #[error("the genesis has no set of validators")]
+    #[error("invalid validator set in the genesis")]
     Validators(#[from] ValidatorsError),
     /// The input is truncated, has trailing bytes, or has a length out of bounds.
-    #[error("the genesis is torn")]
+    #[error("malformed genesis")]
     Torn(#[from] WireError),
 }
 

@@ -158,12 +158,12 @@ impl Inclusion {
 #[non_exhaustive]
 pub enum HeaderError {
     /// The next-epoch flag is neither 0 nor 1.
-    #[error("a header marks a next epoch with 0 or 1, not {mark}")]
+    #[error("invalid next-epoch flag {mark} in block header: expected 0 or 1")]
     Mark {
         /// The byte found.
         mark: u8,
     },
     /// The input is truncated or has trailing bytes.
-    #[error("the header is torn")]
+    #[error("malformed block header")]
     Torn(#[from] WireError),
 }

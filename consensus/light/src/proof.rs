@@ -67,8 +67,11 @@ impl Finality {
     /// # Panics
     /// If there are more headers than the table allows.
     pub fn write(&self, writer: &mut Writer) {
-        assert!(self.headers.len() <= Self::MAX_HEADERS, "at most 8,192 headers");
-        writer.u16(u16::try_from(self.headers.len()).expect("it was just checked"));
+        assert!(
+            self.headers.len() <= Self::MAX_HEADERS,
+            "too many headers in a proof, the limit is 8,192"
+        );
+        writer.u16(u16::try_from(self.headers.len()).expect("length was checked above"));
         self.headers.iter().for_each(|header| header.write(writer));
         self.finalization.write(writer);
     }
@@ -134,9 +137,9 @@ impl Proof {
         let mut writer = Writer::default();
         self.finality.write(&mut writer);
         let siblings = &self.inclusion.proof.siblings;
-        assert!(siblings.len() <= Self::MAX_SIBLINGS, "a payload's tree isn't so high");
+        assert!(siblings.len() <= Self::MAX_SIBLINGS, "too many siblings in an inclusion proof");
         writer.u32(self.inclusion.index);
-        writer.u8(u8::try_from(siblings.len()).expect("it was just checked"));
+        writer.u8(u8::try_from(siblings.len()).expect("length was checked above"));
         for sibling in siblings {
             writer.array(sibling.as_bytes());
         }
@@ -167,30 +170,30 @@ impl Proof {
 #[non_exhaustive]
 pub enum ProofError {
     /// The headers are missing, too many, or do not form a chain.
-    #[error("the headers of the proof don't follow on each other")]
+    #[error("invalid proof: the headers are missing, too many, or do not form a chain")]
     Headers,
     /// The certificate does not finalize this block.
-    #[error("the certificate does not finalize the last of the headers")]
+    #[error("invalid proof: the certificate does not finalize the last header")]
     Other,
     /// The certificate is invalid.
-    #[error("the certificate proves nothing")]
+    #[error("invalid certificate")]
     Certificate(#[from] CertificateError),
     /// The item is not at the claimed index.
-    #[error("the item is not where the proof says")]
+    #[error("invalid proof: the item is not at the claimed index")]
     Item,
     /// The row does not match the block's state root.
-    #[error("the row is not as the proof says")]
+    #[error("invalid proof: the row does not match the block's state root")]
     Row,
     /// The header does not commit to these validators, or is from another epoch.
-    #[error("the block does not hand over to these validators")]
+    #[error("invalid proof: the block does not name this validator set for the next epoch")]
     Next,
     /// The validator set is malformed.
-    #[error("the next validators can't be read")]
+    #[error("invalid validator set for the next epoch")]
     Validators(#[from] ValidatorsError),
     /// A header is malformed.
-    #[error("a header can't be read")]
+    #[error("invalid block header in the proof")]
     Header(#[from] HeaderError),
     /// The input is truncated, or a length is out of bounds.
-    #[error("the proof is torn")]
+    #[error("malformed proof")]
     Torn(#[from] WireError),
 }

@@ -142,8 +142,11 @@ impl SparseProof {
     /// # Panics
     /// If there are more siblings than a path has bits.
     pub fn write(&self, writer: &mut Writer) {
-        assert!(self.siblings.len() <= MAX_SIBLINGS, "a place has 256 bits");
-        writer.u16(u16::try_from(self.siblings.len()).expect("it was just checked"));
+        assert!(
+            self.siblings.len() <= MAX_SIBLINGS,
+            "too many siblings in a proof, the limit is 256"
+        );
+        writer.u16(u16::try_from(self.siblings.len()).expect("length was checked above"));
         for sibling in &self.siblings {
             writer.array(sibling.as_bytes());
         }

@@ -127,7 +127,7 @@ impl Validators {
     }
 
     pub(crate) fn write(&self, writer: &mut Writer) {
-        writer.u16(u16::try_from(self.list.len()).expect("a set has at most 256"));
+        writer.u16(u16::try_from(self.list.len()).expect("a set has at most 256 validators"));
         for validator in &self.list {
             writer.array(validator.key.as_bytes()).u64(validator.stake);
         }
@@ -168,28 +168,28 @@ impl Validators {
 #[non_exhaustive]
 pub enum ValidatorsError {
     /// The set is empty or too large.
-    #[error("a group has 1 to 256 validators, not {count}")]
+    #[error("invalid number of validators: {count}, expected 1 to 256")]
     Count {
         /// The number of validators.
         count: usize,
     },
     /// A key is repeated, or out of order in an encoding.
-    #[error("validators' keys are strictly ascending")]
+    #[error("validator keys are repeated or out of order")]
     Order,
     /// A stake is out of range.
-    #[error("a validator's stake is from 1 to 2^48, not {stake}")]
+    #[error("invalid validator stake {stake}: expected 1 to 2^48")]
     Stake {
         /// The stake.
         stake: u64,
     },
     /// A key is invalid, so none of its signatures could be verified.
-    #[error("{key} is not an Ed25519 public key that can sign")]
+    #[error("invalid validator key {key}: not a usable Ed25519 public key")]
     Key {
         /// The key.
         key: PublicKey,
     },
     /// The input is truncated or has trailing bytes.
-    #[error("the set of validators is torn")]
+    #[error("malformed validator set")]
     Torn(#[from] WireError),
 }
 

@@ -44,7 +44,7 @@ fn what_remembers_beside_its_rows_is_found_out() {
         state.write(b"total", &total);
     };
     let row = "total".to_owned();
-    let which = "made anew from its rows";
+    let which = "reopened from its rows";
     assert_eq!(run(remembers), Err(Violation::State { height: 3, which, row }));
 }
 

@@ -42,7 +42,7 @@ impl<'a> FinalBatch<'a> {
         state: &mut State<'_>,
     ) -> Vec<Outcome<'a, S::Reply>> {
         let Self { context, block, index, expires, commands } = *self;
-        // The decoder would zero as much for each command.
+        // Shared, since the decoder would otherwise zero a buffer of this size for each command.
         let mut scratch = [0; 4096];
         let apply = |(place, bytes)| {
             let bytes = match accepted_part(machine, bytes, state.before_block()) {
@@ -55,7 +55,7 @@ impl<'a> FinalBatch<'a> {
             let command =
                 ciborium::from_reader_with_buffer(&bytes[..], &mut scratch).map_err(|_| {
                     SubmitError::Refused {
-                        reason: "the state machine can't read the command".to_owned(),
+                        reason: "the state machine failed to decode the command".to_owned(),
                     }
                 })?;
             let reply = machine.apply(context, command, state);

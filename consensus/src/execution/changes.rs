@@ -36,13 +36,13 @@ pub struct ChangeSet {
 #[non_exhaustive]
 pub enum ChangesError {
     /// The state machine asks for no [history](crate::StateMachine::change_history).
-    #[error("the state machine keeps no changes: implement `StateMachine::change_history`")]
+    #[error("change history is disabled: implement `StateMachine::change_history`")]
     Disabled,
     /// The next changes are no longer retained: the subscriber is too far behind, or the member has
     /// since been reopened or has installed a snapshot.
     #[error(
-        "this member has the changes after height {retained_after}, not those after {after}: read \
-         the state again, and subscribe from its height"
+        "changes after height {after} are unavailable, this member's history starts after height \
+         {retained_after}: read the state again, and subscribe from its height"
     )]
     Compacted {
         /// The height that the subscription has reached.
@@ -51,7 +51,7 @@ pub enum ChangesError {
         retained_after: u64,
     },
     /// The member has stopped.
-    #[error("the member has stopped: continue at another one, or reopen the group")]
+    #[error("this member has stopped: resume on another member, or reopen the group")]
     Closed,
 }
 

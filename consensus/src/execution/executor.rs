@@ -145,11 +145,11 @@ impl<S: StateMachine> Execution<S> {
         let checkpoints = match chain.rows.get(&row(&group, CHECKPOINTS, &[]))? {
             None => Checkpoints::default(),
             Some(value) => Checkpoints::decode(&value)
-                .map_err(|_| OpenError::Row { row: "list of checkpoints" })?,
+                .map_err(|_| OpenError::Row { row: "checkpoint list" })?,
         };
         if let Some(value) = chain.rows.get(&row(&group, ELECTIONS, &[]))? {
-            self.elections = Elections::decode(&value)
-                .map_err(|_| OpenError::Row { row: "list of validators" })?;
+            self.elections =
+                Elections::decode(&value).map_err(|_| OpenError::Row { row: "validator list" })?;
         }
         let prefix = row(&group, PREIMAGES, &[]);
         let kept = chain.rows.prefix(&prefix).map(|item| Ok(item?.0[prefix.len()..].to_vec()));
@@ -160,7 +160,9 @@ impl<S: StateMachine> Execution<S> {
         self.assembler = Assembler::default();
         for item in self.parts.iter(Span::prefix(&[], &mut Vec::new())) {
             let (key, value) = item?;
-            self.assembler.restore(&key, &value).map_err(|_| OpenError::Row { row: "part" })?;
+            self.assembler
+                .restore(&key, &value)
+                .map_err(|_| OpenError::Row { row: "command part" })?;
         }
         (self.height, self.root) = (chain.height(), *chain.root());
         self.changes.reset(self.height);
@@ -231,8 +233,9 @@ impl<S: StateMachine> Execution<S> {
 
     /// Checks that the state machine accepts a command for submission.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), SubmitError> {
-        let command = ciborium::from_reader(bytes)
-            .map_err(|_| SubmitError::Encode { reason: "it can't be read back".to_owned() })?;
+        let command = ciborium::from_reader(bytes).map_err(|_| SubmitError::Encode {
+            reason: "the encoded command does not decode".to_owned(),
+        })?;
         let view = View::new(&self.rows, self.height);
         self.machine.check(&command, &view).map_err(|reason| SubmitError::Refused { reason })
     }
@@ -250,7 +253,7 @@ impl<S: StateMachine> Execution<S> {
             max if len <= max => Ok(()),
             MAX_COMMAND => Err(SubmitError::Long { len }),
             max => {
-                let reason = format!("a command has at most {max} bytes, not {len}");
+                let reason = format!("command too large: {len} bytes, the limit is {max} bytes");
                 Err(SubmitError::Refused { reason })
             }
         }

@@ -316,8 +316,12 @@ impl<'a> State<'a> {
     /// all members alike.
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) {
         let (len, max) = (key.len(), self.max_key);
-        assert!(len <= max, "a row's key has at most {max} bytes, not {len}");
-        assert!(value.len() <= MAX_VALUE, "a row has at most 256 MiB, not {} bytes", value.len());
+        assert!(len <= max, "row key too long: {len} bytes, the limit is {max}");
+        assert!(
+            value.len() <= MAX_VALUE,
+            "row too large: {} bytes, the limit is 256 MiB",
+            value.len()
+        );
         self.changes.insert(key.to_vec(), Some(value));
     }
 
@@ -327,7 +331,7 @@ impl<'a> State<'a> {
     /// If the key is too long, or the value can't be encoded.
     pub fn write<T: Serialize>(&mut self, key: &[u8], value: &T) {
         let mut bytes = Vec::new();
-        ciborium::into_writer(value, &mut bytes).expect("the application writes what has a form");
+        ciborium::into_writer(value, &mut bytes).expect("failed to encode the row's value as CBOR");
         self.put(key, bytes);
     }
 

@@ -76,7 +76,7 @@ impl Quota {
     }
 
     fn release(&mut self, source: Source, len: usize) {
-        *self.used.get_mut(&source).expect("it was taken") -= len;
+        *self.used.get_mut(&source).expect("quota is reserved before it is released") -= len;
     }
 }
 
@@ -166,8 +166,8 @@ impl<S: StateMachine> Pool<S> {
         let (len, share) = (parts.iter().map(Vec::len).sum(), self.quota.share(validators));
         if len > share {
             let reason = format!(
-                "the command takes {len} bytes, but this member's share of the pool is {share}: \
-                 raise `Options::max_waiting` on all members"
+                "command too large: {len} bytes, but this member's share of the command pool is \
+                 {share} bytes; raise `Options::max_waiting` on all members"
             );
             return Err(SubmitError::Refused { reason });
         }
@@ -184,7 +184,8 @@ impl<S: StateMachine> Pool<S> {
         if self.submitted.last().is_none_or(|open| open.commands.len() > MAX_LOT / 2) {
             self.submitted.push(OpenBatch { commands: Vec::new(), replies: Vec::new() });
         }
-        let OpenBatch { commands, replies } = self.submitted.last_mut().expect("there is one");
+        let OpenBatch { commands, replies } =
+            self.submitted.last_mut().expect("a batch was pushed above");
         let before = commands.len();
         Commands::push(commands, bytes);
         self.quota.reserve(Source::Local, commands.len() - before);
@@ -208,7 +209,7 @@ impl<S: StateMachine> Pool<S> {
         for OpenBatch { commands, replies } in std::mem::take(&mut self.submitted) {
             self.quota.release(Source::Local, commands.len());
             let id = self.next_id();
-            let commands = Commands::read(&commands).expect("it was just written");
+            let commands = Commands::read(&commands).expect("the batch was encoded locally");
             self.insert(Source::Local, id, expires, &Item::Lot { id, expires, commands }.encode());
             self.replies.insert(id, replies);
             self.unsent.push_back(id);
@@ -427,12 +428,12 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// Returns the byte `kind`, and after it what [`items`] reads.
+    /// Returns the byte `kind`, followed by the encoding that [`items`] reads.
     pub(crate) fn encode(&self, kind: u8) -> Vec<u8> {
         let mut writer = Writer::with_capacity(1 + self.len);
         writer.u8(kind);
         for item in &self.items {
-            writer.u32(u32::try_from(item.len()).expect("a command is short")).slice(item);
+            writer.u32(u32::try_from(item.len()).expect("an item is under 4 GiB")).slice(item);
         }
         writer.finish()
     }
@@ -445,7 +446,7 @@ fn frames<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Frame> {
         if frames.last().is_none_or(|last| last.len + entry.bytes.len() > FRAME_BYTES) {
             frames.push(Frame::default());
         }
-        let last = frames.last_mut().expect("there is one");
+        let last = frames.last_mut().expect("a frame was pushed above");
         last.items.push(Arc::clone(&entry.bytes));
         last.len += 4 + entry.bytes.len();
     }

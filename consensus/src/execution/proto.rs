@@ -41,13 +41,15 @@ pub struct Sessions {
 #[non_exhaustive]
 pub enum Skipped {
     /// The command was already applied.
-    #[error("the command was applied before")]
+    #[error("the command was already applied")]
     Again,
     /// The command has expired, or its expiry is too far ahead.
     #[error("the command has expired, or expires more than an hour ahead")]
     Expired,
     /// The command is too far ahead of the sender's first unapplied command.
-    #[error("the command is more than 65,536 ahead of one that isn't applied")]
+    #[error(
+        "the command's sequence number is more than 65,536 ahead of its sender's applied commands"
+    )]
     Ahead,
 }
 

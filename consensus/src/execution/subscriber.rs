@@ -52,7 +52,7 @@ impl<R> Subscriber<R> {
         command: &[u8],
         applied: &Applied<R>,
     ) -> Option<Delivery<R>> {
-        let len = u32::try_from(command.len() + OVERHEAD).expect("a command is short");
+        let len = u32::try_from(command.len() + OVERHEAD).expect("a command is under 4 GiB");
         match self.capacity.clone().try_acquire_many_owned(len) {
             Ok(permit) => self.reserve(Ok((command.to_vec(), (self.clone)(applied), permit))),
             Err(_) => self.on_gap(),

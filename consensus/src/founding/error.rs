@@ -15,21 +15,24 @@ use crate::error::OpenError;
 #[non_exhaustive]
 pub enum FoundingError {
     /// The name is empty or too long.
-    #[error("a group's name has 1 to 64 bytes, not {len}")]
+    #[error("invalid group name of {len} bytes: expected 1 to 64 bytes")]
     Name {
         /// Its length in bytes.
         len: usize,
     },
     /// The number of validators is out of bounds.
-    #[error("a group has 1 to {} validators, not {count}; with 4 one may fail", Validators::MAX)]
+    #[error(
+        "invalid number of validators: {count}, expected 1 to {} (4 tolerate one failure)",
+        Validators::MAX
+    )]
     Validators {
         /// The requested number.
         count: u16,
     },
     /// Too few or too many keys are allowed.
     #[error(
-        "{able} may vote, this node among them, and {count} are to; allow as many at least, and {} \
-         at most",
+        "{count} validators requested, but {able} keys are allowed, including this node's: allow \
+         {count} to {} keys",
         Validators::MAX
     )]
     Allowed {
@@ -39,46 +42,55 @@ pub enum FoundingError {
         able: usize,
     },
     /// The node is in too many groups.
-    #[error("the node takes part in {count} groups, which is the limit; leave one")]
+    #[error("too many groups: this node is in {count}, which is the limit; leave one first")]
     Full {
         /// The limit.
         count: usize,
     },
     /// The group belongs to another mesh.
-    #[error("the ticket is of a group in another mesh than this node's")]
+    #[error("the ticket is for a group in a different mesh than this node's")]
     Mesh,
     /// The stored group list is corrupt.
-    #[error("the list of groups isn't what was written: restore a backup of the data folder")]
+    #[error("the stored group list is corrupt: restore a backup of the data folder")]
     List,
     /// The group list can't be opened.
-    #[error("the list of groups can't be opened")]
+    #[error("failed to open the group list")]
     Log(#[from] LogError),
     /// The group list can't be written.
-    #[error("the list of groups can't be written")]
+    #[error("failed to write the group list")]
     Write(#[from] CommitError),
     /// The founding service can't be offered.
-    #[error("other nodes can't ask this one")]
+    #[error("failed to start the service for founding groups")]
     Serve(#[from] ServeError),
     /// The node has stopped.
     #[error(transparent)]
     Closed(#[from] Closed),
     /// The application data is too long.
-    #[error("a group's application data has at most {} bytes", Genesis::MAX_APPLICATION)]
+    #[error(
+        "the group's application data is too large: the limit is {} bytes",
+        Genesis::MAX_APPLICATION
+    )]
     Application,
     /// The ticket is invalid.
     #[error(transparent)]
     Ticket(#[from] TicketError),
     /// This node has founded a group of this name with other parameters.
-    #[error("this node has founded a group of that name with another charter; choose another name")]
+    #[error(
+        "this node already founded a group of that name with different settings; choose another \
+         name"
+    )]
     Exists,
     /// The node is not, or no longer, in the group.
-    #[error("this node is in no such group; found or join it first")]
+    #[error("group not found on this node; create or join it first")]
     Missing,
     /// Several of the node's groups have this name.
-    #[error("this node is in several groups of that name; give the group's id")]
+    #[error("ambiguous name: this node is in several groups of that name; use the group's id")]
     Ambiguous,
     /// A required node left the founding.
-    #[error("a validator left before all had signed, so the group will never start; found another")]
+    #[error(
+        "a validator left before all had signed the genesis, so the group will never start; create \
+         a new group"
+    )]
     Aborted,
     /// This node can no longer withdraw from the founding.
     #[error(transparent)]

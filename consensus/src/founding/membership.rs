@@ -52,7 +52,8 @@ impl Membership {
             TicketTarget::Draft(draft) => (Some(Founding::new(draft, me, wants_vote)), None),
             TicketTarget::Genesis(genesis) => (None, Some(genesis)),
         };
-        let key = key_of(founding.as_ref(), genesis.as_ref()).expect("the target was checked");
+        let key =
+            key_of(founding.as_ref(), genesis.as_ref()).expect("the ticket's target is valid");
         Self { key, wants_vote, founding, genesis, archive: None, last_error: None }
     }
 
@@ -79,7 +80,7 @@ impl Membership {
     /// Returns the group id, or the draft id before the group has started.
     pub fn id(&self) -> Hash {
         match (&self.genesis, &self.founding) {
-            (Some(genesis), _) => *genesis.id().expect("it was checked").as_hash(),
+            (Some(genesis), _) => *genesis.id().expect("the genesis was validated").as_hash(),
             (None, Some(founding)) => *founding.id(),
             (None, None) => unreachable!("{INVARIANT}"),
         }
@@ -116,13 +117,15 @@ impl Membership {
                 let transcript = founding.transcript().encode();
                 writer.u8(1).bytes16(&founding.draft().encode());
                 writer
-                    .u32(u32::try_from(transcript.len()).expect("it is bounded"))
+                    .u32(u32::try_from(transcript.len()).expect("a transcript is under 4 GiB"))
                     .slice(&transcript);
             }
         }
         match &self.genesis {
             None => writer.u8(0),
-            Some(genesis) => writer.u8(1).bytes16(&genesis.encode().expect("it was checked")),
+            Some(genesis) => {
+                writer.u8(1).bytes16(&genesis.encode().expect("the genesis was validated"))
+            }
         };
         match &self.archive {
             None => writer.u8(0),
@@ -166,7 +169,7 @@ fn key_of(founding: Option<&Founding>, genesis: Option<&Genesis>) -> Option<Hash
     founding.map(|it| *it.id()).or_else(|| Some(*genesis?.id().ok()?.as_hash()))
 }
 
-const INVARIANT: &str = "a group has a founding or a genesis";
+const INVARIANT: &str = "a membership has a founding in progress or a genesis";
 
 /// Opens the log and reads the group records.
 pub(super) fn open(node: &Node) -> Result<(Log, Vec<Membership>), FoundingError> {

@@ -366,22 +366,22 @@ fn digest(domain: Domain, draft: &Hash, genesis: &Genesis) -> Option<Hash> {
 #[non_exhaustive]
 pub enum Fault {
     /// A signature is invalid.
-    #[error("a signature does not verify")]
+    #[error("invalid signature")]
     Signature,
     /// The proposed genesis does not match the draft.
-    #[error("the founder proposes something else than the ticket says")]
+    #[error("the founder's proposed genesis does not match the ticket")]
     Proposal,
     /// A listed validator never joined.
-    #[error("the founder lists validators that did not ask to be one")]
+    #[error("the founder listed validators that did not ask to be validators")]
     NotJoined,
     /// The founder proposed two geneses.
-    #[error("the founder has proposed two lists of validators: don't trust it")]
+    #[error("the founder proposed two different validator sets: do not trust this founder")]
     Equivocation,
 }
 
 /// The error returned when a node tries to leave a founding after signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node has signed the list of validators, and the others may have begun")]
+#[error("this node has already signed the validator set, and the group may have started")]
 pub struct AlreadySigned;
 
 #[cfg(test)]

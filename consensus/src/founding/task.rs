@@ -51,7 +51,7 @@ impl Table {
     }
 
     async fn on_call(&self, caller: &PeerId, value: Value) -> Result<Value, Failure> {
-        let wrong = || Failure::new(1, "a founding request is a hash and bytes");
+        let wrong = || Failure::new(1, "malformed founding request: expected a hash and bytes");
         let from = identity::public_key(caller).ok_or_else(wrong)?;
         let [id, transcript] = <[Value; 2]>::try_from(value.into_array().map_err(|_| wrong())?)
             .map_err(|_| wrong())?
@@ -59,8 +59,8 @@ impl Table {
         let id: [u8; 32] = id.map_err(|_| wrong())?.try_into().map_err(|_| wrong())?;
         let transcript = Transcript::decode(&transcript.map_err(|_| wrong())?)?;
         let transcript = self.on_transcript(&Hash::from_bytes(id), &from, transcript).await?;
-        let transcript =
-            transcript.ok_or_else(|| Failure::new(2, "it takes no part in that founding"))?;
+        let transcript = transcript
+            .ok_or_else(|| Failure::new(2, "the node is not taking part in founding this group"))?;
         Ok(Value::Bytes(transcript.encode()))
     }
 
@@ -79,8 +79,11 @@ impl Table {
             Ok(is_new) => is_new,
             Err(fault) => {
                 let peer = identity::peer_id(from);
-                tracing::warn!(%peer, %fault, "a node tells odd things of a founding");
-                self.set_error(id, Some(format!("{peer} isn't believed: {fault}")));
+                tracing::warn!(%peer, %fault, "rejected a peer's invalid founding transcript");
+                self.set_error(
+                    id,
+                    Some(format!("rejected the founding transcript from {peer}: {fault}")),
+                );
                 return Err(fault.into());
             }
         };
@@ -124,7 +127,7 @@ impl Table {
             match self.exchange(founding, &founder).await {
                 Ok(()) => return,
                 Err(why) => {
-                    let why = format!("the founder can't be asked: {why}");
+                    let why = format!("request to the founder failed: {why}");
                     self.set_error(founding.id(), Some(why));
                 }
             }
@@ -144,7 +147,7 @@ impl Table {
             match result {
                 Ok(()) => has_reply = true,
                 Err(why) => {
-                    tracing::debug!(why, "a node doesn't tell what it knows of a founding");
+                    tracing::debug!(why, "failed to fetch a peer's founding transcript");
                 }
             }
         }
@@ -174,7 +177,7 @@ impl Table {
         let others: BTreeSet<_> = others.collect();
         let calls = others.iter().map(|key| call_peer(&self.node, founding, key));
         let heard = join_all(calls).await.iter().filter(|answer| answer.is_ok()).count();
-        tracing::info!(heard, of = others.len(), "gave up a founding");
+        tracing::info!(heard, of = others.len(), "abandoned founding a group");
     }
 }
 
@@ -189,7 +192,7 @@ async fn call_peer(
     let call = node.client(SERVICE).call::<Value>(ENDPOINT, &request);
     let call = call.peer(&identity::peer_id(key)).deadline(DEADLINE).idempotent();
     let answer = call.await.map_err(|error| error_chain(&error))?;
-    let bytes = answer.into_bytes().map_err(|_| "it answers no bytes".to_owned())?;
+    let bytes = answer.into_bytes().map_err(|_| "malformed reply: expected bytes".to_owned())?;
     Transcript::decode(&bytes).map_err(|error| error_chain(&error))
 }
 

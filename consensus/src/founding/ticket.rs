@@ -155,13 +155,16 @@ pub(crate) fn unseal(prefix: &str, text: &str) -> Result<Vec<u8>, TicketError> {
 #[non_exhaustive]
 pub enum TicketError {
     /// The text is not a group ticket.
-    #[error("a ticket of a group begins with \"{PREFIX}\"; `aether group ticket` prints one")]
+    #[error(
+        "invalid group ticket: expected the prefix \"{PREFIX}\"; `aether group ticket` prints a \
+         ticket"
+    )]
     BadPrefix,
     /// The text is truncated or altered.
-    #[error("the ticket is not whole; copy all of it")]
+    #[error("the ticket is truncated or altered; copy all of it")]
     Malformed,
     /// The format is unknown.
-    #[error("the ticket has version {version}, which this release doesn't know; upgrade")]
+    #[error("unsupported ticket version {version}; upgrade Aether")]
     Version {
         /// Its version.
         version: u8,

@@ -17,7 +17,7 @@ use crate::{
 /// A group that this node has [founded](Group::found), which may still be waiting for validators.
 /// Dropping it does not cancel the founding: [`Memberships::leave`] does.
 #[derive(Debug)]
-#[must_use = "the group is opened by `started`"]
+#[must_use = "call `started` to open the group"]
 pub struct PendingGroup<S> {
     node: Node,
     key: Hash,

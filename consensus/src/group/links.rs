@@ -29,6 +29,7 @@ use tokio::{
     task::JoinSet,
 };
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
+use tracing::Instrument as _;
 
 use crate::{
     simplex::proto::{
@@ -166,11 +167,11 @@ impl Links {
     async fn maintain(&mut self, mut incoming: Incoming) {
         let (mut tasks, mut dialing) = (JoinSet::new(), BTreeSet::new());
         let mut number = 0_u64;
-        tasks.spawn(self.dialer(self.node.id()).discover());
+        tasks.spawn(self.dialer(self.node.id()).discover().in_current_span());
         loop {
             let set = self.targets.borrow_and_update().validators.clone();
             for peer in peers_to_dial(&set, &self.me).filter(|peer| dialing.insert(*peer)) {
-                tasks.spawn(self.dialer(peer).run());
+                tasks.spawn(self.dialer(peer).run().in_current_span());
             }
             tokio::select! {
                 stream = incoming.next() => {
@@ -178,7 +179,7 @@ impl Links {
                     // Incoming links have odd numbers, outgoing links even ones.
                     number += 2;
                     let carried = run_link(stream, number + 1, self.inbound.clone());
-                    tasks.spawn(async move { carried.await; None });
+                    tasks.spawn(async move { carried.await; None }.in_current_span());
                 }
                 Some(ended) = tasks.join_next(), if !tasks.is_empty() => {
                     if let Ok(Some(peer)) = ended {
@@ -225,7 +226,7 @@ impl Dialer {
                     run_link(stream, number, self.inbound.clone()).await;
                 }
                 Err(error) => {
-                    tracing::debug!(peer = %self.peer, %error, "no link to a member of a group");
+                    tracing::debug!(peer = %self.peer, %error, "failed to connect to a member");
                 }
             }
             tokio::time::sleep(wait).await;
@@ -274,7 +275,7 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
     let (slow, mut commands) = mpsc::channel(MAX_UNPREPARED);
     let reading = async {
         while let Ok(Some(bytes)) = reader.next().await {
-            let len = u32::try_from(bytes.len()).expect("a frame is short");
+            let len = u32::try_from(bytes.len()).expect("a frame is under 4 GiB");
             let Ok(_permit) = Arc::clone(&capacity).acquire_many_owned(len).await else { return };
             let is_slow = prepare.is_some() && bytes.first() == Some(&COMMANDS);
             let event = Event::Frame { peer, number, bytes, _permit };
@@ -307,7 +308,7 @@ async fn run_link(stream: Stream, number: u64, EventSink { events, prepare }: Ev
     };
     tokio::select! {
         result = writing => if let Err(error) = result {
-            tracing::debug!(%peer, %error, "a link of a group broke");
+            tracing::debug!(%peer, %error, "link to a group member failed");
         },
         () = reading => {}
         () = preparing => {}
@@ -395,7 +396,7 @@ impl Peers {
         let full = meant.filter(|(_, (_, link))| !link.send(bytes));
         let full: Vec<Peer> = full.map(|(peer, _)| *peer).collect();
         for peer in full {
-            tracing::debug!(?peer, "a member is too slow, or gone: its link ends");
+            tracing::debug!(?peer, "disconnecting a slow or unreachable member");
             self.disconnect(peer);
         }
     }

@@ -70,20 +70,25 @@ impl Families {
             finality: Family::new_with_constructor(Finality),
         };
         let own = registry.sub_registry_with_prefix("aether_group");
-        own.register("height", "The newest final block", new.height.clone());
-        let help = "The newest block of which a quorum vouched for a snapshot";
+        own.register("height", "Height of the latest finalized block", new.height.clone());
+        let help = "Height of the latest snapshot confirmed by a quorum";
         own.register("checkpoint_height", help, new.checkpoint.clone());
-        own.register("view", "The view that its validators are in", new.view.clone());
-        own.register("votes", "1 if this node votes, else 0", new.votes.clone());
-        let help = "Validators that this node is linked to";
+        own.register("view", "Current consensus view (round) number", new.view.clone());
+        own.register("votes", "1 if this node is a validator, else 0", new.votes.clone());
+        let help = "Validators connected to this node";
         own.register("linked_validators", help, new.linked.clone());
-        let help = "Commands that wait to be agreed on";
+        let help = "Commands waiting for consensus";
         own.register("waiting_commands", help, new.waiting.clone());
-        own.register("commands", "Commands and questions applied", new.commands.clone());
-        own.register("lies", "Validators proved to have lied", new.equivocations.clone());
-        let help = "Messages for which a link was ended";
+        own.register("commands", "Commands and read barriers applied", new.commands.clone());
+        own.register(
+            "lies",
+            "Validators caught signing conflicting votes",
+            new.equivocations.clone(),
+        );
+        let help = "Invalid messages that caused a disconnect";
         own.register("faults", help, new.faults.clone());
-        let help = "From a command's submission here until it was final and applied here";
+        let help =
+            "Time from submitting a command on this node until it is finalized and applied here";
         own.register_with_unit("finality", help, Unit::Seconds, new.finality.clone());
         new
     }

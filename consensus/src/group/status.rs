@@ -61,8 +61,8 @@ impl Status {
             let up: u64 = up.map(|it| it.stake).sum();
             if up < next.quorum() {
                 let reason = format!(
-                    "the group would stop: of those that would vote, this node is linked to a \
-                     stake of {up}, and a quorum has {}; start the others first, and have \
+                    "this change would halt the group: the new validators connected to this node \
+                     have a stake of {up}, but a quorum needs {}; start the others first, and have \
                      them join the group",
                     next.quorum()
                 );

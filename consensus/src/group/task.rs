@@ -30,6 +30,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::Instrument as _;
 
 use self::{
     absences::Absences,
@@ -142,7 +143,11 @@ pub(crate) async fn start<S: StateMachine>(
     let ended = CancellationToken::new();
     let guard = ended.clone().drop_guard();
     let (exit, supervisor) = Exit::new();
+    let span = tracing::info_span!(parent: None, "group", name = genesis.name.as_str());
+    let links_span = span.clone();
     let run = move || {
+        // The thread runs only this group, so the span can stay entered across awaits.
+        let _entered = span.enter();
         let driver = match Driver::open(&own, group, machine, options, (main, wants)) {
             Ok(driver) => driver,
             // Report the error, unless the caller is gone.
@@ -161,7 +166,7 @@ pub(crate) async fn start<S: StateMachine>(
     thread.map_err(OpenError::Thread)?;
     let changes = opened.await.map_err(|_| OpenError::Closed)??;
     let links = links::Links::new(node.clone(), name, wanted, links::EventSink { events, prepare });
-    node.runtime().spawn(links.run(incoming, ended));
+    node.runtime().spawn(links.run(incoming, ended).instrument(links_span));
     Ok((exit, changes))
 }
 

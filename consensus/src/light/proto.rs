@@ -46,7 +46,7 @@ pub enum TreeError<E> {
     #[error(transparent)]
     Read(#[from] E),
     /// A page is corrupt or missing.
-    #[error("a page of the state's tree isn't what was written")]
+    #[error("a page of the state tree is corrupt or missing")]
     Torn,
 }
 
@@ -55,7 +55,7 @@ type Page = [Subtree; WIDTH];
 /// Returns the key of the page at `depth` nibbles along a path.
 fn key(depth: usize, place: &Hash) -> Vec<u8> {
     let mut key = Vec::with_capacity(2 + depth / 2);
-    key.push(u8::try_from(depth).expect("a place has 64 halves of a byte"));
+    key.push(u8::try_from(depth).expect("a path has at most 64 nibbles"));
     key.extend_from_slice(&place.as_bytes()[..depth / 2]);
     if depth % 2 == 1 {
         key.push(place.as_bytes()[depth / 2] & 0xf0);

@@ -1,33 +1,33 @@
 //! The envelope of backup files, which the applications of Raft groups share.
 //!
-//! A file is a line that names its kind and version, a header of the application's, and parts,
-//! each prefixed with its length (4, big endian). A length of 0 ends them. Zeros then pad the file
-//! to a multiple of 512 bytes, and a SHA-256 of all that follows: `etcdctl snapshot save` insists
-//! on both.
+//! A file is a line that names its kind and version, an application-defined header, and parts, each
+//! prefixed with its length (4, big endian). A length of 0 ends them. Zeros then pad the file to a
+//! multiple of 512 bytes, and a SHA-256 of everything so far ends the file: `etcdctl snapshot save`
+//! requires both the padding and the hash.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
 use sha2::{Digest as _, Sha256};
 
-/// The size at which a part should be full.
+/// The target size of a part.
 pub const FULL_PART: usize = 1 << 20;
 /// The size that no part reaches.
 const MAX_PART: usize = 64 << 20;
 const BLOCK: usize = 512;
-/// The start of every first line, which goes on with the kind, `backup` and the version.
+/// The prefix of a file's first line. It is followed by the kind, `backup` and the version.
 const PREFIX: &str = "aether ";
 
 /// An error reading a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// The file is not a backup of Aether's.
+    /// The file is not an Aether backup.
     #[error("this file is not an Aether backup")]
     Foreign,
     /// The file is a backup of another kind, or of another version.
     #[error(
-        "this file is an {found:?}, not an {expected:?}: use the command for that kind, or a \
-         release that knows that version"
+        "unexpected backup type {found:?}, expected {expected:?}: use the command for that type, \
+         or a release that supports that version"
     )]
     Kind {
         /// The file's first line.
@@ -36,10 +36,10 @@ pub enum ReadError {
         expected: &'static str,
     },
     /// The file is cut off or altered.
-    #[error("the backup is cut off or damaged")]
+    #[error("the backup is truncated or corrupt")]
     Damaged,
     /// The file can't be read.
-    #[error("the backup can't be read")]
+    #[error("failed to read the backup")]
     Io(#[from] io::Error),
 }
 
@@ -69,8 +69,12 @@ impl Encoder {
     /// # Panics
     /// The part is empty, or has 64 MiB or more.
     pub fn part(&mut self, part: &[u8]) -> Vec<u8> {
-        assert!((1..MAX_PART).contains(&part.len()), "a part has {} bytes", part.len());
-        let len = u32::try_from(part.len()).expect("the limit fits");
+        assert!(
+            (1..MAX_PART).contains(&part.len()),
+            "invalid backup part size: {} bytes",
+            part.len()
+        );
+        let len = u32::try_from(part.len()).expect("length was checked above");
         self.chunk([&len.to_be_bytes(), part].concat())
     }
 

@@ -29,9 +29,10 @@ use crate::{
 };
 
 const ENTRY: Domain = Domain::new("aether 2026-12 raft entry id v1");
-/// The maximum length of a row's key, below the store's.
+/// The maximum length of a row's key, below the store's own limit.
 const MAX_KEY: usize = 60_000;
-/// The number of unwritten layers beyond which the newest is extended, at the cost of a copy.
+/// The number of unwritten layers above which new changes are merged into a copy of the newest
+/// layer.
 const MAX_LAYERS: usize = 16;
 
 /// A state machine whose types are erased, so that one thread can run groups of all kinds.
@@ -160,8 +161,9 @@ impl Executor {
                 self.head.applied.membership = Arc::clone(membership);
             }
             Payload::Data(data) => {
-                let batch = CommandBatch::decode(data)
-                    .map_err(|_| unreadable("the log has an entry of a later release: upgrade"))?;
+                let batch = CommandBatch::decode(data).map_err(|_| {
+                    unreadable("unsupported log entry from a newer release: upgrade Aether")
+                })?;
                 match self.sessions.check(&batch.id, batch.expires, time) {
                     Ok(()) => self.apply_batch(storage, (id, time), &batch, proposals)?,
                     Err(Skipped::Expired) => proposals.requeue(&batch),
@@ -180,7 +182,8 @@ impl Executor {
         batch: &CommandBatch<'_>,
         proposals: &mut Proposals,
     ) -> Result<(), SubmitError> {
-        let validators = self.validators.as_ref().ok_or_else(|| unreadable("it has no voters"))?;
+        let validators =
+            self.validators.as_ref().ok_or_else(|| unreadable("the group has no voters"))?;
         let context =
             Context { height: id.index, epoch: id.term, time, proposer: &batch.submitter };
         let rows = Layered::new(storage, self.head.table, self.layers.iter().cloned().collect());
@@ -209,7 +212,7 @@ impl Executor {
         if !callers.is_empty() {
             let block = self.entry_hash(id);
             for ((place, reply), caller) in (0..).zip(replies).zip(callers) {
-                let reason = || "the state machine can't read the command".to_owned();
+                let reason = || "the state machine failed to decode the command".to_owned();
                 let reply = reply.ok_or_else(|| SubmitError::Refused { reason: reason() });
                 let applied = |reply| Applied { height: id.index, block, index: 0, place, reply };
                 self.results.push((caller, reply.map(applied)));
@@ -222,7 +225,7 @@ impl Executor {
         ENTRY.hash(&encode(|writer| id.write(writer.array(self.group.as_hash().as_bytes()))))
     }
 
-    /// Adds a layer, or merges it into the newest if no reader has that yet.
+    /// Adds a layer, or merges it into the newest if no reader holds that layer yet.
     fn push(&mut self, layer: Layer) {
         let unwritten = self.layers.len() - self.committing;
         match self.layers.back_mut().filter(|_| unwritten > 0) {

@@ -116,8 +116,8 @@ pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
     admin(node, |reply| Admin::Forget(name.to_owned(), reply)).await?
 }
 
-/// Asks the members that a ticket names whether their group supersedes this node's of the same
-/// name, and stops that if so. [`RaftGroup::join`] does this itself.
+/// Asks the members named in a ticket whether their group supersedes this node's group of the same
+/// name, and if so stops the local group. [`RaftGroup::join`] does this itself.
 ///
 /// # Errors
 /// The node has stopped.
@@ -148,7 +148,7 @@ fn check_founding(name: &str, voters: u8) -> Result<(), OpenError> {
 }
 
 impl<S: StateMachine + Sync> RaftGroup<S> {
-    /// Founds a group that is to have this many voters. If the node is in a group of that name,
+    /// Founds a group with this target number of voters. If the node is in a group of that name,
     /// reopens that instead, so a program can make the same call at every start.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// and linearizable queries wait until this member has caught up.
     ///
     /// Another group of the same name is deleted from this node if it is
-    /// [superseded](SubmitError::Superseded), or if the node never got any of it.
+    /// [superseded](SubmitError::Superseded), or if the node never received any of its data.
     ///
     /// # Errors
     /// The ticket is for another mesh, the name is taken, or storage fails.
@@ -205,8 +205,9 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// handles of the old group fail, and its other members must join the new.
     ///
     /// **Acknowledged commands that had not reached this node are lost**, and unacknowledged ones
-    /// in its log take effect. Members of the old group stop with [`SubmitError::Superseded`]
-    /// as soon as they reach one of the new; until then, a majority of them goes on by itself.
+    /// in its log take effect. Members of the old group stop with [`SubmitError::Superseded`] as
+    /// soon as they reach a member of the new group; until then, a majority of them can keep the
+    /// old group running.
     ///
     /// # Errors
     /// The node is in no such group, or storage fails.
@@ -224,7 +225,7 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
     /// node's copy is deleted, and the other members stop as after [`recover`](Self::recover).
     ///
     /// # Errors
-    /// The name or the number is out of bounds, `rows` fails, or storage does. Nothing has changed.
+    /// The name or the number is out of bounds, or `rows` or storage fails. Nothing has changed.
     pub async fn restore(
         node: &Node,
         (name, voters): (&str, u8),
@@ -282,12 +283,15 @@ impl<S: StateMachine + Sync> RaftGroup<S> {
         ciborium::into_writer(command, &mut bytes)
             .map_err(|error| SubmitError::Encode { reason: error.to_string() })?;
         if bytes.len() > MAX_COMMAND {
-            let reason = format!("a command has at most {MAX_COMMAND} bytes, not {}", bytes.len());
+            let reason = format!(
+                "command too large: {} bytes, the limit is {MAX_COMMAND} bytes",
+                bytes.len()
+            );
             return Err(SubmitError::Refused { reason });
         }
         let applied = self.call(|reply| GroupRequest::Submit(bytes, reply)).await??;
         let Applied { height, block, index, place, reply } = applied;
-        let reply = *reply.downcast().expect("the group runs this handle's state machine");
+        let reply = *reply.downcast().expect("the reply type matches the handle's state machine");
         Ok(Applied { height, block, index, place, reply })
     }
 
@@ -353,7 +357,9 @@ impl<S> RaftGroup<S> {
     pub fn last_snapshot(&self) -> Result<Snapshot, SubmitError> {
         let published = self.opened.published.borrow();
         if published.status.membership.voters.is_empty() {
-            return Err(SubmitError::Refused { reason: "this node has no copy yet".to_owned() });
+            return Err(SubmitError::Refused {
+                reason: "this node has no copy of the group's state yet".to_owned(),
+            });
         }
         Snapshot::last(&self.opened.storage, self.opened.slot, &published)
     }

@@ -1,4 +1,4 @@
-//! The health of a group, judged from what its members report. Pure.
+//! The health of a group, derived from its members' reports. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{
 pub struct Health {
     /// The voters, then the learners. Empty if no node with a copy has answered.
     pub members: Vec<Member>,
-    /// The number of voters that the group is to have.
+    /// The target number of voters.
     pub target: u8,
     /// A node that has a group which supersedes this one, if any was asked.
     pub successor: Option<PublicKey>,
@@ -44,7 +44,8 @@ pub struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberState {
-    /// It follows the leader or leads, and has all that was committed two seconds ago.
+    /// The member leads or follows the leader, and has every entry that was committed two seconds
+    /// ago.
     Current,
     /// It follows the leader, and is catching up.
     Behind,
@@ -129,7 +130,8 @@ impl<'a> Leader<'a> {
     }
 }
 
-/// Returns a member's state. Its own answer is the fresher one, and the leader's the better one.
+/// Returns a member's state. The member's own report is more recent, but the leader's is more
+/// informative.
 fn state(id: &ReplicaId, finding: Option<&Finding>, leader: Leader<'_>) -> MemberState {
     match finding {
         None | Some(Finding::Down) => MemberState::Down,
@@ -205,7 +207,8 @@ impl Health {
         current.saturating_sub(self.majority())
     }
 
-    /// Whether the group goes on, and loses nothing, if a node is stopped or loses its disk now.
+    /// Whether the group stays available, and loses no data, if a node is stopped or loses its disk
+    /// now.
     pub fn may_stop(&self, node: &PublicKey) -> bool {
         let Some(member) = self.members.iter().rfind(|member| member.id.node == *node) else {
             return true;
@@ -217,8 +220,8 @@ impl Health {
         2 * others > voters + usize::from(is_promoted_next)
     }
 
-    /// Whether a node has caught up, and has the place that it will keep: its former self is gone,
-    /// and it votes unless enough others do.
+    /// Whether a node has caught up, and has its final role: its previous incarnation is removed,
+    /// and it is a voter unless the group has enough voters.
     pub fn has_joined(&self, node: &PublicKey) -> bool {
         let mut selves = self.members.iter().filter(|member| member.id.node == *node);
         let (Some(member), None) = (selves.next(), selves.next()) else { return false };

@@ -1,8 +1,8 @@
 //! The thread that runs all Raft groups of a node.
 //!
 //! It works in rounds: it hands the waiting messages and requests to their replicas, drives those,
-//! sends one frame per peer, and starts a commit unless one is under way. What arrives during a
-//! commit shares the next, whichever group it is for.
+//! sends one frame per peer, and starts a commit unless one is under way. Writes that arrive during
+//! a commit share the next commit, across all groups.
 
 mod commit;
 mod inquiries;
@@ -49,7 +49,7 @@ use crate::{env::wall, error::SubmitError};
 
 /// The resolution of all timers.
 const TICK: Duration = Duration::from_millis(50);
-/// The interval at which voters that have written something show each other their marks.
+/// The interval at which voters that have written something send each other their disk marks.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a stopping node waits for others to take over its groups.
 const HANDOVER: Duration = Duration::from_millis(500);
@@ -127,7 +127,8 @@ pub(super) async fn of(node: &Node) -> Result<mpsc::Sender<Request>, OpenError> 
     }
     let node = node.beside();
     let accept = async |name| node.accept_streams(name).await.map_err(|_| OpenError::Closed);
-    // Inquiries come first: a node that takes only the others passes for an older release.
+    // Accept inquiries first: a node that accepts only the other streams is taken for an older
+    // release.
     let streams = Streams {
         askers: accept(inquiry::STREAM).await?,
         links: accept(links::STREAM).await?,
@@ -266,7 +267,7 @@ impl Host {
         self.dirty.extend(self.replicas.keys());
     }
 
-    /// Returns a replica that is about to get input, unless that opening of it has ended.
+    /// Returns a replica that is about to get input, unless this run of the replica has ended.
     fn replica(&mut self, slot: Slot, run: ReplicaRun) -> Option<&mut Replica> {
         let replica = self.replicas.get_mut(&slot).filter(|replica| replica.run == run)?;
         self.dirty.insert(slot);
@@ -311,7 +312,7 @@ impl Host {
         let (now, mut mark) = (self.clock.now(), Mark::read(&mut reader).ok());
         while let Ok(Envelope { group, from, to, message }) = Envelope::read(&mut reader) {
             let Some(slot) = self.slots.get(&group).copied() else { continue };
-            // Only a peer that knows a group's secret is believed, or remembered.
+            // Trust and store a peer's mark only if the peer knows a group's secret.
             if let Some(mark) = mark.take() {
                 if !self.check_greeting(&peer, greeting) {
                     return;
@@ -327,16 +328,16 @@ impl Host {
         }
     }
 
-    /// Checks that the disk has all that a peer has seen of it. If not, every replica on it becomes
-    /// a new one, and nothing that the old ones have queued is sent.
+    /// Checks that the disk still has every write that a peer knows it had. If not, each replica
+    /// gets a new incarnation, and the old incarnations' queued messages are dropped.
     fn check_greeting(&mut self, peer: &PublicKey, greeting: &Greeting) -> bool {
         let Some(seen) = greeting.seen.filter(|seen| !self.witness.covers(seen)) else {
             return true;
         };
         tracing::warn!(
             witness = %aether_mesh::identity::peer_id(peer),
-            "this node has lost writes, as after restoring a backup: it rejoins its Raft groups as \
-             a learner, and votes again once a majority of the others has a leader"
+            "this node has lost writes, for example by restoring a backup: it rejoins its Raft \
+             groups as a learner, and votes again once a majority of the other voters has a leader"
         );
         self.finish_round();
         self.io.links.reset();
@@ -378,6 +379,7 @@ impl Host {
         let (now, wall) = (self.clock.now(), wall());
         while let Some(slot) = self.dirty.pop_first() {
             let Some(replica) = self.replicas.get_mut(&slot) else { continue };
+            let _entered = replica.span.clone().entered();
             if let Err(reason) = replica.drive(now, wall, &mut self.io) {
                 self.on_stopped(slot, reason);
             }

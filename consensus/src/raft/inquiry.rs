@@ -1,8 +1,8 @@
-//! Asking a node what it has of some groups, on a stream of its own.
+//! Inquiries: asking a node about its copies of some groups, on a dedicated stream.
 //!
-//! This is how a group's [health](super::health) is found out, how a ticket leads to members that
-//! it doesn't name, and how a group learns that another has superseded it. Any node may be asked,
-//! so the secret is never sent: each side shows a hash of it and of both keys.
+//! Inquiries determine a group's [health](super::health), find members that a ticket doesn't name,
+//! and tell a group that it has been superseded. Any node may be asked, so the secret is never
+//! sent: each side shows a hash of it and of both keys.
 //!
 //! The asker sends one frame: a count, and for each group its name (2 + n) and a proof (32). The
 //! answer is one frame with a count and, for each group, a part that is prefixed with its length.
@@ -80,7 +80,7 @@ pub(super) enum Finding {
     Namesake,
     /// It has a group that supersedes this one.
     Successor,
-    /// It has a copy. There is no report if that has not been opened.
+    /// It has a copy. There is no report if the copy has not been opened.
     Copy { predecessors: Vec<Tombstone>, report: Option<Report> },
 }
 
@@ -214,7 +214,7 @@ pub(super) async fn serve(stream: Stream, host: mpsc::Sender<Request>) -> Option
         let questions = decode_questions(&frame).ok().filter(|all| all.len() <= MAX_QUESTIONS)?;
         let answers = ask_host(&host, asker, questions).await?;
         writer.send(encode_answers(&answers).into()).await.ok()?;
-        // Dropping the stream could discard what is still on its way.
+        // Dropping the stream could discard data that is still in flight.
         reader.next().await.ok().map(drop)
     };
     timeout(TIMEOUT, exchange).await.ok()?
@@ -228,7 +228,7 @@ async fn ask_peer(
 ) -> Result<Vec<Answer>, Finding> {
     let stream = match node.open_stream(peer_id(peer), STREAM).await {
         Ok(stream) => stream,
-        // A node takes no stream of Raft's until it has a group.
+        // A node accepts no Raft streams until it has a group.
         Err(OpenError::NotTaken { .. }) => {
             return Err(match node.open_stream(peer_id(peer), transfer::STREAM).await {
                 Ok(_) => Finding::OlderRelease,

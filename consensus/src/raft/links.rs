@@ -143,8 +143,8 @@ impl Links {
         self.pending.entry(peer).or_default().push(bytes);
     }
 
-    /// Hands the queued messages to their links, which are opened as needed. What a link can't
-    /// take is dropped.
+    /// Hands the queued messages to their links, which are opened as needed. Messages that don't
+    /// fit in a link's queue are dropped.
     pub(super) fn flush(&mut self, now: Time, mark: &Mark, greet: impl Fn(&PublicKey) -> Greeting) {
         for (peer, envelopes) in std::mem::take(&mut self.pending) {
             let is_usable = |it: &Outbound| !it.frames.is_closed() || now < it.opened + RECONNECT;
@@ -198,7 +198,7 @@ impl Links {
         Outbound { frames, unsent, task, nonce: None, opened: now, used: now }
     }
 
-    /// Takes a peer's link, in place of its earlier one.
+    /// Accepts a peer's link, replacing its previous link.
     pub(super) fn accept(&mut self, stream: Stream, greet: impl Fn(&PublicKey) -> Greeting) {
         let Some(peer) = public_key(&stream.peer()) else { return };
         let (own, events) = (greet(&peer), self.events.clone());
@@ -211,7 +211,7 @@ impl Links {
             let mut has_warned = false;
             loop {
                 let bytes = reader.next().await.ok()??;
-                // In a closed mesh, a group's secret gives a reader no say.
+                // In a closed mesh, a read-only peer is ignored even if it knows a group's secret.
                 if !node.may_write(&peer_id(&peer)) {
                     if !std::mem::replace(&mut has_warned, true) {
                         let peer = peer_id(&peer);
@@ -229,7 +229,8 @@ impl Links {
         }
     }
 
-    /// Notes a peer's run. A link to an earlier run is dead, though its connection may not know.
+    /// Records a peer's run. A link to an earlier run is dead, even if its connection still looks
+    /// open.
     pub(super) fn on_greeting(&mut self, peer: &PublicKey, nonce: u64, is_outbound: bool) {
         let Some(link) = self.outbound.get_mut(peer) else { return };
         if is_outbound {
@@ -239,7 +240,7 @@ impl Links {
         }
     }
 
-    /// Closes all links, and drops what they have not sent.
+    /// Closes all links, and drops their unsent frames.
     pub(super) fn reset(&mut self) {
         self.tasks.abort_all();
         self.outbound.clear();

@@ -26,7 +26,7 @@ const GAUGES: [Reading; 5] = [
     ("applied", "The index of the last entry applied here", |it| it.applied),
     ("has_leader", "1 if this member knows a leader, else 0", |it| it.leader.is_some().into()),
     ("is_leader", "1 if this member leads, else 0", |it| it.is_leader().into()),
-    ("voters", "The members that vote", |it| it.membership.voters.len() as u64),
+    ("voters", "Number of voting members", |it| it.membership.voters.len() as u64),
 ];
 
 /// The metrics of all groups of a node.
@@ -50,7 +50,7 @@ impl Families {
             family
         });
         let syncs = Histogram::new(exponential_buckets(0.000_5, 2.0, 14));
-        let help = "From the start of a write to the log until it was on disk";
+        let help = "Time to write and sync the Raft log to disk";
         own.register_with_unit("sync", help, Unit::Seconds, syncs.clone());
         Self { gauges, syncs }
     }

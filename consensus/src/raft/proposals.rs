@@ -1,7 +1,7 @@
 //! Local commands, from their submission until they are applied.
 //!
 //! Commands that wait together travel as one [`CommandBatch`]. It is proposed again after a change
-//! of leader or a silence, and its number makes sure that it is applied once.
+//! of leader or a timeout, and its sequence number ensures that it is applied once.
 
 use std::{
     any::Any,
@@ -114,8 +114,8 @@ impl Proposals {
         self.queue.push_back((command, reply));
     }
 
-    /// Returns a new batch to propose. `time` is that of the last applied entry: it decides on the
-    /// expiry, so that this node's clock plays no part.
+    /// Returns a new batch to propose. The expiry is based on `time`, the time of the last applied
+    /// entry, so it does not depend on this node's clock.
     pub(super) fn next_batch(&mut self, now: Time, time: u64) -> Option<Arc<[u8]>> {
         let (mut commands, mut replies, mut len) = (Vec::new(), Vec::new(), 0);
         while self.inflight.len() < MAX_INFLIGHT
@@ -157,13 +157,13 @@ impl Proposals {
         due.map(resend).collect()
     }
 
-    /// Returns the reply channels of a batch that is being applied, if it is from here.
+    /// Returns the reply channels of a batch that is being applied, if this node proposed it.
     pub(super) fn finish(&mut self, id: &CommandBatchId) -> Vec<Reply> {
         self.inflight.remove(id).map(|batch| batch.replies).unwrap_or_default()
     }
 
-    /// Queues the commands of an expired batch again, if it is from here. No copy of it can be
-    /// applied any more, as the log's time never decreases.
+    /// Queues the commands of an expired batch again, if this node proposed it. No copy of it can
+    /// be applied any more, as the log's time never decreases.
     pub(super) fn requeue(&mut self, batch: &CommandBatch<'_>) {
         for (command, reply) in batch.commands.iter().zip(self.finish(&batch.id)).rev() {
             self.queued_bytes += command.len();

@@ -1,4 +1,4 @@
-//! Raft (Ongaro and Ousterhout, 2014), for members that may crash but do not lie.
+//! Raft (Ongaro and Ousterhout, 2014), for members that may crash but are not Byzantine.
 //!
 //! [`Raft`] is one replica. Section numbers refer to Ongaro's dissertation, *Consensus: Bridging
 //! Theory and Practice* (2014).

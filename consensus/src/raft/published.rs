@@ -1,4 +1,4 @@
-//! What a replica shows to its handles: its status, and snapshots of its state.
+//! The status and state snapshots that a replica publishes to its handles.
 
 use std::sync::Arc;
 
@@ -36,8 +36,8 @@ impl Status {
         self.leader == Some(self.me)
     }
 
-    /// Whether this member has the place that it will keep: any former self of it is gone, and it
-    /// votes unless enough others do.
+    /// Whether this member has its final role: any previous incarnation is removed, and it is a
+    /// voter unless the group has enough voters.
     pub fn has_joined(&self) -> bool {
         let Membership { voters, target, .. } = &*self.membership;
         let mut selves = self.membership.members().filter(|id| id.node == self.me.node);
@@ -129,7 +129,8 @@ impl Snapshot {
         Self { rows, head: published.head.clone(), term: published.status.term }
     }
 
-    /// Returns the last state of a replica that may have stopped, unless the disk has moved on.
+    /// Returns the last state of a replica that may have stopped, unless its table has since
+    /// changed.
     pub(super) fn last(
         storage: &Storage,
         slot: Slot,

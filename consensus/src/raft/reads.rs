@@ -15,7 +15,7 @@ pub(super) type Waiter = oneshot::Sender<()>;
 pub(super) struct Reads {
     /// The id of the latest request.
     id: u64,
-    /// The reads that it stands for, and when to repeat it.
+    /// The reads that the pending request covers, and when to resend the request.
     asked: Option<(Vec<Waiter>, Time)>,
     /// The reads that arrived after it.
     queued: Vec<Waiter>,
@@ -24,8 +24,8 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    /// Starts at a random id, so that a reply to an earlier run's request is not taken for one to
-    /// this run's.
+    /// Starts at a random id, so that a late reply to an earlier run matches no request of this
+    /// run.
     pub(super) const fn new(id: u64) -> Self {
         Self { id, asked: None, queued: Vec::new(), indexed: VecDeque::new() }
     }

@@ -51,7 +51,7 @@ impl Io {
     }
 }
 
-/// A random number that tells one opening of a group from the next.
+/// A random number that changes each time a group is opened.
 pub(super) type ReplicaRun = u64;
 
 #[derive(Debug)]
@@ -79,6 +79,8 @@ pub(super) struct Replica {
     /// Whether another member has answered an inquiry since the group was opened.
     is_confirmed: bool,
     logged: Logged,
+    /// The tracing span that names the group. All groups share one thread, so each has its own.
+    pub(super) span: tracing::Span,
 }
 
 impl Replica {
@@ -100,6 +102,7 @@ impl Replica {
             slot,
             run: random_number(),
             metrics: Metrics::new(Arc::clone(metrics), &group.name),
+            span: tracing::info_span!(parent: None, "raft", name = group.name.as_str()),
             group,
             raft,
             executor,
@@ -136,7 +139,7 @@ impl Replica {
         !is_due && !is_waiting && !has_grown && self.raft.leader().is_some()
     }
 
-    /// Does what is due by the clock.
+    /// Runs the timers that are due.
     pub(super) fn on_tick(&mut self, now: Time, links: &mut Links) {
         self.raft.handle(now, Input::Timeout);
         self.raft.handle(now, Input::Compact);
@@ -170,7 +173,7 @@ impl Replica {
         }
     }
 
-    /// Sends each voter a message without effect, for the sake of the mark on its frame.
+    /// Sends each voter a no-op message, so that its frame delivers this disk's mark.
     pub(super) fn show_mark(&self, links: &mut Links) {
         let (me, voters) = (self.raft.id(), &self.raft.log().membership().voters);
         for to in voters.iter().filter(|id| voters.contains(&me) && id.node != me.node) {
@@ -257,7 +260,7 @@ impl Replica {
     }
 
     fn install(&mut self, io: &mut Io) -> Result<(), SubmitError> {
-        let head = self.fetched.take().expect("the protocol installs only what it was offered");
+        let head = self.fetched.take().expect("a snapshot is fetched before it is installed");
         let (old, new) = (self.executor.head.table, head.table);
         tracing::info!(
             group = self.group.name,

@@ -1,4 +1,4 @@
-//! What a replica reports about itself when it is [asked](super::inquiry), and its encoding.
+//! A replica's status report for [inquiries](super::inquiry), and its encoding.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) struct Report {
     pub(super) followers: Vec<Follower>,
 }
 
-/// A leader's account of another member.
+/// A leader's view of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Follower {
     pub(super) id: ReplicaId,
@@ -54,7 +54,7 @@ impl Report {
         self.is_running && self.leader == Some(self.replica)
     }
 
-    /// Encodes the fields in order. A flag is a byte, and one precedes the leader.
+    /// Encodes the fields in order. Each flag takes a byte, including the leader's presence flag.
     pub(super) fn write(&self, writer: &mut Writer) {
         self.replica.write(writer);
         writer.u8(self.is_running.into()).u8(self.is_writable.into()).varint(self.term);

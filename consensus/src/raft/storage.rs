@@ -35,7 +35,7 @@ use super::{
     ticket::{Invitation, MAX_PREDECESSORS, Secret, Tombstone},
 };
 
-/// The keyspaces in which a node stores its Raft groups. They are of use only complete.
+/// The keyspaces in which a node stores its Raft groups. They are usable only together.
 pub const KEYSPACES: [&str; 2] = ["raft", "raft-rows"];
 const VERSION: u8 = 1;
 
@@ -87,7 +87,7 @@ impl Head {
     }
 }
 
-/// A group's place among those of its name that were recovered or restored from each other.
+/// A group's predecessors and successor: groups of the same name, linked by recovery or restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Succession {
     /// The groups that it supersedes, newest first.
@@ -97,7 +97,8 @@ pub(super) struct Succession {
 }
 
 impl Succession {
-    /// Returns the succession of a group that takes the place of this one, which has a secret.
+    /// Returns the succession of the group that replaces this one. `secret` is the replaced
+    /// group's.
     pub(super) fn next(&self, secret: &Secret) -> Self {
         let all = [secret.tombstone()].into_iter().chain(self.predecessors.iter().copied());
         Self { predecessors: all.take(MAX_PREDECESSORS).collect(), successor: None }
@@ -299,7 +300,7 @@ impl Storage {
     }
 
     /// Writes a state machine's rows into an empty table, which counts as garbage until a group
-    /// has it. Blocks.
+    /// uses it. Blocks.
     pub(super) fn fill(
         &self,
         table: Table,

@@ -1,4 +1,5 @@
-//! Asking several nodes about some groups: for their health, or for others of the same name.
+//! Asking several nodes about some groups: to check their health, or to find other groups of the
+//! same name.
 
 use std::collections::{BTreeMap, BTreeSet};
 

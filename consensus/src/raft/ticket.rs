@@ -22,7 +22,8 @@ pub(super) const MAX_CONTACTS: usize = 5;
 /// The maximum length of a group's name.
 pub(super) const MAX_NAME: usize = 64;
 
-/// The random bytes that name a group between its members. Knowing them is the right to take part.
+/// The random bytes that identify a group among its members. Any node that knows them may take
+/// part.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Secret(pub(super) [u8; 16]);
 
@@ -36,8 +37,8 @@ impl Secret {
     }
 }
 
-/// The proof that a group is superseded. Making one takes the group's secret, so it is shown only
-/// once the group is to stop; from then on anybody may pass it on.
+/// The proof that a group is superseded. It is derived from the group's secret, and revealed only
+/// when the group must stop; from then on any node may forward it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tombstone(Hash);
 

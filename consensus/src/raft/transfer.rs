@@ -1,4 +1,4 @@
-//! Transfer of a snapshot, on a stream of its own.
+//! Transfer of a snapshot, on a dedicated stream.
 //!
 //! The fetcher sends the group's secret. The source answers with its term (8) and its [`Head`],
 //! then with chunks of rows, then with an empty chunk. A row is its space (1), its key and its
@@ -38,8 +38,8 @@ const FULL_CHUNK: usize = 1 << 20;
 const MAX_FRAME: usize = MAX_VALUE + 2 * FULL_CHUNK;
 /// The time limit for receiving one frame.
 const STALL: Duration = Duration::from_secs(30);
-/// The time limit for sending one. The fetcher stores rows only as its other writes leave room.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// The time limit for sending one frame. The fetcher stores rows only when its other writes allow.
+const SEND_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The hash of the frames so far.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Chain {
 
     async fn next(&mut self, reader: &mut FrameReader) -> io::Result<Bytes> {
         let frame = timeout(STALL, reader.next()).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
-        self.unseal(&frame).ok_or_else(|| io::Error::other("a chunk has the wrong hash"))
+        self.unseal(&frame).ok_or_else(|| io::Error::other("corrupt snapshot chunk: hash mismatch"))
     }
 }
 
@@ -79,17 +79,17 @@ pub(super) async fn serve(mut stream: Stream, host: mpsc::Sender<Request>) -> Op
     host.send((Secret(secret), reply)).await.ok()?;
     let snapshot = snapshot.await.ok()?;
     let (sender, mut frames) = mpsc::channel(2);
-    // The thread ends when this task does, by the closed channel.
+    // The thread ends with this task, because its channel closes.
     drop(spawn_blocking(move || produce(&snapshot, &sender)));
     let (mut writer, mut reader) = stream.into_frames(MAX_FRAME);
     while let Some(frame) = frames.recv().await {
-        timeout(PATIENCE, writer.send(frame)).await.ok()?.ok()?;
+        timeout(SEND_TIMEOUT, writer.send(frame)).await.ok()?.ok()?;
     }
-    // Dropping the stream could discard what is still on its way.
-    timeout(PATIENCE, reader.next()).await.ok().map(drop)
+    // Dropping the stream could discard data that is still in flight.
+    timeout(SEND_TIMEOUT, reader.next()).await.ok().map(drop)
 }
 
-/// Turns a snapshot into frames. After a read error it stops without the last. Blocks.
+/// Turns a snapshot into frames. After a read error it stops without the final frame. Blocks.
 fn produce(snapshot: &Snapshot, frames: &mpsc::Sender<Bytes>) -> Option<()> {
     let mut chain = Chain::new();
     let mut send = |content| frames.blocking_send(chain.seal(content)).ok();

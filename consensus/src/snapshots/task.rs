@@ -64,7 +64,7 @@ pub(crate) struct Offer {
 impl Offer {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
-        let count = u32::try_from(self.handovers.len()).expect("they are in memory");
+        let count = u32::try_from(self.handovers.len()).expect("the handover count fits in a u32");
         writer.u64(self.size).u32(count);
         self.handovers.iter().for_each(|handover| handover.write(&mut writer));
         self.finality.write(&mut writer);
@@ -165,7 +165,7 @@ impl Snapshots {
         };
         match thread::Builder::new().name("aether-snapshot".to_owned()).spawn(work) {
             Ok(thread) => self.building = Some((height, thread)),
-            Err(error) => tracing::error!(%error, "a snapshot can't be made: no thread"),
+            Err(error) => tracing::error!(%error, "failed to start the snapshot thread"),
         }
     }
 
@@ -195,7 +195,7 @@ impl Snapshots {
         let pins = self.blobs.pins().into_iter();
         for pin in pins.filter(|pin| pin.name == name && pin.id.as_bytes() != newest.as_bytes()) {
             if let Err(error) = self.blobs.unpin(&pin.id, &name) {
-                tracing::warn!(%error, "an old snapshot stays pinned");
+                tracing::warn!(%error, "failed to unpin an old snapshot");
             }
         }
     }
@@ -216,13 +216,13 @@ impl Snapshots {
         self.is_fetching = true;
         let id = BlobId::from_bytes(*header.applied.snapshot.as_bytes());
         tracing::info!(group = %self.group, snapshot = %id, bytes = offer.size,
-            "far behind: taking a snapshot");
+            "far behind the group: fetching a snapshot");
         let (blobs, events_tx, name) =
             (self.node.blobs(), self.events_tx.clone(), pin_name(&self.group));
         let getting = from.fold(blobs.get(id), |getting, peer| getting.from(peer));
         let fetch = async move {
             if let Err(error) = blobs.pin(id, &name, PinScope::Blob).await {
-                tracing::warn!(%error, "a snapshot that is fetched can't be pinned");
+                tracing::warn!(%error, "failed to pin the snapshot being fetched");
             }
             let result = getting.await;
             let _ = events_tx.send(SnapshotEvent::Fetched(Box::new(offer), result)).await;
@@ -331,7 +331,7 @@ pub(crate) fn build(
         scan.map(move |item| {
             let (key, value) = item.map_err(io::Error::other)?;
             if stop.is_cancelled() {
-                return Err(io::Error::other("the group was left"));
+                return Err(io::Error::other("the group was closed"));
             }
             Ok((key[skip..].to_vec(), value.to_vec()))
         })
@@ -388,28 +388,28 @@ impl<R: Iterator<Item = Row>, K: Iterator<Item = Row>> Iterator for Merged<R, K>
 /// An error building a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BuildError {
-    #[error("what it begins with isn't there")]
+    #[error("the snapshot's head row is missing")]
     Head,
-    #[error("the rows can't be read")]
+    #[error("failed to read the state rows")]
     Read(#[from] ReadError),
-    #[error("it can't be written")]
+    #[error("failed to write the snapshot blob")]
     Add(#[from] AddError),
-    #[error("it can't be pinned")]
+    #[error("failed to pin the snapshot blob")]
     Pin(#[from] PinError),
 }
 
 /// An error installing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InstallError {
-    #[error("nothing was offered")]
+    #[error("the snapshot offer has no block header")]
     Empty,
-    #[error("the blob can't be read")]
+    #[error("failed to read the snapshot blob")]
     Blob(#[source] Box<aether_mesh::blobs::ReadError>),
-    #[error("the blob can't be read")]
+    #[error("failed to read the snapshot blob")]
     File(#[from] io::Error),
     #[error(transparent)]
     Rows(#[from] OpenError),
-    #[error("the rows can't be written")]
+    #[error("failed to write the state rows")]
     Store(#[from] CommitError),
 }
 

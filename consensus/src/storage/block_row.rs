@@ -6,7 +6,7 @@
 //! | 2 | 255, segment (8), offset (8), length (4), then as in version 1, without the payload |
 //!
 //! Version 2 refers to the block's [record](Record) in a [segment](super::log_file) of the vote
-//! log. Both versions are written. No view is high enough to begin with 255.
+//! log. Both versions are written. No view number is large enough for its first byte to be 255.
 
 use std::sync::Arc;
 
@@ -95,7 +95,7 @@ impl BlockRow {
         self.head.header.height
     }
 
-    /// Returns the segment that has the payload, unless the row itself has.
+    /// Returns the segment that has the payload, unless the payload is in the row.
     pub(super) const fn segment(&self) -> Option<u64> {
         match self.body {
             Body::Logged(position) => Some(position.segment),

@@ -112,7 +112,7 @@ pub(crate) struct Chain {
     blocks: Keyspace,
     pub(crate) rows: Keyspace,
     segments: Segments,
-    /// The highest segment that a block referred to which was pruned since the last sync.
+    /// The highest segment referred to by the blocks pruned since the last sync.
     pruned_segment: Option<u64>,
     base: Tip,
     newest: Option<FinalHeader>,
@@ -121,7 +121,7 @@ pub(crate) struct Chain {
     unapplied: Vec<StoredBlock>,
     /// Applied blocks that are not on disk yet, each with the resulting state root.
     unwritten: VecDeque<(StoredBlock, StateRoot)>,
-    /// The height up to which they are in a commit.
+    /// The height up to which applied blocks have been added to a commit.
     committed: u64,
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn row(group: &GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
 pub(crate) fn remove_segments(segments: &Segments, below: u64) {
     if let Err(error) = segments.remove_below(below) {
         let error: &(dyn std::error::Error + 'static) = &error;
-        tracing::warn!(error, "blocks that are no longer needed stay on the disk");
+        tracing::warn!(error, "failed to delete pruned blocks from disk");
     }
 }
 
@@ -164,13 +164,13 @@ impl Chain {
         };
         let mark = row(&group, RESTORING, &[]);
         if chain.has_missed_an_election()? {
-            tracing::warn!(%group, "an earlier release ran here, and couldn't read who is elected");
+            tracing::warn!(%group, "an older release on this node missed a validator election");
             let mut batch = Batch::new();
             batch.put(&chain.rows, mark.clone(), &[]);
             store.commit(batch, Durability::Synced).wait()?;
         }
         if chain.rows.get(&mark)?.is_some() {
-            tracing::warn!(%group, "what is here isn't whole: the group begins anew");
+            tracing::warn!(%group, "incomplete local state: wiping it and resyncing");
             chain.wipe(store)?;
             let mut batch = Batch::new();
             batch.remove(&chain.rows, mark);
@@ -178,7 +178,7 @@ impl Chain {
         }
         if let Some(base) = chain.rows.get(&row(&group, BASE, &[]))? {
             (chain.base, chain.root) =
-                decode_base(&group, &base).ok_or(OpenError::Row { row: "beginning" })?;
+                decode_base(&group, &base).ok_or(OpenError::Row { row: "chain base" })?;
         }
         let last = chain.blocks.prefix(&row(&group, BLOCKS, &[])).next_back().transpose()?;
         if let Some((_, value)) = last {
@@ -282,7 +282,7 @@ impl Chain {
         std::mem::take(&mut self.unapplied)
     }
 
-    /// Returns those that couldn't be applied yet.
+    /// Puts back the blocks that couldn't be applied yet.
     pub(crate) fn put_back(&mut self, blocks: Vec<StoredBlock>) {
         self.unapplied = blocks;
     }
@@ -298,8 +298,8 @@ impl Chain {
         self.root = root;
     }
 
-    /// Adds the blocks applied since the last write to `batch`. `logged` finds those that the vote
-    /// log has for good.
+    /// Adds the blocks applied since the last write to `batch`. `logged` locates the blocks that
+    /// are stored permanently in the vote log.
     pub(crate) fn write(&mut self, batch: &mut Batch, logged: impl Fn(&Hash) -> Option<Position>) {
         let done = self.committed.max(self.base.height);
         for (stored, root) in self.unwritten.iter().filter(|(it, _)| it.height() > done) {

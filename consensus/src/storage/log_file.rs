@@ -25,7 +25,7 @@ const _: () = assert!(1 + Header::MAX_LEN + MAX_PAYLOAD <= MAX_RECORD);
 
 /// The number of records at which the file is replaced.
 const MAX_RECORDS: usize = 8192;
-/// The size at which a file that is no segment is replaced.
+/// The size at which a file that is not a segment is replaced.
 const MAX_BYTES: usize = 4 << 20;
 /// The size at which a segment is replaced. The newest is read whole when the group is opened.
 const MAX_SEGMENT: usize = 64 << 20;
@@ -118,9 +118,10 @@ impl LogFile {
         let is_kept = self.has_segments && bytes > MAX_BYTES && block_bytes > bytes / 10 * 9;
         self.rolling = is_kept.then_some(self.started);
         if is_kept {
-            // Pruning relies on rising numbers. The height keeps them so if segments were lost.
+            // Pruning relies on rising numbers. Using the height keeps them rising even if segments
+            // were lost.
             self.newest = height.max(self.newest + 1);
-            // A write of the group's last opening may have waited for disk space until now.
+            // A write from before the group was reopened may have waited for disk space until now.
             while self.segments.contains(self.newest) {
                 self.newest += 1;
             }
@@ -144,7 +145,7 @@ impl LogFile {
         }
     }
 
-    /// Returns the place of a block's record, if that is synced and stays.
+    /// Returns the position of a block's record, if the record is synced and in a segment.
     pub(crate) fn position(&self, block: &Hash) -> Option<Position> {
         let (commit, position) = self.contents.blocks.get(block)?;
         (*commit <= self.synced).then_some(*position)

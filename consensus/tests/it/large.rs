@@ -104,10 +104,10 @@ async fn a_large_command_is_refused_beyond_each_limit() {
     let group = open(&mesh, 0, &genesis).await;
     assert!(matches!(submit(&group, "a", 1 << 16).await, Err(SubmitError::Long { .. })));
     submit(&group, "limit", 1).await.unwrap();
-    assert!(refusal(&group, "a", MIB).await.contains("at most 1048576 bytes"));
+    assert!(refusal(&group, "a", MIB).await.contains("the limit is 1048576 bytes"));
     assert_eq!(refusal(&group, "", 1 << 16).await, "no name");
     submit(&group, "limit", 100).await.unwrap();
-    assert!(refusal(&group, "a", MAX_LARGE_COMMAND).await.contains("at most 8388608 bytes"));
+    assert!(refusal(&group, "a", MAX_LARGE_COMMAND).await.contains("the limit is 8388608 bytes"));
     // The name and the CBOR framing take 8 bytes.
     assert_eq!(submit(&group, "a", MAX_LARGE_COMMAND - 8).await.unwrap(), 3);
 
@@ -162,6 +162,6 @@ async fn blocks_that_only_the_vote_log_holds_are_proved_after_a_restart() {
     }
     let group = open(&mesh, 0, &genesis).await;
     let lost = group.prove(applied.height, applied.index).await.unwrap_err();
-    assert!(lost.to_string().contains("is lost on this member"), "{lost}");
+    assert!(lost.to_string().contains("is missing or corrupt on this member"), "{lost}");
     assert_eq!(submit(&group, "row", 1).await.unwrap(), applied.reply + 1);
 }

@@ -377,25 +377,28 @@ impl Election {
 #[non_exhaustive]
 pub enum BallotError {
     /// The voter is neither a validator nor a nominated candidate.
-    #[error("only validators vote on who votes, and whom one of them wants to join them")]
+    #[error("vote rejected: the voter is neither a validator nor a candidate nominated by one")]
     Voter,
     /// The key to remove is not a validator.
-    #[error("who is to leave isn't a validator; `aether group members` shows who is")]
+    #[error("the node to remove is not a validator; `aether group members` lists the validators")]
     Leaver,
     /// The motion changes nothing.
-    #[error("it would change nothing: that validator has this stake")]
+    #[error("the vote would change nothing: the validator already has this stake")]
     Same,
     /// The voter has already voted for this motion.
-    #[error("this node has voted for that already; `aether group members` shows who has yet to")]
+    #[error(
+        "this node has already voted for this change; `aether group members` shows who has not \
+         voted yet"
+    )]
     Again,
     /// The voter has cast a later ballot.
-    #[error("this node has voted for something else meanwhile: vote again")]
+    #[error("the vote was superseded by a later vote from this node: vote again")]
     Older,
     /// A motion has passed, and the epoch is about to end.
-    #[error("others were just chosen, and vote in a moment: try again then")]
+    #[error("a new validator set was just elected: try again in a moment, once it has taken over")]
     Decided,
     /// The ballot is for another epoch.
-    #[error("the vote is of epoch {epoch}, and this is epoch {now}: vote again")]
+    #[error("the vote is for epoch {epoch}, but the current epoch is {now}: vote again")]
     Epoch {
         /// The ballot's epoch.
         epoch: u64,
@@ -403,13 +406,13 @@ pub enum BallotError {
         now: u64,
     },
     /// The signature is invalid.
-    #[error("the vote's signature does not verify")]
+    #[error("invalid signature on the vote")]
     Signature,
     /// The resulting validator set would be invalid.
     #[error(transparent)]
     Validators(#[from] ValidatorsError),
     /// The input is truncated or has trailing bytes.
-    #[error("the vote is torn")]
+    #[error("malformed vote")]
     Torn(#[from] WireError),
 }
 

@@ -100,7 +100,9 @@ impl Elections {
     pub fn encode(&self) -> Vec<u8> {
         fn put(writer: &mut Writer, set: &Validators) {
             let bytes = set.encode();
-            writer.u32(u32::try_from(bytes.len()).expect("a set is short")).slice(&bytes);
+            writer
+                .u32(u32::try_from(bytes.len()).expect("a validator set is under 4 GiB"))
+                .slice(&bytes);
         }
         let mut writer = Writer::default();
         put(writer.u64(self.epoch), &self.validators);
@@ -109,7 +111,8 @@ impl Elections {
             Some(previous) => put(writer.u8(1), previous),
         }
         writer.u32(
-            u32::try_from(self.requested.len()).expect("one for each block of an epoch's end"),
+            u32::try_from(self.requested.len())
+                .expect("at most one request per block at the end of an epoch"),
         );
         for (height, requested) in &self.requested {
             put(writer.u64(*height), requested);

@@ -51,7 +51,7 @@ fn history(before: &Hash, block: &Hash, changes: &Changes, elected: Option<&Vali
 /// An error applying a finalized block.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
-    #[error("the state can't be read")]
+    #[error("failed to read the state")]
     Read(#[from] ReadError),
     #[error(transparent)]
     Tree(#[from] TreeError<ReadError>),
@@ -74,7 +74,7 @@ impl<S: StateMachine> Execution<S> {
         let (block, header) = (&stored.block, stored.block.header());
         let elections = self.elections.clone();
         let proposer = elections.validators().get(header.proposer);
-        let proposer = &proposer.expect("a validator proposed it").key;
+        let proposer = &proposer.expect("the proposer is a validator").key;
         let Header { height, epoch, time, .. } = *header;
         let context = Context { height, epoch, time, proposer };
         let known = self.machine.knows(&context, &View::new(&self.rows, self.height));

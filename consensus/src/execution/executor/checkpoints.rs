@@ -1,4 +1,4 @@
-//! What a snapshot needs of the state, which changes while it is built.
+//! Preserving the state that a snapshot needs, since blocks change it during the build.
 
 use std::time::Duration;
 

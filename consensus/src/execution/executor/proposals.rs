@@ -135,7 +135,7 @@ impl<S: StateMachine> Execution<S> {
                 tracing::warn!(
                     height = claimed.height,
                     proposer = header.proposer,
-                    "the proposer has another state than this member"
+                    "the proposer's state differs from this member's"
                 );
             }
             verdicts.push((*request.block.hash(), is_valid));

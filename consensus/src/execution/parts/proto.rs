@@ -44,16 +44,19 @@ const fn layout(len: usize) -> (usize, usize) {
 /// # Panics
 /// If the command has at most [`MAX_COMMAND`] bytes, or more than [`MAX_LARGE_COMMAND`].
 pub fn split(command: &[u8], nonce: [u8; 16]) -> Vec<Vec<u8>> {
-    assert!((MAX_COMMAND + 1..=MAX_LARGE_COMMAND).contains(&command.len()), "no large command");
-    let len = u32::try_from(command.len()).expect("it is bounded");
+    assert!(
+        (MAX_COMMAND + 1..=MAX_LARGE_COMMAND).contains(&command.len()),
+        "command length is out of range for splitting"
+    );
+    let len = u32::try_from(command.len()).expect("length was checked above");
     let chunks = command.chunks(layout(command.len()).1);
     let leaves: Vec<Hash> = chunks.clone().map(merkle::leaf_hash).collect();
     let root = merkle::root(&leaves);
     let encode = |(index, data): (u16, &[u8])| {
-        let Proof { siblings } = Proof::new(&leaves, index.into()).expect("it has a leaf");
+        let Proof { siblings } = Proof::new(&leaves, index.into()).expect("each chunk has a leaf");
         let mut writer = Writer::with_capacity(MAX_COMMAND);
         writer.u8(TAG).array(&nonce).u32(len).array(root.as_bytes()).u16(index);
-        writer.u8(u8::try_from(siblings.len()).expect("the tree is low"));
+        writer.u8(u8::try_from(siblings.len()).expect("a proof has under 256 siblings"));
         for sibling in &siblings {
             writer.array(sibling.as_bytes());
         }
@@ -147,14 +150,14 @@ impl Assembler {
         }
         if self.held.len() > MAX_HELD {
             let oldest = self.held.iter().min_by_key(|(_, held)| held.height);
-            self.remove(*oldest.expect("some are held").0);
+            self.remove(*oldest.expect("the map is not empty").0);
         }
         None
     }
 
     fn remove(&mut self, key: Key) -> Vec<u8> {
         self.changed.insert(key);
-        self.held.remove(&key).expect("it is held").data
+        self.held.remove(&key).expect("the key is in the map").data
     }
 
     /// Drops the parts that expired before this block time.

@@ -70,7 +70,7 @@ impl Transcript {
 
     /// Returns the encoding described in the table above.
     pub fn encode(&self) -> Vec<u8> {
-        let len = |len: usize| u16::try_from(len).expect("it is bounded");
+        let len = |len: usize| u16::try_from(len).expect("a transcript's lists fit a u16 length");
         let mut writer = Writer::default();
         writer.u8(VERSION).u16(len(self.statements.len()));
         for Statement { key, intent, signature } in &self.statements {
@@ -79,7 +79,7 @@ impl Transcript {
         match &self.proposal {
             None => writer.u8(0),
             Some((genesis, signature)) => {
-                let genesis = genesis.encode().expect("it was checked when it came");
+                let genesis = genesis.encode().expect("the genesis was validated on receipt");
                 writer.u8(1).bytes16(&genesis).array(signature.as_bytes())
             }
         };
@@ -152,7 +152,9 @@ impl Draft {
         let mut writer = Writer::default();
         writer.u8(VERSION).array(self.mesh.as_hash().as_bytes()).bytes16(self.name.as_bytes());
         writer.u16(self.validators).array(self.founder.as_bytes());
-        writer.u16(u16::try_from(self.allowed.len()).expect("it is bounded"));
+        writer.u16(
+            u16::try_from(self.allowed.len()).expect("the number of allowed keys fits in a u16"),
+        );
         for key in &self.allowed {
             writer.array(key.as_bytes());
         }
@@ -191,24 +193,27 @@ impl Draft {
 #[non_exhaustive]
 pub enum TranscriptError {
     /// The format is unknown.
-    #[error("the founding transcript has format {version}, this release reads 1: upgrade")]
+    #[error(
+        "unsupported founding transcript format {version}, this release reads format 1: upgrade \
+         Aether"
+    )]
     Version {
         /// Its version.
         version: u8,
     },
     /// A statement has an unknown intent.
-    #[error("somebody who takes part is marked with 1 or 2, not {mark}")]
+    #[error("invalid participant intent {mark} in the founding transcript: expected 1 or 2")]
     Mark {
         /// Its tag.
         mark: u8,
     },
     /// The draft is out of bounds.
-    #[error("a draft has a name of 1 to 64 bytes, and 1 to 256 validators")]
+    #[error("invalid group draft: expected a name of 1 to 64 bytes, and 1 to 256 validators")]
     Draft,
     /// The proposed genesis is invalid.
-    #[error("the proposed genesis can't be read")]
+    #[error("the proposed genesis is invalid")]
     Genesis(#[from] GenesisError),
     /// The input is truncated or has trailing bytes.
-    #[error("the founding transcript is torn")]
+    #[error("malformed founding transcript")]
     Malformed(#[from] WireError),
 }

@@ -1,4 +1,4 @@
-//! Leaders that aren't worth waiting for.
+//! Skipping the views of absent leaders.
 //!
 //! Leaders take turns, so a validator that is down would cost the group a timeout every few blocks.
 //! Its views are nullified at once if there is no link to it. If it has a link, but hangs or is far

@@ -1,9 +1,10 @@
 //! An archive's search for the blocks that it has missed.
 //!
 //! A snapshot replaces all blocks. An archive that is offered one therefore asks each of its peers
-//! for the next block, and accepts only when none has had it for a while. The protocol alone would
-//! ask only the validators that signed the latest block. That while counts only with links to a
-//! quorum, so that no single peer can cost an archive its blocks.
+//! for the next block, and accepts the snapshot only after no peer has supplied that block for some
+//! time. The protocol alone would ask only the validators that signed the latest block. That time
+//! counts only while a quorum is connected, so that no single peer can make an archive lose its
+//! blocks.
 
 use super::Driver;
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 };
 
 /// The ticks without a new block after which an archive takes a snapshot.
-const PATIENCE: u32 = 10;
+const MAX_IDLE_TICKS: u32 = 10;
 
 /// The state of an archive that has been offered a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,10 +27,10 @@ pub(super) struct Search {
     height: u64,
     /// The ticks since it reached that height, in which it could ask a quorum.
     ticks: u32,
-    /// Whether the protocol's own requests have been in vain.
+    /// Whether the protocol's own requests have gone unanswered.
     is_asking: bool,
-    /// Whether the validators have changed, so that those it knows may be gone for good. Any link
-    /// then stands for a quorum.
+    /// Whether the validators have changed, so that the known ones may be gone for good. Any link
+    /// then counts as a quorum.
     has_new_validators: bool,
 }
 
@@ -39,7 +40,7 @@ impl Search {
         if self.height != height {
             (self.height, self.ticks) = (height, 0);
         }
-        self.ticks <= PATIENCE
+        self.ticks <= MAX_IDLE_TICKS
     }
 
     /// Returns whether to ask all peers. The protocol's own requests have the first tick.
@@ -69,16 +70,16 @@ impl<S: StateMachine> Driver<S> {
         let linked = self.peers.linked().0.into_iter().chain(self.config.me);
         let has_quorum = linked.map(|index| set.stake(index)).sum::<u64>() >= set.quorum()
             || (search.has_new_validators && self.peers.first().is_some());
-        if has_quorum && search.ticks == PATIENCE {
+        if has_quorum && search.ticks == MAX_IDLE_TICKS {
             tracing::warn!(group = %self.config.group, height = search.height,
-                "no peer has the next block: a snapshot will replace the blocks here");
+                "no peer has the next block: a snapshot will replace the local blocks");
         }
         if search.on_tick(has_quorum) {
             self.ask_for_blocks(To::Everybody);
         }
     }
 
-    /// Goes on with a peer that has sent new blocks.
+    /// Continues the search with a peer that has sent new blocks.
     pub(super) fn search_on_blocks(&mut self, from: Peer) {
         if self.search.is_some_and(|search| search.is_asking) {
             self.ask_for_blocks(To::Peer(from));
@@ -99,10 +100,10 @@ mod tests {
     fn an_archive_gives_up_only_after_it_has_asked_a_quorum_in_vain() {
         let mut search = Search::default();
         assert!(search.on_offer(7));
-        for _ in 0..2 * PATIENCE {
+        for _ in 0..2 * MAX_IDLE_TICKS {
             assert!(search.on_tick(false), "it asks those that it reaches");
         }
-        for _ in 0..=PATIENCE {
+        for _ in 0..=MAX_IDLE_TICKS {
             assert!(search.on_offer(7));
             search.on_tick(true);
         }

@@ -24,7 +24,7 @@ use crate::{
 /// The delay before a failed snapshot build is retried.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-/// The bytes waiting for the log's sync above which no peer is served. Peers ask again.
+/// No peer is served while more than this many bytes wait for the log to sync. Peers ask again.
 const MAX_UNSENT: usize = 16 << 20;
 
 /// The longest that one tick prunes.
@@ -76,12 +76,13 @@ impl<S: StateMachine> Driver<S> {
             return false;
         }
         if let Err(error) = self.chain.prune(agreed.before, &mut self.writer.batch) {
-            tracing::error!(%error, group = %self.config.group, "old blocks can't be read");
+            tracing::error!(%error, group = %self.config.group, "failed to prune old blocks");
         }
         self.chain.base_height() > base
     }
 
-    /// Prunes what new blocks don't get to, as in a quiet group that has been an archive.
+    /// Prunes the backlog that pruning on new blocks leaves, as on a former archive in a quiet
+    /// group.
     pub(super) fn prune_backlog(&mut self) {
         let until = now() + MAX_PRUNING;
         if self.failed.is_none() && !self.is_behind() && self.prune() {
@@ -114,7 +115,7 @@ impl<S: StateMachine> Driver<S> {
             match result {
                 Ok(_) if can_install && !self.waits_for_blocks(&offer) => self.install(&offer),
                 Ok(_) => {}
-                Err(error) => tracing::warn!(%error, "a snapshot didn't come"),
+                Err(error) => tracing::warn!(%error, "failed to fetch a snapshot"),
             }
         }
         self.poll_snapshot();
@@ -127,7 +128,7 @@ impl<S: StateMachine> Driver<S> {
                 Some((at, Ok(meta))) => self.on_snapshot_built(at, meta, self.chain.height()),
                 Some((_, Err(error))) => {
                     let error: &(dyn std::error::Error + 'static) = &error;
-                    tracing::error!(error, "a snapshot can't be made: it is tried again later");
+                    tracing::error!(error, "failed to build a snapshot: will retry");
                     self.snapshots.retry_at = now() + SNAPSHOT_RETRY;
                 }
                 None => {}
@@ -164,7 +165,7 @@ impl<S: StateMachine> Driver<S> {
                 self.on_snapshot_built(at, meta?, written);
                 Ok(())
             }
-            None => Err("no thread makes it".into()),
+            None => Err("the snapshot thread is not running".into()),
         }
     }
 
@@ -180,25 +181,27 @@ impl<S: StateMachine> Driver<S> {
         // A snapshot still being built belongs to the state that is being replaced.
         drop(self.snapshots.wait());
         if let Err(error) = self.store.check_room(offer.size) {
-            return tracing::warn!(%error, group = %self.config.group, "a snapshot has to wait");
+            return tracing::warn!(%error, group = %self.config.group,
+                "not enough disk space: postponing the installation of a snapshot");
         }
         self.write();
         let installed = self.snapshots.install(offer, &self.chain);
         let opened = match installed {
             Ok(false) => return,
             Ok(true) => Chain::open(&self.store, self.config.group, &self.genesis),
-            Err(error) => return self.fail("a snapshot can't be taken", &error),
+            Err(error) => return self.fail("failed to install a snapshot", &error),
         };
         let loaded = opened.and_then(|chain| {
             self.chain = chain;
             self.execution.load(&self.chain)
         });
         if let Err(error) = loaded {
-            return self.fail("what a snapshot held can't be read", &error);
+            return self.fail("failed to load the state from a snapshot", &error);
         }
         let (tip, _) = self.chain.newest();
         (self.writer.written_through, self.writer.unsynced) = (tip.height, None);
-        tracing::info!(group = %self.config.group, height = tip.height, "went on from a snapshot");
+        tracing::info!(group = %self.config.group, height = tip.height,
+            "caught up from a snapshot");
         let gaps = self.execution.subscribers.iter_mut().filter_map(Subscriber::on_gap);
         let mut done: Vec<_> = gaps.map(Completion::Event).collect();
         done.extend(self.pool.on_snapshot(&self.execution, self.time()));
@@ -222,7 +225,7 @@ impl<S: StateMachine> Driver<S> {
             Epoch { number: elections.epoch(), validators, me }
         });
         if let Some(Epoch { number, validators, me }) = epoch.clone() {
-            tracing::info!(group = %self.config.group, epoch = number, "an epoch begins");
+            tracing::info!(group = %self.config.group, epoch = number, "new epoch started");
             self.peers.set_validators(&validators);
             self.proposals.clear();
             self.absences = Absences::default();

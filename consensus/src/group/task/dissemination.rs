@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::Driver;
 use crate::{env::now, execution::machine::StateMachine, simplex::proto::replica::To};
 
-/// The longest wait for a vote to travel with.
+/// The longest time that commands wait to be sent together with a vote.
 const MAX_GATHER: Duration = Duration::from_millis(10);
 
 impl<S: StateMachine> Driver<S> {

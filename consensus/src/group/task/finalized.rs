@@ -1,4 +1,4 @@
-//! When finalized blocks are applied, and what follows from that.
+//! Applying finalized blocks.
 //!
 //! A block that names a snapshot can't be applied before this member has built it. If that fails,
 //! as on a full disk, the member stalls: it ignores its peers, answers local queries, and retries.
@@ -32,7 +32,7 @@ impl<S: StateMachine> Driver<S> {
             }
             match self.execution.apply(stored, &mut self.writer.batch, &mut self.pool) {
                 Ok(mut answers) => done.append(&mut answers),
-                Err(error) => return self.fail("a final block can't be applied", &error),
+                Err(error) => return self.fail("failed to apply a finalized block", &error),
             }
             let (_, root) = self.execution.state();
             self.chain.on_applied(stored.clone(), root);
@@ -73,13 +73,13 @@ impl<S: StateMachine> Driver<S> {
             if let Err(error) = self.wait_for_snapshot(stored.height() - 1) {
                 if !was_stalled {
                     tracing::error!(error = &*error, group = %self.config.group,
-                        "a snapshot can't be made: this member waits until it can");
+                        "failed to build a snapshot: not applying blocks until a retry succeeds");
                 }
                 self.stalled_until = Some(now() + STALL_RETRY);
             }
         }
         if was_stalled && self.stalled_until.is_none() {
-            // On a new link each peer repeats what this member has ignored.
+            // On a new link each peer resends the messages that this member ignored.
             self.peers.disconnect_all();
         }
         self.stalled_until.is_none()

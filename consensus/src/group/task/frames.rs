@@ -54,7 +54,7 @@ impl<S: StateMachine> Driver<S> {
             Some((&links::COMMANDS, bytes)) => {
                 let (time, from_of) = (self.time(), (from, self.config.validators.len()));
                 if self.pool.on_commands(from_of, bytes, &self.execution, time).is_err() {
-                    self.penalize(from, "its commands can't be read");
+                    self.penalize(from, "malformed commands");
                 }
                 for (from, message) in
                     self.proposals.complete(&self.pool, self.simplex.tip().height)
@@ -71,7 +71,7 @@ impl<S: StateMachine> Driver<S> {
                 Ok(offer) => self.on_offer(from, offer),
                 Err(error) => self.penalize(from, &error.to_string()),
             },
-            _ => self.penalize(from, "its frame is of no kind"),
+            _ => self.penalize(from, "unknown frame kind"),
         }
     }
 
@@ -91,7 +91,7 @@ impl<S: StateMachine> Driver<S> {
     fn on_compact(&mut self, from: Peer, compact: Compact) {
         let vote = compact.vote;
         self.note_vote(from, &vote.vote);
-        // Only of validators proposals are held. Others lie, or are in another epoch.
+        // Only proposals from validators are held. Other senders are faulty, or in another epoch.
         let is_own = from == Peer::validator(vote.signer)
             && self.config.validators.get(vote.signer).is_some();
         // A member that is catching up would hold every new block until it gets there.
@@ -109,7 +109,8 @@ impl<S: StateMachine> Driver<S> {
     /// Closes the link to a peer that violated the protocol. The peer may reconnect.
     pub(super) fn penalize(&mut self, peer: Peer, why: &str) {
         self.metrics.faults.inc();
-        tracing::warn!(?peer, why, group = %self.config.group, "a member misbehaved");
+        tracing::warn!(?peer, why, group = %self.config.group,
+            "disconnecting a misbehaving member");
         self.peers.disconnect(peer);
     }
 

@@ -59,14 +59,14 @@ impl<S: StateMachine> Driver<S> {
             Output::Evidence(evidence) => {
                 self.metrics.equivocations.inc();
                 tracing::warn!(group = %self.config.group, offender = evidence.offender(),
-                    view = evidence.view(), "a validator lied");
+                    view = evidence.view(), "a validator signed conflicting votes");
                 self.execution.add_evidence(evidence);
                 self.update_work();
             }
             Output::Penalize { peer, fault } => self.penalize(peer, &format!("{fault:?}")),
             Output::Serve { to, after } => {
                 if let Err(error) = self.serve(to, after) {
-                    tracing::error!(%error, "final blocks can't be read");
+                    tracing::error!(%error, "failed to read finalized blocks");
                 }
             }
         }

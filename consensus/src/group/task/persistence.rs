@@ -125,7 +125,9 @@ impl<S: StateMachine> Driver<S> {
                 result = next_commit(&mut self.log.commits) => self.on_log_synced(result),
                 result = next_commit(&mut self.writer.commits) => self.on_committed(result),
                 () = sleep(SPACE_CHECK) => if let Err(error) = self.store.check_room(1) {
-                    tracing::warn!(%error, "what the log has is written when the group is opened");
+                    tracing::warn!(%error,
+                        "disk full at shutdown: pending writes will be replayed from the log when \
+                         the group is reopened");
                     return;
                 }
             }
@@ -135,7 +137,7 @@ impl<S: StateMachine> Driver<S> {
     /// Halts this member until the group is reopened.
     pub(super) fn fail(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) {
         let group = self.config.group;
-        tracing::error!(error, %group, "{what}: the group stops here");
+        tracing::error!(error, %group, "{what}: stopping the group on this node");
         self.execution.close_subscriptions();
         self.pool.fail(&CommitError::Closed);
         self.failed = Some(CommitError::Closed);
@@ -143,7 +145,8 @@ impl<S: StateMachine> Driver<S> {
 
     /// Halts the member after a disk failure. No more messages may be sent.
     pub(super) fn on_disk_error(&mut self, error: CommitError) {
-        tracing::error!(%error, group = %self.config.group, "the group stops: reopen it");
+        tracing::error!(%error, group = %self.config.group,
+            "disk write failed: stopping the group until it is reopened");
         self.execution.close_subscriptions();
         self.pool.fail(&error);
         self.failed = Some(error);
@@ -179,7 +182,7 @@ impl<S: StateMachine> Driver<S> {
 pub(super) async fn next_commit<T>(commits: &mut VecDeque<(Ticket, T)>) -> Result<T, CommitError> {
     let Some((ticket, _)) = commits.front_mut() else { return std::future::pending().await };
     let result = ticket.await;
-    let (_, after) = commits.pop_front().expect("it was there");
+    let (_, after) = commits.pop_front().expect("the queue is not empty");
     result.map(|()| after)
 }
 

@@ -41,7 +41,7 @@ impl Probe {
         if let Some(Ok(peers)) = finished {
             if !peers.is_empty() && peers != self.refusing {
                 tracing::warn!(group = %self.group, ?peers,
-                    "validators are connected, but they know no such group: compare the geneses");
+                    "group not found on connected validators: check that their genesis matches");
             }
             self.refusing = peers;
         }

@@ -62,7 +62,7 @@ impl Readers {
                 Ok(blocks) if blocks.is_empty() => self.blocks.push((after, reply)),
                 Ok(blocks) => drop(reply.send(blocks)),
                 // A read error ends the subscription.
-                Err(error) => tracing::error!(%error, "final blocks can't be read"),
+                Err(error) => tracing::error!(%error, "failed to read finalized blocks"),
             }
         }
     }

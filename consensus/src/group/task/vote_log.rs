@@ -4,7 +4,7 @@
 //! or reply that depends on them is sent. The protocol decides on the [`Record`]s.
 //!
 //! A view takes two votes. With many commands waiting, the next proposal is about to come, so the
-//! vote to finalize waits for the vote on it: both share one sync and one packet.
+//! finalize vote waits for the vote on that proposal: both share one sync and one packet.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
     storage::log_file::LogFile,
 };
 
-/// The bytes of commands in no notarized block from which a vote to finalize waits.
+/// A finalize vote is delayed once this many bytes of commands are in no notarized block yet.
 const MIN_BACKLOG: usize = 128 << 10;
 /// The longest that it waits.
 const MAX_HOLD: Duration = Duration::from_millis(10);

@@ -21,7 +21,7 @@ use crate::{
 const REPEAT: Duration = Duration::from_millis(100);
 
 impl<S> RaftGroup<S> {
-    /// Asks every member how it is doing. Needs no majority, and works after this member has
+    /// Asks every member for its status. Needs no majority, and works after this member has
     /// stopped. A node that doesn't answer delays the result by two seconds.
     ///
     /// # Errors
@@ -38,9 +38,9 @@ impl<S> RaftGroup<S> {
         health.ok().and_then(|mut health| health.pop()).ok_or(SubmitError::Closed)
     }
 
-    /// Waits until this member is ready: it has the place that it will keep, a majority follows
-    /// its leader, and it has applied all that was committed before. It fails at once if the member
-    /// knows no leader or is still joining.
+    /// Waits until this member is ready: it has its final role, a majority follows its leader, and
+    /// it has applied all that was committed before. It fails at once if the member knows no leader
+    /// or is still joining.
     ///
     /// # Errors
     /// The member is not ready, or has stopped.
@@ -53,18 +53,20 @@ impl<S> RaftGroup<S> {
     }
 
     /// Removes a node, which may be this one, and waits until that is committed. If it votes, a
-    /// learner takes its place; a voter that works stays until that has caught up. A removed node
-    /// deletes its copy of the group.
+    /// learner takes its place; a healthy voter stays until that learner has caught up. A removed
+    /// node deletes its copy of the group.
     ///
     /// # Errors
-    /// The node is the last member, or too few voters are up to go on without it.
+    /// The node is the last member, or too few voters are up to keep a majority without it.
     pub async fn remove(&self, node: &PublicKey) -> Result<(), SubmitError> {
         self.snapshot().await?;
         let find =
             |status: &Status| status.membership.members().find(|it| it.node == *node).copied();
         let status = self.status()?;
         if status.membership.members().all(|id| id.node == *node) {
-            return Err(SubmitError::Refused { reason: "it is the last member".to_owned() });
+            return Err(SubmitError::Refused {
+                reason: "cannot remove the group's last member".to_owned(),
+            });
         }
         if status.membership.voters.iter().any(|id| id.node == *node) {
             check_removal(&self.health_without(Some(*node)).await?, node)?;
@@ -78,16 +80,17 @@ impl<S> RaftGroup<S> {
     /// Hands the leadership to a voter, and waits until this member sees it lead.
     ///
     /// # Errors
-    /// The node is no voter, or did not take over in time.
+    /// The node is not a voter, or did not take over in time.
     pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), SubmitError> {
         self.snapshot().await?;
         let voter = self.status()?.membership.voters.iter().find(|id| id.node == *node).copied();
-        let voter =
-            voter.ok_or_else(|| SubmitError::Refused { reason: "it is no voter".into() })?;
+        let voter = voter.ok_or_else(|| SubmitError::Refused {
+            reason: "the target node is not a voter".into(),
+        })?;
         self.change(|it| (it.leader != Some(voter)).then_some(Change::Transfer(voter))).await
     }
 
-    /// Repeats the change that the status calls for, until it calls for none.
+    /// Repeatedly requests the change that `next` derives from the status, until it returns `None`.
     async fn change(&self, next: impl Fn(&Status) -> Option<Change>) -> Result<(), SubmitError> {
         let repeat = async {
             let mut status = self.status()?;

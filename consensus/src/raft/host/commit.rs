@@ -1,4 +1,4 @@
-//! The one commit at a time that all groups share.
+//! Group commit: all Raft groups share one store commit at a time.
 
 use std::mem;
 
@@ -31,8 +31,8 @@ impl Host {
     /// Commits the pending writes.
     ///
     /// State can be rebuilt from the log, and would make each sync longer, so it waits for a tick
-    /// or until it has piled up. Whatever removes entries or tables comes with a tick, deferred
-    /// work or garbage, and takes all state along.
+    /// or until it has piled up. A commit that removes entries or tables always involves a tick,
+    /// deferred work or garbage, so it also writes all state.
     pub(super) fn start_commit(&mut self, now: Time) {
         let io = &mut self.io;
         let needs_sync = !io.syncs.is_empty() || !self.deferred.is_empty();
@@ -92,7 +92,7 @@ impl Host {
         deferred.into_iter().for_each(|it| self.resume(it));
     }
 
-    /// Stops all groups, and writes what they have left.
+    /// Stops all groups, and commits their remaining writes.
     pub(super) async fn finish(&mut self) {
         while let Some(slot) = self.replicas.keys().next().copied() {
             self.close(slot, SubmitError::Closed);

@@ -148,7 +148,8 @@ impl Host {
         self.on_stopped(slot, SubmitError::Superseded { by: peer_id(&successor) });
     }
 
-    /// Notes the groups that another member knows to be superseded, so that any member can tell.
+    /// Records the predecessors that another member knows of, so that any member can tell them that
+    /// they are superseded.
     fn learn_predecessors(&mut self, slot: Slot, predecessors: &[Tombstone]) {
         let mut succession = self.succession(slot);
         if succession.predecessors.is_empty() && !predecessors.is_empty() {

@@ -49,7 +49,7 @@ pub(crate) enum Admin {
     List(oneshot::Sender<Vec<String>>),
     Find(String, oneshot::Sender<Option<Invitation>>),
     Forget(String, Notify),
-    /// Stops the group with this secret, which a node has a successor of.
+    /// Stops the group with this secret, because the given node has its successor.
     Supersede(Secret, PublicKey, oneshot::Sender<()>),
     /// Deletes a table that no group has.
     Discard(Table, Notify),
@@ -60,7 +60,7 @@ pub(crate) enum Admin {
 pub(crate) type Notify = oneshot::Sender<Result<(), OpenError>>;
 type Opener = (Arc<dyn Machine>, Options, oneshot::Sender<Result<Opened, OpenError>>);
 
-/// What a handle needs of an open group.
+/// The parts of an open group that a handle needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Opened {
     pub(crate) slot: Slot,
@@ -176,13 +176,14 @@ impl Host {
         }
     }
 
-    /// Whether a group is superseded, or this node has never got any of it.
+    /// Whether a group is superseded, or this node has never received any of its data.
     fn is_replaceable(&self, slot: Slot) -> bool {
         let is_empty = |replica: &Replica| replica.raft.log().last().index == 0;
         self.succession(slot).successor.is_some() || self.replicas.get(&slot).is_some_and(is_empty)
     }
 
-    /// Adds a group with a filled table. Its log begins after a snapshot, which joiners thus fetch.
+    /// Adds a group with a filled table. Its log starts after a snapshot, so joining nodes fetch
+    /// that snapshot.
     fn restore(&mut self, name: &str, voters: u8, table: Table) -> Slot {
         let old = self.find(name).ok();
         let succession = old.map(|old| self.succession(old).next(&self.groups[&old].secret));
@@ -308,7 +309,7 @@ impl Host {
     pub(super) fn on_stopped(&mut self, slot: Slot, reason: SubmitError) {
         let group = self.groups.get(&slot).map(|group| group.name.as_str());
         if matches!(reason, SubmitError::Removed) {
-            tracing::info!(group, "this node was removed from the group, and deletes its copy");
+            tracing::info!(group, "this node was removed from the group: deleting its copy");
             self.delete(slot, oneshot::channel().0);
         } else {
             tracing::error!(group, error = %reason, "a group has stopped on this node");
@@ -317,7 +318,7 @@ impl Host {
         }
     }
 
-    /// Keeps what a replica has, so that inquiries still find its copy after it is closed.
+    /// Saves a replica's last report, so that inquiries still find its copy after it is closed.
     fn keep_report(&mut self, slot: Slot) {
         if let Some(replica) = self.replicas.get(&slot) {
             self.last_reports.insert(slot, Report { is_running: false, ..replica.report(false) });

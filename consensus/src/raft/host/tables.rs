@@ -82,13 +82,13 @@ impl Host {
         match (self.replica(slot, run), result) {
             (Some(replica), Ok((term, head))) => replica.on_snapshot(now, term, head),
             (_, result) => {
-                tracing::debug!(error = ?result.err(), "a snapshot was not fetched");
+                tracing::debug!(error = ?result.err(), "failed to fetch a snapshot");
                 self.io.discard(table);
             }
         }
     }
 
-    /// Deletes a table in the background. After an error, the next start does.
+    /// Deletes a table in the background. After an error, it is deleted at the next start.
     pub(super) fn purge(&mut self, table: Table) {
         let storage = self.io.storage.clone();
         self.tasks.spawn(async move {

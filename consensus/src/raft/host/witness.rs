@@ -20,7 +20,7 @@ pub(super) struct Witness {
     lineage: Lineage,
     /// This disk's position, as far as it is synced.
     mark: Mark,
-    /// Whether it has changed since all voters were last shown it.
+    /// Whether the mark has changed since it was last sent to all voters.
     is_unshown: bool,
     seen: BTreeMap<PublicKey, Mark>,
     /// The peers whose latest mark is not in a commit yet.
@@ -64,8 +64,8 @@ impl Witness {
         self.lineage.covers(&self.mark, seen)
     }
 
-    /// Changes all incarnations, and starts a new lineage. If a crash loses the batch, the peers
-    /// that have seen the new mark prove that too.
+    /// Changes all incarnations, and starts a new lineage. If a crash loses the batch, peers that
+    /// have seen the new mark reveal that loss too.
     pub(super) fn forgive(&mut self, seen: &Mark, storage: &Storage, batch: &mut Batch) {
         self.salt = random_number();
         self.mark = self.lineage.forgive(&self.mark, seen, random_number());

@@ -82,7 +82,7 @@ pub enum ConfigError {
     /// Followers would depose a healthy leader, or wait for a dead one for too long.
     #[error(
         "`election` must be above `heartbeat` ({heartbeat:?}) and at most an hour, not \
-         {election:?}: ten heartbeats are usual"
+         {election:?}: ten times `heartbeat` is typical"
     )]
     Election {
         /// The election timeout.

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use aether_core::wire::{Reader, WireError, Writer};
 
-/// The number of past runs remembered. Marks of older runs are believed.
+/// The number of past runs remembered. Marks of older runs are assumed to be covered.
 const MAX_RUNS: usize = 256;
 
 /// A position in the history of one disk.

@@ -10,7 +10,7 @@ use aether_core::{
 /// The maximum number of voters and learners in a group.
 pub const MAX_MEMBERS: usize = 128;
 
-/// The identity of a replica: one unbroken life of a group's log on one node.
+/// The identity of a replica: one incarnation of a group's log on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
     /// The node's key.

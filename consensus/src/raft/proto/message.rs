@@ -27,7 +27,7 @@ pub struct Message {
 pub enum Body {
     /// Asks whether the recipient would vote in the next term for a log that ends with `last`.
     PreVote { last: LogId },
-    /// Says that it would. Refusals are not sent.
+    /// Grants a pre-vote. Refusals are not sent.
     PreVoteGranted,
     /// Requests a vote. After a leadership transfer, it is heard even while the old leader lives.
     Vote { last: LogId, is_transfer: bool },

@@ -78,7 +78,7 @@ impl Progress {
         self.next = self.next.max(self.matched + 1);
     }
 
-    /// Whether a rejection of the entry at `prev` is news, rather than a late or repeated one.
+    /// Whether a rejection of the entry at `prev` is current, rather than stale or duplicated.
     pub(super) const fn is_rejected_by(&self, prev: u64) -> bool {
         if self.is_probing { prev + 1 == self.next } else { prev > self.matched }
     }

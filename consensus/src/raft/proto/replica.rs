@@ -81,7 +81,7 @@ struct Leader {
 }
 
 impl Raft {
-    /// Starts a replica as a follower, from what its disk holds.
+    /// Starts a replica as a follower, from its stored state.
     pub fn new(me: ReplicaId, config: Config, stored: Stored, seed: u64, now: Time) -> Self {
         let Stored { hard, log, applied } = stored;
         let mut raft = Self {
@@ -228,7 +228,7 @@ impl Raft {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Does what several inputs can share.
+    /// Does the work that can be batched across several inputs.
     fn flush(&mut self) {
         self.advance_commit();
         self.serve_reads();

@@ -11,9 +11,9 @@ use crate::raft::{
 };
 
 /// The time without a leader that is worth a warning: more than an election takes.
-const PATIENCE: Duration = Duration::from_secs(5);
+const NO_LEADER_WARNING: Duration = Duration::from_secs(5);
 
-/// What the log has last said about a group.
+/// The state of a group as it was last logged.
 #[derive(Debug)]
 pub(super) struct Logged {
     leader: Option<ReplicaId>,
@@ -25,7 +25,7 @@ pub(super) struct Logged {
 impl Logged {
     pub(super) fn new(status: &Status, now: Time) -> Self {
         let membership = Arc::clone(&status.membership);
-        Self { leader: None, membership, warn_at: Some(now + PATIENCE) }
+        Self { leader: None, membership, warn_at: Some(now + NO_LEADER_WARNING) }
     }
 
     /// Logs what has changed.
@@ -38,7 +38,7 @@ impl Logged {
                 tracing::info!(group, term, %leader, is_self, "leader elected");
             }
             (Some(old), None) => {
-                self.warn_at = Some(now + PATIENCE);
+                self.warn_at = Some(now + NO_LEADER_WARNING);
                 tracing::info!(group, term, leader = %peer_id(&old.node), "leader lost");
             }
             _ => {}
@@ -46,12 +46,13 @@ impl Logged {
         if self.warn_at.take_if(|at| now >= *at).is_some() {
             tracing::warn!(
                 group,
-                "no leader for {PATIENCE:?}: this node doesn't reach a majority of the voters"
+                "no leader for {NO_LEADER_WARNING:?}: this node cannot reach a majority of the \
+                 voters"
             );
         }
         if !Arc::ptr_eq(&self.membership, &status.membership) {
             let old = std::mem::replace(&mut self.membership, Arc::clone(&status.membership));
-            // A node that joins learns of all members at once, which is no news.
+            // A node that joins learns of all members at once, which is not a membership change.
             if old.contains(&status.me) {
                 log_members(group, &old, &status.membership);
             }

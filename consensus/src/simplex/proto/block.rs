@@ -72,7 +72,8 @@ impl Payload {
 impl Block {
     /// Creates a block, setting the header's item count and payload root from `payload`.
     pub fn new(group: &GroupId, header: Header, payload: Payload) -> Self {
-        let items = u32::try_from(payload.leaves.len()).expect("a payload bounds its items");
+        let items =
+            u32::try_from(payload.leaves.len()).expect("a payload's item count fits in a u32");
         let header = Header { items, payload: merkle::root(&payload.leaves), ..header };
         Self { hash: header.hash(group), header, payload }
     }
@@ -178,19 +179,19 @@ fn next_item<'a>(rest: &mut Reader<'a>) -> Result<Option<&'a [u8]>, WireError> {
 #[non_exhaustive]
 pub enum BlockError {
     /// The payload is too long.
-    #[error("a payload has at most 524,288 bytes, not {len}")]
+    #[error("block payload too large: {len} bytes, the limit is 524,288")]
     Long {
         /// Length in bytes.
         len: usize,
     },
     /// The payload does not match the header.
-    #[error("the payload isn't the one that the header names")]
+    #[error("the block's payload does not match its header")]
     Payload,
     /// The header is malformed.
-    #[error("the block has no header")]
+    #[error("invalid block header")]
     Header(#[from] HeaderError),
     /// An item is truncated.
-    #[error("the payload is torn")]
+    #[error("malformed block payload")]
     Torn(#[from] WireError),
 }
 

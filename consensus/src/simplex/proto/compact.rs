@@ -103,7 +103,7 @@ impl Compact {
             match part {
                 CompactItem::Id(name) => drop(writer.u8(0).array(name)),
                 CompactItem::Inline(item) => {
-                    let len = u32::try_from(item.len()).expect("a payload is short");
+                    let len = u32::try_from(item.len()).expect("an item is under 4 GiB");
                     writer.u8(1).u32(len).slice(item);
                 }
             }

@@ -114,9 +114,11 @@ impl<'a> Commands<'a> {
     /// # Panics
     /// If the command is longer than [`MAX_COMMAND`].
     pub fn push(bytes: &mut Vec<u8>, command: &[u8]) {
-        assert!(command.len() <= MAX_COMMAND, "a command has at most 65,536 bytes");
+        assert!(command.len() <= MAX_COMMAND, "command too large, the limit is 65,536 bytes");
         let mut writer = Writer::from(std::mem::take(bytes));
-        writer.varint(u64::try_from(command.len()).expect("it is short")).slice(command);
+        writer
+            .varint(u64::try_from(command.len()).expect("length was checked above"))
+            .slice(command);
         *bytes = writer.finish();
     }
 
@@ -180,25 +182,25 @@ fn read_id(reader: &mut Reader<'_>) -> Result<(CommandBatchId, u64), WireError> 
 #[non_exhaustive]
 pub enum ItemError {
     /// A command is too long.
-    #[error("a command has at most 65,536 bytes, not {len}")]
+    #[error("command too large: {len} bytes, the limit is 65,536")]
     Long {
         /// Length in bytes.
         len: usize,
     },
     /// A batch continues after it is full.
-    #[error("a batch with more than 65,536 bytes of commands has no more of them")]
+    #[error("command batch too large: it continues after exceeding 65,536 bytes")]
     Lot,
     /// The kind byte is unknown.
-    #[error("an item of kind {kind} is not known here")]
+    #[error("unknown block item kind {kind}")]
     Kind {
         /// The byte found.
         kind: u8,
     },
     /// The evidence is malformed.
-    #[error("the item holds no evidence")]
+    #[error("invalid evidence in a block item")]
     Evidence(#[from] EvidenceError),
     /// The input is truncated or has trailing bytes.
-    #[error("the item is torn")]
+    #[error("malformed block item")]
     Torn(#[from] WireError),
 }
 

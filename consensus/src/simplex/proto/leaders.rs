@@ -20,7 +20,7 @@ impl Leaders {
         let total = u128::from(set.total());
         let part = |stake: u64| {
             let part = (u128::from(stake) * u128::from(TURNS)).div_ceil(total);
-            u64::try_from(part).expect("at most all turns")
+            u64::try_from(part).expect("a validator's share is at most TURNS")
         };
         let mut parts: Vec<u64> = set.iter().map(|validator| part(validator.stake)).collect();
         let common = parts.iter().fold(0, |one, other| gcd(one, *other));
@@ -38,9 +38,9 @@ impl Leaders {
 
     /// Returns the leader of a view. Views start at 1.
     pub fn of(&self, view: u64) -> u16 {
-        let len = u64::try_from(self.0.len()).expect("at most a few thousand turns");
+        let len = u64::try_from(self.0.len()).expect("the schedule's length fits in a u64");
         let turn = view.wrapping_sub(1) % len;
-        self.0[usize::try_from(turn).expect("below a length")]
+        self.0[usize::try_from(turn).expect("an index below the length fits in a usize")]
     }
 }
 

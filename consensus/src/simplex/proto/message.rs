@@ -140,7 +140,7 @@ impl Message {
                 chunk.finalization.write(writer.u8(11));
                 for block in &chunk.blocks {
                     let bytes = block.encode();
-                    writer.u32(u32::try_from(bytes.len()).expect("a block is short"));
+                    writer.u32(u32::try_from(bytes.len()).expect("a block is under 4 GiB"));
                     writer.slice(&bytes);
                 }
             }
@@ -224,34 +224,34 @@ fn read_chunk(group: &GroupId, reader: &mut Reader<'_>) -> Result<Chunk, Message
 #[non_exhaustive]
 pub enum MessageError {
     /// The message is too long.
-    #[error("a message has at most 4 MiB, not {len} bytes")]
+    #[error("message too large: {len} bytes, the limit is 4 MiB")]
     Long {
         /// Length in bytes.
         len: usize,
     },
     /// The kind byte is unknown.
-    #[error("a message of kind {kind} is not known here")]
+    #[error("unknown message kind {kind}")]
     Kind {
         /// The byte found.
         kind: u8,
     },
     /// The flag of an optional field is neither 0 nor 1.
-    #[error("what may be missing is marked with 0 or 1, not {mark}")]
+    #[error("invalid presence flag {mark} for an optional field: expected 0 or 1")]
     Mark {
         /// The byte found.
         mark: u8,
     },
     /// A chunk has too many blocks.
-    #[error("a chunk has at most 8,192 blocks")]
+    #[error("too many blocks in a chunk: the limit is 8,192")]
     Chunk,
     /// The block is malformed.
-    #[error("the message holds no block")]
+    #[error("invalid block in a message")]
     Block(#[from] BlockError),
     /// The evidence is malformed.
-    #[error("the message holds no evidence")]
+    #[error("invalid evidence in a message")]
     Evidence(#[from] EvidenceError),
     /// The input is truncated or has trailing bytes.
-    #[error("the message is torn")]
+    #[error("malformed message")]
     Torn(#[from] WireError),
 }
 

@@ -140,16 +140,16 @@ impl Record {
 #[non_exhaustive]
 pub enum RecordError {
     /// The kind byte is unknown.
-    #[error("a record of kind {kind} is not known here: upgrade")]
+    #[error("unknown record kind {kind} in the vote log: upgrade Aether")]
     Kind {
         /// The byte found.
         kind: u8,
     },
     /// The block is malformed.
-    #[error("the record holds no block")]
+    #[error("invalid block in a vote log record")]
     Block(#[from] BlockError),
     /// The input is truncated or has trailing bytes.
-    #[error("the record is torn")]
+    #[error("malformed vote log record")]
     Torn(#[from] WireError),
 }
 

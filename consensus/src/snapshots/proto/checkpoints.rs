@@ -233,7 +233,7 @@ impl Checkpoints {
 
 /// The error returned when this member's state differs from the quorum's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a quorum has another state than this member: its state machine isn't deterministic")]
+#[error("this member's state diverged from the quorum's: the state machine is not deterministic")]
 pub struct Diverged;
 
 #[deprecated = "renamed to `StableCheckpoint`"]

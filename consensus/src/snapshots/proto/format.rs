@@ -96,18 +96,18 @@ impl Head {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeadError {
     /// The header is malformed.
-    #[error("the snapshot names no block")]
+    #[error("invalid block header in the snapshot")]
     Header(#[from] HeaderError),
     /// The validator set is malformed.
-    #[error("the snapshot doesn't say who votes")]
+    #[error("invalid validator set in the snapshot")]
     Validators(#[from] ValidatorsError),
     /// The input is truncated or has trailing bytes.
-    #[error("the snapshot's head is torn")]
+    #[error("malformed snapshot header")]
     Torn(#[from] WireError),
 }
 
 fn length(len: usize) -> u32 {
-    u32::try_from(len).expect("what a member holds in memory is shorter than 4 GiB")
+    u32::try_from(len).expect("snapshot fields are under 4 GiB")
 }
 
 /// A reader that produces a snapshot's bytes from rows in ascending key order.
@@ -159,9 +159,9 @@ impl<R: Read> SnapshotDecoder<R> {
         let mut begin = [0; 36];
         bytes.read_exact(&mut begin)?;
         let (own, len) = begin.split_at(32);
-        let len = u32::from_be_bytes(len.try_into().expect("four bytes"));
+        let len = u32::from_be_bytes(len.try_into().expect("the slice has 4 bytes"));
         if own != group.as_hash().as_ref() || len > MAX_HEAD {
-            return Err(invalid_data("it is no snapshot of this group"));
+            return Err(invalid_data("wrong group id or oversized header"));
         }
         let head =
             Head::decode(&read_exactly(&mut bytes, len.into())?).map_err(io::Error::other)?;
@@ -176,18 +176,14 @@ impl<R: Read> SnapshotDecoder<R> {
         let mut lengths = Vec::new();
         self.bytes.by_ref().take(6).read_to_end(&mut lengths)?;
         let Some((key, value)) = lengths.split_at_checked(2).filter(|_| lengths.len() == 6) else {
-            return if lengths.is_empty() {
-                Ok(None)
-            } else {
-                Err(invalid_data("it ends within a row"))
-            };
+            return if lengths.is_empty() { Ok(None) } else { Err(invalid_data("truncated row")) };
         };
-        let key = u16::from_be_bytes(key.try_into().expect("two bytes"));
-        let value = u32::from_be_bytes(value.try_into().expect("four bytes"));
+        let key = u16::from_be_bytes(key.try_into().expect("the slice has 2 bytes"));
+        let value = u32::from_be_bytes(value.try_into().expect("the slice has 4 bytes"));
         let key = read_exactly(&mut self.bytes, key.into())?;
         let value = read_exactly(&mut self.bytes, value.into())?;
         if self.last.as_ref().is_some_and(|last| *last >= key) {
-            return Err(invalid_data("its rows are out of order"));
+            return Err(invalid_data("rows are out of order"));
         }
         self.last = Some(key.clone());
         Ok(Some((key, value)))
@@ -198,11 +194,11 @@ impl<R: Read> SnapshotDecoder<R> {
 fn read_exactly(bytes: &mut impl Read, len: u64) -> io::Result<Vec<u8>> {
     let mut read = Vec::new();
     bytes.take(len).read_to_end(&mut read)?;
-    if read.len() as u64 == len { Ok(read) } else { Err(invalid_data("it is too short")) }
+    if read.len() as u64 == len { Ok(read) } else { Err(invalid_data("unexpected end of data")) }
 }
 
 fn invalid_data(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot can't be read: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid snapshot: {why}"))
 }
 
 #[deprecated = "renamed to `SnapshotEncoder`"]

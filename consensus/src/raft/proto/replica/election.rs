@@ -15,7 +15,7 @@ use crate::raft::proto::{
 impl Raft {
     /// Draws a new timeout for every wait: two replicas with the same fixed one could tie forever.
     pub(super) fn reset_election_timer(&mut self) {
-        // SplitMix64 at the position of the clock, so that a draw leaves no trace in the state.
+        // SplitMix64 at the position of the clock, so that no generator state has to be kept.
         let step = self.now.as_micros().wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let bits = self.seed.wrapping_add(step);
         let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -62,8 +62,8 @@ impl Raft {
         }
     }
 
-    /// Whether this replica may stand. One whose removal is uncommitted may have the only log that
-    /// can win (section 4.2.2).
+    /// Whether this replica may campaign. A replica whose removal is uncommitted may have the only
+    /// log that can win (section 4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         let is_voter = |index| self.log.membership_at(index).1.voters.contains(&self.me);
         is_voter(u64::MAX) || is_voter(self.commit)
@@ -149,10 +149,10 @@ impl Raft {
     /// replica still leads.
     pub(super) fn check_leadership(&mut self) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
-        let (now, patience) = (self.now, 2 * self.config.election);
+        let (now, timeout) = (self.now, 2 * self.config.election);
         leader.transfer.take_if(|(_, deadline)| now >= *deadline);
         let heard = |id: &ReplicaId| leader.followers.get(id).and_then(|it| it.heard);
-        let is_near = |id: &ReplicaId| now <= heard(id).unwrap_or(leader.since) + patience;
+        let is_near = |id: &ReplicaId| now <= heard(id).unwrap_or(leader.since) + timeout;
         if !self.log.membership().has_quorum(|id| *id == self.me || is_near(id)) {
             self.step_down();
             return false;
@@ -163,7 +163,7 @@ impl Raft {
         true
     }
 
-    /// Hands the leadership to the active voter with the longest log, if that is complete.
+    /// Hands the leadership to the active voter with the longest log, if that log is complete.
     pub(super) fn transfer_to_best(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let voters = self.other_voters().into_iter().filter(|id| self.has_caught_up(id));

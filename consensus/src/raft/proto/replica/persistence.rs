@@ -40,8 +40,8 @@ impl Disk {
         Self { durable, serial: 0, open: None, syncing: VecDeque::new() }
     }
 
-    pub(super) fn is_stalled(&self, now: Time, patience: Duration) -> bool {
-        self.syncing.front().is_some_and(|oldest| now > oldest.since + patience)
+    pub(super) fn is_stalled(&self, now: Time, timeout: Duration) -> bool {
+        self.syncing.front().is_some_and(|oldest| now > oldest.since + timeout)
     }
 
     /// Notes that the entries after `last` were removed, whether synced or not.
@@ -88,7 +88,8 @@ impl Raft {
         let Some(unsynced) = self.disk.open.as_mut().or(self.disk.syncing.back_mut()) else {
             return self.release(to, message);
         };
-        // One acknowledgement covers the earlier ones, which bounds what a stuck disk holds up.
+        // One acknowledgement covers the earlier ones, which bounds the messages queued behind a
+        // stuck disk.
         let same = unsynced.held.iter_mut().filter(|(peer, _)| *peer == to);
         for (_, held) in same.filter(|(_, held)| held.term == message.term) {
             match (&mut held.body, &message.body) {

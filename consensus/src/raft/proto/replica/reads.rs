@@ -3,7 +3,7 @@
 use super::{Output, Raft, State};
 use crate::raft::proto::{membership::ReplicaId, message::Body};
 
-/// The maximum reads awaiting confirmation. Each stands for all that one member has batched.
+/// The maximum reads awaiting confirmation. Each represents one member's batch of reads.
 const MAX_READS: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,7 +35,7 @@ impl Raft {
             self.start_round(false);
         }
         let State::Leader(leader) = &mut self.state else { return };
-        // Until it has committed an entry of its own, a leader may not know all that is committed.
+        // Until it has committed an entry of its own, a leader may not know the commit index.
         if self.commit < leader.first {
             return;
         }

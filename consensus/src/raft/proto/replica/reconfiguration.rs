@@ -58,8 +58,8 @@ impl Raft {
         if !self.may_change() || !membership.contains(&id) {
             return;
         }
-        // The successor of a working voter comes first, even if it lags. Short of a voter, the
-        // group would halt on another that has died but still seems active.
+        // Promote a replacement before removing a healthy voter, even if the replacement lags. With
+        // one voter fewer, the group would halt if another has died but still seems active.
         let is_needed = membership.voters.len() <= usize::from(membership.target);
         let is_working = membership.voters.contains(&id) && self.may_be_up(&id);
         if is_working && is_needed && membership.learners.iter().any(|id| self.may_be_up(id)) {
@@ -81,8 +81,8 @@ impl Raft {
         }
     }
 
-    /// Whether a silent member's node has since run as another member. Being active is no proof of
-    /// that: a former incarnation still seems so when its successor has yet to reply.
+    /// Whether a silent member's node has since run as another member. Being active does not prove
+    /// that: a former incarnation still seems active until its successor replies.
     fn is_superseded(&self, old: &ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let Some(progress) = leader.followers.get(old) else { return false };
@@ -126,7 +126,8 @@ impl Raft {
         self.track_members();
     }
 
-    /// Tells a removed member, and steps down if no longer a voter, once the change is committed.
+    /// Once a change is committed, notifies the removed member, and steps down if this leader is no
+    /// longer a voter.
     pub(super) fn finish_change(&mut self) {
         let (since, membership) = self.log.membership_at(u64::MAX);
         let State::Leader(leader) = &mut self.state else { return };

@@ -88,7 +88,7 @@ impl Raft {
     }
 
     fn committed(&self) -> LogId {
-        self.log.id(self.commit).expect("the log is compacted through the commit index at most")
+        self.log.id(self.commit).expect("the log is never compacted past the commit index")
     }
 
     /// Sends each follower the entries that its window allows, and the commit index.
@@ -144,8 +144,8 @@ impl Raft {
         }
     }
 
-    /// Commits what a majority has on disk. Entries of earlier terms are committed only with one of
-    /// this term (section 3.6.2).
+    /// Commits the entries that a majority has on disk. Entries of earlier terms are committed only
+    /// with one of this term (section 3.6.2).
     pub(super) fn advance_commit(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let matched = |id: &ReplicaId| match leader.followers.get(id) {

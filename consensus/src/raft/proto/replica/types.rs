@@ -28,23 +28,24 @@ pub struct Stored {
     pub applied: u64,
 }
 
-/// The way in which a disk contradicts itself. No crash can cause any of these.
+/// An inconsistency in a replica's stored state. No crash can cause any of these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoredError {
     /// The state machine is behind the log's base, so the entries in between are gone.
-    #[error("entries were discarded before they were applied")]
+    #[error("log entries were discarded before they were applied")]
     Compacted,
     /// The state machine is ahead of the log.
     #[error("applied entries are missing from the log")]
     Truncated,
     /// The terms in the log decrease, or exceed the current term.
-    #[error("the terms are out of order")]
+    #[error("the terms in the log are out of order")]
     Terms,
 }
 
 impl Stored {
-    /// Checks that the parts fit together. A replica must not be started from a disk that fails.
+    /// Checks that the parts fit together. A replica must not be started from state that fails this
+    /// check.
     pub fn check(&self) -> Result<(), StoredError> {
         let (base, last) = (self.log.base().last, self.log.last());
         let terms = (base.index..=last.index).filter_map(|index| Some(self.log.id(index)?.term));

@@ -116,7 +116,7 @@ impl<S: Scheme> Simplex<S> {
             Verdict::Granted => {
                 self.renewed = self.now;
                 let (number, nonce) = self.permit.incarnation();
-                let me = self.config.me.expect("only validators are let vote");
+                let me = self.config.me.expect("only validators are permitted to vote");
                 let epoch = self.config.epoch;
                 self.persist(Record::Known { epoch, validator: me, number, nonce });
                 if !was_voting {

@@ -418,7 +418,8 @@ impl<S: Scheme> Simplex<S> {
         let Some(chain) = self.ancestors(hash) else { return false };
         let (mut before, mut is_over) = (self.tip, self.is_epoch_over);
         for (at, block) in chain.iter().enumerate() {
-            let candidate = self.blocks.get_mut(block.hash()).expect("an ancestor is held");
+            let candidate =
+                self.blocks.get_mut(block.hash()).expect("ancestors are in the block map");
             match candidate.validity {
                 Validity::Valid => {}
                 Validity::Unknown if !is_over && is_valid_child(block.header(), &before) => {
