@@ -91,7 +91,10 @@ impl<'de> Deserialize<'de> for Address {
             return String::deserialize(from)?.parse().map_err(D::Error::custom);
         }
         let bytes = octets::deserialize(from)?;
-        bytes.try_into().map(Self).map_err(|_| D::Error::custom("an address has 32 bytes"))
+        bytes
+            .try_into()
+            .map(Self)
+            .map_err(|_| D::Error::custom("invalid address: expected 32 bytes"))
     }
 }
 
@@ -99,10 +102,10 @@ impl<'de> Deserialize<'de> for Address {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// The checksum does not match.
-    #[error("that is no address, or a character of it is wrong: copy it again")]
+    #[error("invalid or mistyped address: copy it again")]
     Mistyped,
     /// The text is valid Bech32m, but not an account address.
-    #[error("that is the address of something else: an account's begins with aeth1")]
+    #[error("not an account address: account addresses begin with aeth1")]
     Other,
 }
 
@@ -172,7 +175,9 @@ impl Signers {
     }
 
     pub(crate) fn write(&self, writer: &mut Writer) {
-        writer.u8(self.needed).u8(u8::try_from(self.keys.len()).expect("at most 16"));
+        writer
+            .u8(self.needed)
+            .u8(u8::try_from(self.keys.len()).expect("an account has at most 16 keys"));
         for key in &self.keys {
             writer.array(key.as_bytes());
         }
@@ -191,13 +196,13 @@ impl Signers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignersError {
     /// The threshold or the number of keys is out of range.
-    #[error("of an account's 1 to 16 keys at least one has to sign, and at most all")]
+    #[error("invalid signers: expected 1 to 16 keys, and a threshold from 1 to the number of keys")]
     Count,
     /// A key is repeated, or the keys are not sorted.
-    #[error("an account's keys have to differ")]
+    #[error("invalid signers: keys are repeated or out of order")]
     Order,
     /// The input is truncated.
-    #[error("the keys are torn")]
+    #[error("malformed list of signers")]
     Torn(#[from] WireError),
 }
 

@@ -31,7 +31,7 @@ impl Visitor<'_> for AmountVisitor {
     type Value = u64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a whole number up to 18446744073709551615, or one as text")
+        f.write_str("an integer from 0 to 18446744073709551615, as a number or a string")
     }
 
     fn visit_u64<E: Error>(self, amount: u64) -> Result<u64, E> {

@@ -40,7 +40,7 @@ impl Event {
 /// | | the tag |
 /// | 8, 4 | block height, index within the block |
 pub(crate) fn key(tag: &[u8], (height, number): EventPosition) -> Vec<u8> {
-    let len = u8::try_from(tag.len()).expect("a tag is short");
+    let len = u8::try_from(tag.len()).expect("a tag has at most 64 bytes");
     let place = (height.to_be_bytes(), number.to_be_bytes());
     [&[EVENTS, len], tag, &place.0[..], &place.1[..]].concat()
 }

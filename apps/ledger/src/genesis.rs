@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     address::Address,
-    host::Params,
-    staking::{NodeKey, Staking},
+    params::{Params, Staking},
+    staking::NodeKey,
 };
 
 /// A ledger's initial state and parameters, stored as CBOR in its group's genesis.
@@ -70,7 +70,7 @@ impl GenesisConfig {
     /// Encodes the configuration for a genesis.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        ciborium::into_writer(self, &mut bytes).expect("memory takes all of it");
+        ciborium::into_writer(self, &mut bytes).expect("writing to a Vec cannot fail");
         bytes
     }
 
@@ -103,12 +103,12 @@ pub enum GenesisConfigError {
     #[error(transparent)]
     Genesis(#[from] GenesisError),
     /// The genesis belongs to another application.
-    #[error("the group isn't a ledger, or of a later release")]
+    #[error("the group is not a ledger, or was created by a newer release")]
     Other,
     /// The total coin supply overflows.
-    #[error("there can't be more than 18,446,744,073,709,551,615 coins in all")]
+    #[error("total coin supply too large: the limit is 18,446,744,073,709,551,615")]
     Coins,
     /// The validator set does not match the initial stakes.
-    #[error("the genesis has other validators than what is at stake says")]
+    #[error("the validators in the genesis do not match the initial stakes")]
     Validators,
 }

@@ -6,17 +6,11 @@ use aether_consensus::{State, View};
 use aether_core::wire::{Reader, Writer};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{
-    address::Address,
-    events::MAX_TAG,
-    receipt::RECEIPTS,
-    staking::{STAKES, Staking},
-    transaction::TransactionId,
-};
+use crate::{address::Address, events::MAX_TAG, params::Params, transaction::TransactionId};
 
 /// The key prefixes of account rows and of application rows.
 pub(crate) const ACCOUNTS: u8 = b'a';
-const APP_ROWS: u8 = b'x';
+pub(crate) const APP_ROWS: u8 = b'x';
 
 /// Changed rows: the new value, or `None` for a removed row.
 pub(crate) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -90,11 +84,6 @@ impl Account {
     }
 }
 
-/// Whether a row is provable. Account, receipt, stake and application rows are.
-pub(crate) fn is_proved(key: &[u8]) -> bool {
-    matches!(key.first(), Some(&(ACCOUNTS | RECEIPTS | STAKES | APP_ROWS)))
-}
-
 /// The height and time of the block being executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockInfo {
@@ -120,15 +109,6 @@ pub struct Host<'a> {
     events: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether any stake has changed.
     pub(crate) stakes_changed: bool,
-}
-
-/// The genesis parameters that call execution depends on.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Params {
-    pub(crate) staking: Option<Staking>,
-    pub(crate) governor: Option<Address>,
-    /// Whether this is a dry run of a call that has not been proposed yet.
-    pub(crate) is_dry_run: bool,
 }
 
 /// The sender and transaction id of a call.
@@ -185,7 +165,7 @@ impl<'a> Host<'a> {
 
     pub(crate) fn account(&self, address: &Address) -> Account {
         let value = self.row(&Account::row(address));
-        Account::read(value.as_deref()).expect("nobody else writes rows of accounts")
+        Account::read(value.as_deref()).expect("account rows are well-formed")
     }
 
     pub(crate) fn set_account(&mut self, address: &Address, account: Account) {
@@ -208,7 +188,7 @@ impl<'a> Host<'a> {
         payer.coins = has.checked_sub(coins).ok_or(Overdraft { has, needs: coins })?;
         self.set_account(from, payer);
         let mut payee = self.account(to);
-        payee.coins = payee.coins.checked_add(coins).expect("all coins can be counted");
+        payee.coins = payee.coins.checked_add(coins).expect("the total coin supply fits in a u64");
         self.set_account(to, payee);
         Ok(())
     }
@@ -240,7 +220,7 @@ impl<'a> Host<'a> {
     /// If the value can't be encoded. This is an application bug, and affects all members alike.
     pub fn write<T: Serialize>(&mut self, key: &[u8], value: &T) {
         let mut bytes = Vec::new();
-        ciborium::into_writer(value, &mut bytes).expect("the application writes what has a form");
+        ciborium::into_writer(value, &mut bytes).expect("failed to encode the row's value as CBOR");
         self.put(key, bytes);
     }
 
@@ -256,9 +236,9 @@ impl<'a> Host<'a> {
     /// If the tag is longer than 64 bytes, or the data can't be encoded. This is an application
     /// bug, and the call is refused.
     pub fn tell<T: Serialize>(&mut self, tag: &[u8], data: &T) {
-        assert!(tag.len() <= MAX_TAG, "a tag has at most 64 bytes, not {}", tag.len());
+        assert!(tag.len() <= MAX_TAG, "event tag too long: {} bytes, the limit is 64", tag.len());
         let mut bytes = Vec::new();
-        ciborium::into_writer(data, &mut bytes).expect("the application tells what has a form");
+        ciborium::into_writer(data, &mut bytes).expect("failed to encode the event as CBOR");
         self.events.push((tag.to_vec(), bytes));
     }
 
@@ -304,7 +284,7 @@ pub fn own(key: &[u8]) -> Vec<u8> {
 
 /// The error returned when an account's coin balance is insufficient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the account has {has} coins, and {needs} are needed")]
+#[error("insufficient funds: the account has {has} coins, and {needs} are needed")]
 pub struct Overdraft {
     /// The account's balance.
     pub has: u64,

@@ -72,7 +72,7 @@ impl KeyFile {
         let payload = Payload { msg: &secret, aad: &header };
         let sealed = file.cipher(password)?.encrypt(XNonce::from_slice(&nonce), payload);
         let sealed = sealed.map_err(|_| KeyFileError::Effort)?;
-        file.sealed = sealed.try_into().expect("32 bytes and a tag of 16");
+        file.sealed = sealed.try_into().expect("the ciphertext is a 32-byte key and a 16-byte tag");
         Ok(file)
     }
 
@@ -84,7 +84,7 @@ impl KeyFile {
         let payload = Payload { msg: &self.sealed, aad: &self.header() };
         let opened = self.cipher(password)?.decrypt(XNonce::from_slice(&self.nonce), payload);
         let key = opened.map_err(|_| KeyFileError::Password)?;
-        Ok(SecretKey::from_bytes(key.try_into().expect("32 bytes were sealed")))
+        Ok(SecretKey::from_bytes(key.try_into().expect("the decrypted key has 32 bytes")))
     }
 
     /// Returns the public key, which needs no password.
@@ -144,25 +144,27 @@ impl KeyFile {
 #[non_exhaustive]
 pub enum KeyFileError {
     /// The input is not a key file.
-    #[error("that is no key of a ledger's account")]
+    #[error("not a ledger key file")]
     Other,
     /// The file was written by a later release.
-    #[error("the key has format {version}, and this release reads 1: upgrade")]
+    #[error("unsupported key file format {version}, this release reads format 1: upgrade Aether")]
     Version {
         /// The file's format version.
         version: u8,
     },
     /// The file is truncated.
-    #[error("the key's file breaks off: restore a copy of it")]
+    #[error("the key file is truncated: restore it from a backup")]
     Torn(#[from] WireError),
     /// Decryption failed.
-    #[error("wrong password, or the file was damaged")]
+    #[error("wrong password, or the key file is corrupt")]
     Password,
     /// Key derivation needs more resources than are allowed or available.
-    #[error("to try a password takes more memory than there is, or than is reasonable")]
+    #[error(
+        "deriving the key from the password needs more resources than are available or allowed"
+    )]
     Effort,
     /// The system's random number generator failed.
-    #[error("this system gives no random numbers")]
+    #[error("the system's random number generator failed")]
     Entropy,
 }
 

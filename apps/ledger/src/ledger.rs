@@ -1,5 +1,8 @@
 //! The ledger state machine: authorization, nonce ordering and fees.
 
+pub(crate) mod elections;
+pub(crate) mod request_index;
+
 use std::{
     cell::Cell,
     cmp::Ordering,
@@ -16,15 +19,15 @@ use aether_core::{
 use aether_light::{Evidence, Genesis, GroupId};
 use serde::{Serialize, de::DeserializeOwned};
 
+use self::{elections::Tally, request_index::RequestIndex};
 use crate::{
     address::{Address, Signers},
-    elections::Tally,
     events::{self, Event, EventPosition},
     genesis::{GenesisConfig, GenesisConfigError},
-    host::{self, Account, BlockInfo, Caller, Changes, Effects, Host, Params, Rows},
-    receipt::Receipt,
+    host::{self, Account, BlockInfo, Caller, Changes, Effects, Host, Rows},
+    params::Params,
+    receipt::{RECEIPTS, Receipt},
     refused::Refused,
-    request_index::RequestIndex,
     signatures::SignatureCache,
     staking::{self, NodeKey, Stake},
     transaction::{Transaction, TransactionId},
@@ -411,7 +414,7 @@ fn finish_transaction(receipt: Receipt, done: Effects, mut work: BlockUsage) -> 
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).expect("memory takes all of it");
+    ciborium::into_writer(value, &mut bytes).expect("writing to a Vec cannot fail");
     bytes
 }
 
@@ -483,20 +486,21 @@ impl<A: Application> StateMachine for Ledger<A> {
         Some(Arc::new(move |transactions| drop(signatures.verify_all(&chain, transactions))))
     }
 
+    /// Account, receipt, stake and application rows are provable.
     fn is_proved(&self, key: &[u8]) -> bool {
-        host::is_proved(key)
+        matches!(key.first(), Some(&(host::ACCOUNTS | RECEIPTS | staking::STAKES | host::APP_ROWS)))
     }
 
     fn knows(&self, context: &Context<'_>, state: &View<'_>) -> Result<(), String> {
         let (rules, known) = (upgrades::rules(state, context.height), A::RULES);
         let height = context.height;
-        let tells = || {
+        let reason = || {
             format!(
-                "from block {height} on the ledger goes by rules {rules}, and this program knows \
-                 those through {known}: run a newer one"
+                "the ledger uses rules version {rules} from block {height} on, but this program \
+                 supports only up to version {known}: upgrade it"
             )
         };
-        if rules <= known { Ok(()) } else { Err(tells()) }
+        if rules <= known { Ok(()) } else { Err(reason()) }
     }
 
     fn begin(&self, context: &Context<'_>, state: &mut State<'_>) {

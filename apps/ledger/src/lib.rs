@@ -26,10 +26,41 @@
 //! - [`transactions`]: the transactions of a block, for code that follows the chain.
 //! - [`Account::row`], [`Receipt::row`] and [`own`]: the keys of
 //!   [provable](aether_consensus::Group::prove_row) rows.
+//!
+//! # Source layout
+//!
+//! A module imports only from the rows above its own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `octets` | deserializing byte strings |
+//! | `date` | block times as dates, for error messages |
+//! | `address` | account addresses, and the keys that sign for them |
+//! | `amount` | amounts as numbers or strings |
+//! | `keyfile` | password-encrypted keys |
+//! | `transaction` | transactions, their encoding, and verifying their signatures |
+//! | `signatures` | the cache of verified signatures, and the task that batches verification |
+//! | `signer` | signing with an external key |
+//! | `receipt` | receipts, and the transactions of a block |
+//! | `events` | events, indexed by tag |
+//! | `refused` | reasons for refusing a transaction |
+//! | `error` | errors of submitting a call |
+//! | `params` | the genesis parameters that call execution depends on |
+//! | `host` | accounts, rows, and the environment in which a call executes |
+//! | `staking` | validators chosen by stake |
+//! | `upgrades` | scheduled changes of the rules |
+//! | `genesis` | the initial state and the fee schedule |
+//! | `ledger` | the state machine, validator elections, the index of request ids |
+//! | `mempool` | pending transactions, ordered by fee |
+//! | `once` | idempotent requests |
+//! | `wallet` | signing and submitting calls |
+//! | `sandbox` | a ledger without a node, for tests |
+//! | `tokens` | the ready-made application: payments, tokens, escrow, names |
 
 mod address;
 mod amount;
-mod elections;
+mod date;
+mod error;
 mod events;
 mod genesis;
 mod host;
@@ -38,9 +69,9 @@ mod ledger;
 mod mempool;
 mod octets;
 mod once;
+mod params;
 mod receipt;
 mod refused;
-mod request_index;
 mod sandbox;
 mod signatures;
 mod signer;
@@ -53,24 +84,28 @@ mod wallet;
 pub use self::{
     address::{Address, AddressError, Signers, SignersError},
     amount::Amount,
-    elections::{tell_ballots, told_ballots},
+    error::{CallError, MempoolError},
     events::{Event, EventPosition, MAX_TAG},
     genesis::{GenesisConfig, GenesisConfigError, Prices},
     host::{Account, BlockInfo, Host, Overdraft, own},
     keyfile::{KdfParams, KeyFile, KeyFileError},
-    ledger::{Application, Ledger, MAX_AHEAD},
-    mempool::{Bounds, Mempool, MempoolError, Pending},
+    ledger::{
+        Application, Ledger, MAX_AHEAD,
+        elections::{tell_ballots, told_ballots},
+    },
+    mempool::{Bounds, Mempool, Pending},
     once::{NoRequestId, RequestId},
+    params::Staking,
     receipt::{Receipt, transactions},
     refused::Refused,
     sandbox::Sandbox,
     signer::{SignError, Signer},
-    staking::{MAX_VALIDATORS, NodeKey, Stake, StakeError, Staking, lost_coins},
+    staking::{MAX_VALIDATORS, NodeKey, Stake, StakeError, lost_coins},
     transaction::{
         CallTooLong, MAX_CALL, NoSigner, Transaction, TransactionError, TransactionId, Unsigned,
     },
     upgrades::{Upgrade, UpgradeError},
-    wallet::{CallError, Wallet},
+    wallet::Wallet,
 };
 
 #[deprecated = "renamed to `GenesisConfig`"]

@@ -19,12 +19,12 @@ use tokio::{
 use self::queue::{Entry, Queue};
 use crate::{
     address::Address,
+    error::{CallError, MempoolError},
     ledger::{Application, Ledger},
     receipt::Receipt,
     refused::Refused,
     signatures::VerifyRequest,
     transaction::{Transaction, TransactionId},
-    wallet::CallError,
 };
 
 /// The capacity of the request channels.
@@ -54,57 +54,6 @@ impl Default for Bounds {
     fn default() -> Self {
         Self { count: 1 << 16, bytes: 32 << 20, each: 1 << 10, patience: Duration::from_secs(3600) }
     }
-}
-
-/// The reason the mempool rejected or evicted a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum MempoolError {
-    /// Another transaction with the same nonce is in flight.
-    #[error("another transaction with the nonce {nonce} is on its way")]
-    Going {
-        /// The nonce.
-        nonce: u64,
-    },
-    /// Another transaction with the same nonce is queued. Replacing it requires a fee per byte that
-    /// is more than 10% higher.
-    #[error("another with the nonce {nonce} and a fee of {fee} waits: pay a tenth more than that")]
-    Taken {
-        /// The nonce.
-        nonce: u64,
-        /// The fee of the queued transaction.
-        fee: u64,
-    },
-    /// The transaction was replaced by another.
-    #[error("another with its nonce pays more and has taken its place")]
-    Replaced,
-    /// The account has too many queued transactions.
-    #[error("{most} transactions of the account wait: that is enough for now")]
-    Many {
-        /// The limit per account.
-        most: usize,
-    },
-    /// The mempool is full of transactions that pay more.
-    #[error("there is no room, and others pay more: offer a higher fee, or come back later")]
-    Full,
-    /// The transaction expired, or its predecessors did not arrive in time.
-    #[error("it has waited in vain: others of its account have to come first, or it has expired")]
-    Late,
-    /// The account has used this request id for a different call.
-    #[error("the id was used for something else, by the transaction {id}: choose another")]
-    Other {
-        /// The transaction that used the id.
-        id: TransactionId,
-    },
-    /// An idempotent request must pay exactly the minimum fee, or it could not be found again.
-    #[error("what is to be done once pays the least fee, and no more")]
-    Dear,
-    /// It cannot be determined whether the id was used for a different call.
-    #[error(
-        "the account has made too many different calls to tell whether that id is new: use an \
-         account that does little else than pay"
-    )]
-    Unclear,
 }
 
 /// The outcome of a transaction: a receipt, or the reason it had no effect.
@@ -137,7 +86,7 @@ impl<A: Application> Pending<A> {
     /// The transaction had no effect, or its outcome is unknown.
     pub async fn wait(mut self) -> Outcome<A> {
         match self.outcome.wait_for(Option::is_some).await {
-            Ok(outcome) => outcome.clone().expect("it was waited for"),
+            Ok(outcome) => outcome.clone().expect("wait_for returned a set outcome"),
             Err(_) => Err(Arc::new(SubmitError::Closed.into())),
         }
     }
@@ -193,7 +142,7 @@ impl<A: Application> Mempool<A> {
         let (verifier, asked) = mpsc::channel(MAX_REQUESTS);
         #[expect(
             clippy::disallowed_methods,
-            reason = "they end with the last handle, or the group"
+            reason = "the tasks end with the last handle, or with the group"
         )]
         drop((
             tokio::spawn(driver.run(receiver, height)),
@@ -289,7 +238,7 @@ struct MempoolTask<A: Application> {
 }
 
 /// Reads the local clock. Queueing times do not affect consensus.
-#[expect(clippy::disallowed_methods, reason = "nothing that others have to agree on depends on it")]
+#[expect(clippy::disallowed_methods, reason = "queueing times do not affect consensus")]
 fn now() -> Instant {
     Instant::now()
 }
@@ -376,8 +325,8 @@ impl<A: Application> MempoolTask<A> {
 
     /// Publishes the outcome of a transaction.
     fn resolve(&mut self, id: TransactionId, outcome: Result<Receipt, CallError<A::Error>>) {
-        if let Some(news) = self.outcomes.get(&id) {
-            news.send_replace(Some(outcome.map_err(Arc::new)));
+        if let Some(channel) = self.outcomes.get(&id) {
+            channel.send_replace(Some(outcome.map_err(Arc::new)));
             self.resolved.push_back(id);
         }
         if self.resolved.len() > MAX_OUTCOMES

@@ -5,10 +5,10 @@
 //! would pay twice. A call can therefore carry a [`RequestId`], encoded as an expiry that is never
 //! reached, which is how members of any release interpret it.
 //!
-//! Nothing else is stored. A member that has all blocks [indexes](crate::request_index) the ids in
-//! them. Other members rely on transaction ids, which hash a transaction's contents and which the
-//! ledger stores for every transaction that took effect: they compute the id that the request would
-//! have under each nonce the account has used, and look those up.
+//! Nothing else is stored. A member that has all blocks [indexes](crate::ledger::request_index) the
+//! ids in them. Other members rely on transaction ids, which hash a transaction's contents and
+//! which the ledger stores for every transaction that took effect: they compute the id that the
+//! request would have under each nonce the account has used, and look those up.
 
 use std::{collections::VecDeque, fmt, ops::Range, str::FromStr};
 
@@ -17,19 +17,19 @@ use aether_core::{Domain, Hash};
 use aether_light::GroupId;
 
 use crate::{
+    error::{CallError, MempoolError},
     events::{Event, EventPosition},
-    ledger::{Application, Ledger},
-    mempool::{Mempool, MempoolError, Pending},
+    ledger::{
+        Application, Ledger,
+        request_index::{RequestStatus, look_up},
+    },
+    mempool::{Mempool, Pending},
     receipt::Receipt,
     refused::Refused,
-    request_index::{RequestStatus, look_up},
-    transaction::{Transaction, TransactionId},
-    wallet::CallError,
+    transaction::{FIRST_ID, Transaction, TransactionId},
 };
 
 const ID: Domain = Domain::new("aether 2026-12 ledger request id v1");
-/// The first expiry value that encodes a request id. As a time, it is 292 million years away.
-const FIRST_ID: u64 = 1 << 63;
 /// The number of ids looked up, or events read, per query. A query blocks all others.
 const PAGE_SIZE: usize = 512;
 /// The maximum number of transaction ids tried in search of a conflicting use of a request id.
@@ -43,7 +43,10 @@ pub struct RequestId(String);
 
 /// The error returned when text is not a valid request id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} can't be an id: use 1 to 64 letters, digits and signs of ASCII, without blanks")]
+#[error(
+    "invalid request id {text:?}: use 1 to 64 ASCII letters, digits or punctuation marks, without \
+     spaces"
+)]
 pub struct NoRequestId {
     /// The text.
     pub text: String,
@@ -67,7 +70,7 @@ impl fmt::Display for RequestId {
 
 impl RequestId {
     /// Generates a unique random id.
-    #[expect(clippy::disallowed_methods, reason = "what is asked for anew is like nothing before")]
+    #[expect(clippy::disallowed_methods, reason = "a new request id must be unique")]
     pub fn random() -> Self {
         let drawn = Hash::from_bytes(rand::random()).to_string();
         Self(drawn[..24].to_owned())
@@ -78,13 +81,8 @@ impl Transaction {
     /// Sets the request id, which replaces the expiry.
     pub fn request(&mut self, id: &RequestId) {
         let hash = ID.hash(id.0.as_bytes());
-        let first = hash.as_bytes().first_chunk().expect("a hash is longer");
+        let first = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         self.expires = FIRST_ID | u64::from_be_bytes(*first);
-    }
-
-    /// Whether the transaction has a request id.
-    pub const fn is_request(&self) -> bool {
-        self.expires >= FIRST_ID
     }
 }
 
@@ -168,7 +166,7 @@ pub(crate) async fn find_receipt<A: Application>(
 
 /// Splits `0..end` into pages, highest first.
 fn pages(end: u64) -> impl Iterator<Item = Range<u64>> {
-    let count = u64::try_from(PAGE_SIZE).expect("it is small");
+    let count = u64::try_from(PAGE_SIZE).expect("the page size fits in a u64");
     (0..end.div_ceil(count)).map(move |page| {
         let end = end - page * count;
         end.saturating_sub(count)..end

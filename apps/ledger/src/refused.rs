@@ -12,13 +12,15 @@ pub enum Refused<E> {
     #[error(transparent)]
     Unsigned(#[from] Unsigned),
     /// The block time is past the transaction's expiry.
-    #[error("it expired before it was final")]
+    #[error("the transaction expired before it was finalized")]
     Expired,
     /// The expiry is more than a hundred years ahead.
-    #[error("it would expire in more than 100 years: that time is in milliseconds since 1970")]
+    #[error(
+        "the transaction's expiry is more than 100 years ahead: give it in milliseconds since 1970"
+    )]
     Far,
     /// The nonce was already used, by this transaction or by another.
-    #[error("its nonce is {nonce}, and the account's next is {next}: it was used before")]
+    #[error("nonce {nonce} was already used: the account's next nonce is {next}")]
     Used {
         /// The transaction's nonce.
         nonce: u64,
@@ -26,7 +28,10 @@ pub enum Refused<E> {
         next: u64,
     },
     /// Transactions with earlier nonces are missing.
-    #[error("its nonce is {nonce}, and the account's next is {next}: others have to come first")]
+    #[error(
+        "nonce {nonce} is too high: the account's next nonce is {next}, and earlier transactions \
+         must come first"
+    )]
     Early {
         /// The transaction's nonce.
         nonce: u64,
@@ -34,7 +39,7 @@ pub enum Refused<E> {
         next: u64,
     },
     /// The fee is too low.
-    #[error("its fee is {fee}, and has to be {least} at least")]
+    #[error("fee too low: {fee}, the minimum is {least}")]
     Fee {
         /// The fee offered.
         fee: u64,
@@ -42,7 +47,7 @@ pub enum Refused<E> {
         least: u64,
     },
     /// The account can't pay the fee.
-    #[error("the account has {has} coins, and the fee is {fee}")]
+    #[error("insufficient funds: the account has {has} coins, and the fee is {fee}")]
     Poor {
         /// The account's balance.
         has: u64,
@@ -50,22 +55,27 @@ pub enum Refused<E> {
         fee: u64,
     },
     /// The application does not recognize the call.
-    #[error("the application knows no such call")]
+    #[error("unknown call: the application failed to decode it")]
     Unknown,
     /// The block has reached its work limit.
-    #[error("the block is full: submit it again")]
+    #[error("the block is full: submit the transaction again")]
     Full,
     /// The transaction's [ballots](crate::tell_ballots) were tallied, but more are needed.
-    #[error("it is noted, and takes effect once a quorum of the validators says the same")]
+    #[error(
+        "vote recorded: the change takes effect once a quorum of the validators has voted for it"
+    )]
     Undecided,
     /// The transaction's ballots are invalid.
     #[error(transparent)]
     Ballot(#[from] BallotError),
     /// The transaction carries ballots, but this ledger chooses validators by stake.
-    #[error("coins say who votes in this ledger: `aether ledger stake` and `unstake` change it")]
+    #[error(
+        "this ledger chooses validators by stake, not by vote: use `aether ledger stake` or \
+         `unstake`"
+    )]
     Staked,
     /// The application panicked.
-    #[error("the application failed at it")]
+    #[error("the application panicked while executing the call")]
     Failed,
     /// The application refused the call.
     #[error(transparent)]

@@ -60,10 +60,10 @@ impl<A: Application> Sandbox<A> {
             mesh: MeshId::from_hash(Hash::from_bytes([0; 32])),
             name: "sandbox".to_owned(),
             time: 0,
-            validators: Validators::new([validator]).expect("one is enough"),
+            validators: Validators::new([validator]).expect("one validator is a valid set"),
             application: beginning.encode(),
         };
-        let ledger = Ledger::new(application, &genesis).expect("a beginning in bounds");
+        let ledger = Ledger::new(application, &genesis).expect("invalid genesis configuration");
         let rows = ledger.genesis_rows();
         Self { ledger, rows, moment: BlockInfo { height: 0, time: 0 } }
     }
@@ -90,7 +90,8 @@ impl<A: Application> Sandbox<A> {
 
     /// Advances the chain's clock.
     pub fn pass(&mut self, time: Duration) {
-        self.moment.time += u64::try_from(time.as_millis()).expect("a sandbox isn't so old");
+        self.moment.time +=
+            u64::try_from(time.as_millis()).expect("the duration in milliseconds overflows a u64");
     }
 
     /// Returns the latest block's time, in milliseconds since 1970.
@@ -106,9 +107,10 @@ impl<A: Application> Sandbox<A> {
         let (chain, signers) = (self.ledger.chain(), Signers::one(key.public()));
         let nonce = self.account(&signers.address()).nonce;
         let made = Transaction::new(chain, signers, nonce, call);
-        let mut transaction = made.expect("a call that isn't too long");
-        transaction.fee = self.ledger.least_fee(&transaction).expect("it is a call");
-        transaction.sign(chain, key).expect("it is the account's key");
+        let mut transaction = made.expect("the call is too large");
+        transaction.fee =
+            self.ledger.least_fee(&transaction).expect("failed to decode the encoded call");
+        transaction.sign(chain, key).expect("the key is the account's only signer");
         transaction
     }
 

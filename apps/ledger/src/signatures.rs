@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use aether_core::Signature;
 use aether_light::GroupId;
-use ed25519_zebra::{VerificationKeyBytes, batch};
 use quick_cache::sync::Cache;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -12,7 +11,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::transaction::{Transaction, TransactionId, Unsigned};
+use crate::transaction::{Batch, Transaction, TransactionId, Unsigned};
 
 /// The cache capacity in transactions: a few seconds at a group's peak throughput.
 const CACHE_CAPACITY: usize = 1 << 16;
@@ -23,47 +22,6 @@ const MAX_BATCH: usize = 128;
 /// The interval at which individually submitted transactions are verified, so that they share the
 /// cost of verification and of being sent to the other members.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A batch of transactions to verify. With eight or more, each takes half as long as alone.
-///
-/// Validity follows [ZIP 215](https://zips.z.cash/zip-0215). Under RFC 8032, a key's owner can
-/// craft a signature that fails alone but passes in a batch, and members would disagree on its
-/// transaction. The extra signatures that ZIP 215 accepts harm nobody else: using a key for which
-/// anything verifies only gives that account away.
-#[derive(Default)]
-pub(crate) struct Batch(batch::Verifier);
-
-impl Batch {
-    /// Adds a transaction whose id on `chain` is `id`.
-    ///
-    /// # Errors
-    /// The transaction is for another chain, or has the wrong number of signatures.
-    pub(crate) fn add(
-        &mut self,
-        transaction: &Transaction,
-        chain: &GroupId,
-        id: &TransactionId,
-    ) -> Result<(), Unsigned> {
-        for (key, signature) in transaction.keyed_signatures(chain)? {
-            let key = VerificationKeyBytes::from(*key.as_bytes());
-            let signature = ed25519_zebra::Signature::from_bytes(signature.as_bytes());
-            self.0.queue((key, signature, id.0.as_bytes()));
-        }
-        Ok(())
-    }
-
-    /// Verifies all signatures in the batch.
-    ///
-    /// # Errors
-    /// At least one signature is invalid.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the answer is the same whatever is drawn, if those who sign can't guess it"
-    )]
-    pub(crate) fn verify(self) -> Result<(), Unsigned> {
-        self.0.verify(rand::rng()).map_err(|_| Unsigned::Signature)
-    }
-}
 
 /// A cache of valid signatures, so that each is verified only once. Its contents never affect a
 /// result. Clones share the cache.

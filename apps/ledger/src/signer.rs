@@ -42,13 +42,13 @@ impl Signer for SecretKey {
 #[non_exhaustive]
 pub enum SignError {
     /// The signer did not sign.
-    #[error("the signer doesn't sign: {reason}")]
+    #[error("the signer did not sign: {reason}")]
     Refused {
         /// The signer's reason.
         reason: String,
     },
     /// The signature is for a different message or key.
-    #[error("the signer's signature is not of this transaction and its key")]
+    #[error("the signer's signature does not match this transaction and key")]
     Other,
     /// The account has no such key.
     #[error(transparent)]

@@ -16,8 +16,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use crate::{
     address::Address,
+    date::Date,
     host::{Host, Overdraft, Rows},
     octets,
+    params::Staking,
 };
 
 /// The maximum number of validators. The largest stakes are chosen.
@@ -25,18 +27,6 @@ pub const MAX_VALIDATORS: usize = 100;
 
 /// The key prefix of stake rows.
 pub(crate) const STAKES: u8 = b's';
-
-/// The staking parameters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Staking {
-    /// The minimum stake of a validator, in coins.
-    pub least: u64,
-    /// The unbonding period, in milliseconds: how long coins stay locked after leaving.
-    pub term: u64,
-    /// The percentage of the stake that is slashed for equivocation.
-    pub lost: u8,
-}
 
 /// The key of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +56,7 @@ impl<'de> Deserialize<'de> for NodeKey {
             *hash.as_bytes()
         } else {
             let bytes = octets::deserialize(from)?;
-            bytes.try_into().map_err(|_| D::Error::custom("a key has 32 bytes"))?
+            bytes.try_into().map_err(|_| D::Error::custom("invalid node key: expected 32 bytes"))?
         };
         Ok(Self(PublicKey::from_bytes(bytes)))
     }
@@ -106,38 +96,46 @@ pub fn lost_coins() -> Address {
 #[non_exhaustive]
 pub enum StakeError {
     /// The chain was founded without staking.
-    #[error("the validators of this chain don't change")]
+    #[error("staking is not enabled on this ledger")]
     Fixed,
     /// The sender's balance is insufficient.
     #[error(transparent)]
     Coins(#[from] Overdraft),
     /// The stake is below the minimum.
-    #[error("a validator needs {least} coins at stake")]
+    #[error("stake too low: a validator needs at least {least} coins")]
     Few {
         /// The minimum stake.
         least: u64,
     },
     /// The key is not a valid node key.
-    #[error("that isn't the key of a node")]
+    #[error("invalid node key")]
     Key,
     /// The validator's stake belongs to another account.
-    #[error("the coins at stake for this validator are those of {owner}")]
+    #[error("this validator's stake belongs to another account, {owner}")]
     Owner {
         /// The owner of the stake.
         owner: Address,
     },
     /// The validator has no stake.
-    #[error("no coins are at stake for this validator")]
+    #[error("no coins are staked for this validator")]
     None,
-    /// The validator has left, and its unbonding period is not over.
-    #[error("this validator has left: its coins stay at stake until {until} ms after 1970")]
+    /// The validator has left, or its stake can't be redeemed before an unbonding period is over.
+    #[error("{}", describe_lock(*until))]
     Leaving {
-        /// The end of the unbonding period, in milliseconds since 1970.
+        /// The end of the unbonding period, in milliseconds since 1970, or `u64::MAX` if the
+        /// validator has not left yet.
         until: u64,
     },
     /// The validator is the last one.
-    #[error("the last validator has to stay")]
+    #[error("cannot unstake the last validator")]
     Last,
+}
+
+fn describe_lock(until: u64) -> String {
+    if until == u64::MAX {
+        return "stake is locked: unstake the validator, then wait for the unbonding period".into();
+    }
+    format!("this validator has left: its stake is locked until {}", Date(until))
 }
 
 /// Staking operations.
@@ -149,7 +147,7 @@ impl Host<'_> {
     fn set_stake(&mut self, validator: &PublicKey, stake: Option<&Stake>) {
         let value = stake.map(|stake| {
             let mut bytes = Vec::new();
-            ciborium::into_writer(stake, &mut bytes).expect("memory takes all of it");
+            ciborium::into_writer(stake, &mut bytes).expect("writing to a Vec cannot fail");
             bytes
         });
         self.set_row(Stake::row(validator), value);
@@ -232,7 +230,8 @@ impl Host<'_> {
         let (Some(staking), Some(mut stake)) = (staking, stake) else { return };
         let lost = stake.coins / 100 * u64::from(staking.lost.min(100));
         stake.coins -= lost;
-        self.pay(&stake_account(), &lost_coins(), lost).expect("what is at stake is there");
+        self.pay(&stake_account(), &lost_coins(), lost)
+            .expect("the stake account holds all staked coins");
         if stake.until.is_some() || self.start_unbonding(offender, stake).is_err() {
             self.set_stake(offender, Some(&stake));
         }

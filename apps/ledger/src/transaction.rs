@@ -1,5 +1,7 @@
 //! Transactions and their encoding.
 
+mod batch;
+
 use std::fmt;
 
 use aether_core::{
@@ -9,16 +11,19 @@ use aether_core::{
 use aether_light::GroupId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
+pub(crate) use self::batch::Batch;
 use crate::{
     address::{Address, Signers, SignersError},
     octets,
-    signatures::Batch,
 };
 
 const TRANSACTION: Domain = Domain::new("aether 2026-12 ledger transaction v1");
 
 /// The maximum encoded length of a call, in bytes.
 pub const MAX_CALL: usize = 32 << 10;
+
+/// The first expiry value that encodes a request id. As a time, it is 292 million years away.
+pub(crate) const FIRST_ID: u64 = 1 << 63;
 
 /// A transaction id: the hash of the chain id and the transaction without its signatures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -38,7 +43,10 @@ impl fmt::Debug for TransactionId {
 }
 
 mod hash {
-    use super::*;
+    use aether_core::Hash;
+    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
+
+    use crate::octets;
 
     pub(super) fn serialize<S: Serializer>(hash: &Hash, to: S) -> Result<S::Ok, S::Error> {
         if to.is_human_readable() {
@@ -53,7 +61,8 @@ mod hash {
             return String::deserialize(from)?.parse().map_err(D::Error::custom);
         }
         let bytes = octets::deserialize(from)?;
-        let bytes = bytes.try_into().map_err(|_| D::Error::custom("a hash has 32 bytes"))?;
+        let bytes =
+            bytes.try_into().map_err(|_| D::Error::custom("invalid hash: expected 32 bytes"))?;
         Ok(Hash::from_bytes(bytes))
     }
 }
@@ -107,7 +116,7 @@ impl Transaction {
         call: &impl Serialize,
     ) -> Result<Self, CallTooLong> {
         let mut bytes = Vec::new();
-        ciborium::into_writer(call, &mut bytes).expect("an application's calls have an encoding");
+        ciborium::into_writer(call, &mut bytes).expect("failed to encode the call as CBOR");
         if bytes.len() > MAX_CALL {
             return Err(CallTooLong { len: bytes.len() });
         }
@@ -198,6 +207,11 @@ impl Transaction {
         signed.collect()
     }
 
+    /// Whether the transaction has a request id.
+    pub const fn is_request(&self) -> bool {
+        self.expires >= FIRST_ID
+    }
+
     /// Returns the encoded length of the fully signed transaction, in bytes.
     pub fn signed_len(&self) -> usize {
         let keys = self.signers.keys().len();
@@ -269,7 +283,7 @@ impl Transaction {
 }
 
 fn chain_prefix(chain: &GroupId) -> [u8; 4] {
-    *chain.as_hash().as_bytes().first_chunk().expect("a hash is longer")
+    *chain.as_hash().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 impl Serialize for Transaction {
@@ -286,7 +300,7 @@ impl<'de> Deserialize<'de> for Transaction {
 
 /// The error returned when a call exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a call has at most 32,768 bytes, not {len}")]
+#[error("call too large: {len} bytes, the limit is 32,768")]
 pub struct CallTooLong {
     /// The call's length in bytes.
     pub len: usize,
@@ -294,20 +308,23 @@ pub struct CallTooLong {
 
 /// The error returned when a key is not one of the account's signers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the key isn't one of the account's")]
+#[error("the key is not one of the account's signers")]
 pub struct NoSigner;
 
 /// The reason a transaction is not validly signed by its account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsigned {
     /// The transaction is for another chain.
-    #[error("it was signed for another chain")]
+    #[error("the transaction was signed for another chain")]
     Chain,
     /// The signatures are too few, too many, or out of order.
-    #[error("it has to be signed by as many as the account asks for, and by no more")]
+    #[error(
+        "wrong number or order of signatures: the transaction needs exactly as many as the \
+         account's threshold"
+    )]
     Count,
     /// A signature does not match the transaction and its key.
-    #[error("a signature does not verify")]
+    #[error("invalid signature on the transaction")]
     Signature,
 }
 
@@ -318,7 +335,7 @@ pub enum TransactionError {
     #[error(transparent)]
     Signers(#[from] SignersError),
     /// The input is malformed, or the call is too long.
-    #[error("the transaction can't be read")]
+    #[error("malformed transaction")]
     Torn(#[from] WireError),
 }
 

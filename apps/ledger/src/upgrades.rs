@@ -36,22 +36,22 @@ struct Schedule {
 #[non_exhaustive]
 pub enum UpgradeError {
     /// The ledger was founded without a governor.
-    #[error("nobody governs this ledger: its rules stay as they are")]
+    #[error("this ledger has no governor, so its rules cannot be upgraded")]
     Fixed,
     /// The sender is not the ledger's governor.
-    #[error("the ledger is governed by {governor}")]
+    #[error("only the ledger's governor, {governor}, may schedule an upgrade")]
     Governor {
         /// The governor.
         governor: Address,
     },
     /// The activation height is not in the future.
-    #[error("block {height} is no later one")]
+    #[error("invalid upgrade height: block {height} is not in the future")]
     Late {
         /// The requested height.
         height: u64,
     },
     /// The rules version is not higher than the current one.
-    #[error("rules {rules} hold by now: new ones have a higher number")]
+    #[error("invalid rules version: it must be higher than the current version {rules}")]
     Old {
         /// The current version.
         rules: u32,
@@ -112,7 +112,7 @@ impl Host<'_> {
         }
         let mut bytes = Vec::new();
         let schedule = Schedule { before, next };
-        ciborium::into_writer(&schedule, &mut bytes).expect("memory takes all of it");
+        ciborium::into_writer(&schedule, &mut bytes).expect("writing to a Vec cannot fail");
         self.set_row(RULES.to_vec(), Some(bytes));
         Ok(())
     }

@@ -5,13 +5,13 @@ use aether_core::SecretKey;
 
 use crate::{
     address::{Address, Signers},
+    error::CallError,
     ledger::{Application, Ledger},
-    mempool::MempoolError,
     once::{RequestId, find_receipt},
     receipt::Receipt,
     refused::Refused,
-    signer::{SignError, Signer},
-    transaction::{CallTooLong, Transaction},
+    signer::Signer,
+    transaction::Transaction,
 };
 
 /// The maximum number of retries after another transaction has taken the nonce.
@@ -109,24 +109,4 @@ impl<A: Application, S: Signer> std::fmt::Debug for Wallet<A, S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Wallet").field("address", &self.address()).finish_non_exhaustive()
     }
-}
-
-/// The reason a call had, or may have had, no effect.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError<E> {
-    /// The call is too long.
-    #[error(transparent)]
-    Long(#[from] CallTooLong),
-    /// Signing failed.
-    #[error(transparent)]
-    Unsigned(#[from] SignError),
-    /// The group did not accept the transaction, or did not finalize it in time.
-    #[error(transparent)]
-    Group(#[from] SubmitError),
-    /// The transaction was finalized without effect, because others came first.
-    #[error(transparent)]
-    Refused(#[from] Refused<E>),
-    /// The member's mempool rejected or evicted the transaction.
-    #[error(transparent)]
-    Turned(#[from] MempoolError),
 }

@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
-use super::{Bounds, MempoolError};
+use super::Bounds;
 use crate::{
     address::Address,
+    error::MempoolError,
     transaction::{Transaction, TransactionId},
 };
 
@@ -193,7 +194,8 @@ impl Queue {
                 break;
             }
             let last = self.accounts[address].waiting.last_key_value();
-            let (nonce, last) = last.expect("a line with a last one isn't empty");
+            let (nonce, last) =
+                last.expect("an account in the eviction order has queued transactions");
             (len, bytes) = (len - 1, bytes - last.len);
             leaving.push((*address, *nonce));
         }

@@ -52,7 +52,9 @@ impl fmt::Display for Symbol {
 
 /// The error returned when text is not a valid token symbol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} can't name a token: use 3 to 12 of A-Z 0-9, beginning with a letter")]
+#[error(
+    "invalid token symbol {name:?}: use 3 to 12 characters from A-Z 0-9, beginning with a letter"
+)]
 pub struct NoSymbol {
     /// The text.
     pub name: String,

@@ -2,7 +2,7 @@
 
 use super::Symbol;
 use crate::{
-    address::Address, host::Overdraft, staking::StakeError, transaction::TransactionId,
+    address::Address, date::Date, host::Overdraft, staking::StakeError, transaction::TransactionId,
     upgrades::UpgradeError,
 };
 
@@ -11,19 +11,24 @@ use crate::{
 #[non_exhaustive]
 pub enum Refusal {
     /// The payment has no payees, or too many.
-    #[error("a payment has 1 to 256 payees")]
+    #[error("invalid number of payees: expected 1 to 256")]
     Payees,
     /// The amount is zero.
-    #[error("an amount has to be more than nothing")]
+    #[error("the amount must be greater than zero")]
     Nothing,
     /// The payee is an account for which no key can exist.
-    #[error("nobody has a key to {account}: what is paid there is lost")]
+    #[error("unspendable address {account}: no key exists for it, so the payment would be lost")]
     Lost {
         /// The payee.
         account: Address,
     },
     /// The escrow's deadline has already passed.
-    #[error("{until} is over, as it is {now} by now: `until` is in milliseconds since 1970")]
+    #[error(
+        "escrow deadline {} has passed, the block time is {}: `until` is in milliseconds since \
+         1970",
+        Date(*until),
+        Date(*now)
+    )]
     Over {
         /// The requested deadline.
         until: u64,
@@ -31,7 +36,10 @@ pub enum Refusal {
         now: u64,
     },
     /// The escrow's deadline is so far away that the payer could never reclaim the funds.
-    #[error("{until} is in more than 100 years: `until` is in milliseconds since 1970")]
+    #[error(
+        "escrow deadline {until} is more than 100 years ahead: `until` is in milliseconds since \
+         1970"
+    )]
     Far {
         /// The requested deadline.
         until: u64,
@@ -40,7 +48,7 @@ pub enum Refusal {
     #[error(transparent)]
     Coins(#[from] Overdraft),
     /// The token balance is insufficient.
-    #[error("the account has {has} {token}, and {needs} are needed")]
+    #[error("insufficient funds: the account has {has} {token}, and {needs} are needed")]
     Tokens {
         /// The token.
         token: Symbol,
@@ -50,19 +58,19 @@ pub enum Refusal {
         needs: u64,
     },
     /// There is no such token.
-    #[error("there is no token {token}")]
+    #[error("token {token} not found")]
     Unknown {
         /// The symbol.
         token: Symbol,
     },
     /// A token with this symbol already exists.
-    #[error("there is a token {token} already")]
+    #[error("token {token} already exists")]
     Taken {
         /// The symbol.
         token: Symbol,
     },
     /// Only the token's issuer may make this call.
-    #[error("{token} is governed by {issuer}")]
+    #[error("only the issuer of {token}, {issuer}, may make this call")]
     Issuer {
         /// The token.
         token: Symbol,
@@ -70,7 +78,7 @@ pub enum Refusal {
         issuer: Address,
     },
     /// The issuer has frozen the account's balance.
-    #[error("the issuer of {token} has frozen what {account} has of it")]
+    #[error("the {token} balance of {account} is frozen by the issuer")]
     Frozen {
         /// The token.
         token: Symbol,
@@ -78,28 +86,31 @@ pub enum Refusal {
         account: Address,
     },
     /// The supply would overflow.
-    #[error("there can't be more than 18,446,744,073,709,551,615 {token}")]
+    #[error("supply of {token} too large: the limit is 18,446,744,073,709,551,615")]
     Supply {
         /// The token.
         token: Symbol,
     },
     /// There is no such escrow, or it was settled.
-    #[error("there is no escrow {escrow}, or it is settled")]
+    #[error("escrow {escrow} not found, or already settled")]
     Settled {
         /// The escrow's id.
         escrow: TransactionId,
     },
     /// The sender is not allowed to perform this escrow operation.
-    #[error("it isn't the sender's to settle it so")]
+    #[error("the sender is not allowed to open or settle this escrow as requested")]
     Party,
     /// The name is invalid.
-    #[error("{name:?} can't be a name: use 3 to 64 of a-z 0-9 . -, not beginning with . or -")]
+    #[error(
+        "invalid name {name:?}: use 3 to 64 characters from a-z 0-9 . -, beginning with a letter \
+         or digit"
+    )]
     Name {
         /// The text.
         name: String,
     },
     /// The name belongs to another account.
-    #[error("{name} is governed by {owner}")]
+    #[error("the name {name} is owned by {owner}")]
     Owner {
         /// The name.
         name: String,

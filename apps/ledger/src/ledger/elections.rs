@@ -65,7 +65,7 @@ pub fn tell_ballots(
     }
     let call = BallotsCall { ballots: writer.finish() };
     let mut transaction = Transaction::new(chain, Signers::one(by.public()), 0, &call)?;
-    transaction.sign(chain, by).expect("it is the signer's");
+    transaction.sign(chain, by).expect("the key is the only signer");
     Ok(transaction)
 }
 

@@ -1,0 +1,26 @@
+//! The genesis parameters that call execution depends on.
+
+use serde::{Deserialize, Serialize};
+
+use crate::address::Address;
+
+/// The staking parameters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Staking {
+    /// The minimum stake of a validator, in coins.
+    pub least: u64,
+    /// The unbonding period, in milliseconds: how long coins stay locked after leaving.
+    pub term: u64,
+    /// The percentage of the stake that is slashed for equivocation.
+    pub lost: u8,
+}
+
+/// The parameters that a call is executed with.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Params {
+    pub(crate) staking: Option<Staking>,
+    pub(crate) governor: Option<Address>,
+    /// Whether this is a dry run of a call that has not been proposed yet.
+    pub(crate) is_dry_run: bool,
+}
