@@ -39,8 +39,7 @@ pub(crate) enum Mesh {
         #[arg(long, value_name = "INVITE", conflicts_with_all = ["admin", "seed"])]
         from: Option<String>,
     },
-    /// Print a membership for one node, which can then join or renew without contacting an admin
-    /// node
+    /// Print a membership for one node, which can then join or renew without an admin node
     Admit {
         /// The node's peer id, as printed by `aether key show` on that node
         peer: String,

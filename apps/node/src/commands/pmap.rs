@@ -30,9 +30,7 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             let new = NewPmap { name, partitions, replicas };
             let map = node.explain(node.client.create_pmap(&new).await)?;
             let name = output::sanitize(&map.name);
-            output::note(&format!(
-                "no node stores the map yet; run `aether pmap serve {name}` to store it here"
-            ));
+            output::note(&format!("no node stores it yet; run `aether pmap serve {name}`"));
             print_id(common, &map)
         }
         Pmap::Join { ticket, remote } => {
@@ -85,9 +83,8 @@ async fn run(common: &Common, command: Pmap) -> anyhow::Result<()> {
             let node = Connected::new(common, &args.sheet.remote)?;
             for (done, key) in keys.iter().enumerate() {
                 let removed = node.client.remove_pmap(&args.sheet.map, key, args.call());
-                node.explain(removed.await).with_context(|| {
-                    format!("failed after removing {done} of {} keys", keys.len())
-                })?;
+                node.explain(removed.await)
+                    .with_context(|| format!("removed only {done} of {} keys", keys.len()))?;
             }
             Ok(())
         }

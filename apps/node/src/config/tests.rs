@@ -173,7 +173,7 @@ fn settings_reach_the_node() {
     let loaded = load_from(text, &[], Vec::new()).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let error = runtime.block_on(loaded.settings.builder().spawn()).unwrap_err();
-    assert!(error.to_string().contains("a mesh's name"), "{error}");
+    assert!(error.to_string().contains("invalid mesh name"), "{error}");
 }
 
 #[test]

@@ -72,8 +72,10 @@ pub(super) async fn edit(common: &Common, doc: &DocArgs) -> anyhow::Result<()> {
         Err(error) => {
             let (space, name) = (&doc.space, &doc.name);
             let again = format!("aether doc write {space} {name} FILE");
-            Err(error
-                .context(format!("{}; to write that text unmerged, run `{again}`", persist(file)?)))
+            Err(error.context(format!(
+                "{}; to overwrite the document with it, run `{again}`",
+                persist(file)?
+            )))
         }
     }
 }

@@ -188,9 +188,7 @@ impl Worker<'_> {
         }
         for queue in &self.args.queues {
             match self.link.call(async |node| node.queue(queue).await).await {
-                Err(error) if is_missing(&error) => {
-                    note(&format!("queue {queue} doesn't exist yet"))
-                }
+                Err(error) if is_missing(&error) => note(&format!("no queue named {queue} yet")),
                 Err(_) => break,
                 Ok(_) => {}
             }
