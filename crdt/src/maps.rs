@@ -59,7 +59,7 @@ pub enum WriteError {
     #[error(transparent)]
     Edit(#[from] EditError),
     /// serde can't encode the value.
-    #[error("the value can't be encoded as CBOR: {reason}")]
+    #[error("failed to encode the value as CBOR: {reason}")]
     Encode {
         /// The encoder's error message.
         reason: String,
@@ -74,19 +74,19 @@ pub enum WriteError {
 #[non_exhaustive]
 pub enum LookupError {
     /// The space was closed or deleted on this node.
-    #[error("the space was closed on this node: open it again, or join it")]
+    #[error("the space was closed on this node: reopen or rejoin it")]
     Left,
     /// Reading from the store failed.
     #[error(transparent)]
     Store(ReadError),
     /// A stored value is not of the expected type.
-    #[error("the value isn't of the expected type: {reason}")]
+    #[error("failed to decode the value as the expected type: {reason}")]
     Decode {
         /// The decoder's error message.
         reason: String,
     },
     /// A stored key is not of the expected type.
-    #[error("a key isn't of the expected type")]
+    #[error("failed to decode a key as the expected type")]
     Key,
 }
 

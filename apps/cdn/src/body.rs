@@ -67,7 +67,8 @@ impl Body {
         let (start, end) = (part.start, part.end);
         let frames = stream::try_unfold((self, 0), move |(mut body, mut at)| async move {
             while at < end {
-                let frame = body.frame().await.ok_or("the body is shorter than its length")??;
+                let frame =
+                    body.frame().await.ok_or("the body is shorter than its declared length")??;
                 let Ok(chunk) = frame.into_data() else { continue };
                 let wanted = slice_chunk(&chunk, at, start.max(at)..end);
                 at += len(&chunk);
@@ -412,7 +413,9 @@ impl Reader {
         let Some(chunk) = chunk else {
             return match &state.ended {
                 Some(Ok(())) if self.end.is_none() => Poll::Ready(None),
-                Some(Ok(())) => Poll::Ready(Some(Err("it is shorter than was said".into()))),
+                Some(Ok(())) => Poll::Ready(Some(Err(
+                    "the body ended before the end of the requested range".into(),
+                ))),
                 Some(Err(error)) => Poll::Ready(Some(Err(error.to_string().into()))),
                 None => {
                     let reader = state.readers.entry(self.id).or_default();

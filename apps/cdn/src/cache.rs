@@ -256,7 +256,7 @@ impl EdgeCache {
                 }
                 Err(unkeyed) => {
                     parts = *unkeyed;
-                    text_response(StatusCode::BAD_REQUEST, "the request names no host")
+                    text_response(StatusCode::BAD_REQUEST, "missing or invalid Host header")
                 }
             },
         };

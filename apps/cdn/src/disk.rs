@@ -43,10 +43,10 @@ pub enum DiskError {
     #[error(transparent)]
     Keyspace(#[from] KeyspaceError),
     /// The node's store can't be read.
-    #[error("what the cache had stored can't be read")]
+    #[error("failed to read the disk cache")]
     Read(#[from] ReadError),
     /// The cache's own folder can't be used.
-    #[error("can't open the cache's folder")]
+    #[error("failed to open the cache folder")]
     Open(#[from] aether_store::OpenError),
 }
 
@@ -112,7 +112,12 @@ fn open_bodies(folder: Option<&Path>) -> Option<BlobStore> {
         None => BlobStore::temporary(Default::default()),
     };
     opened
-        .inspect_err(|error| tracing::warn!(%error, "large responses are only kept in memory"))
+        .inspect_err(|error| {
+            tracing::warn!(
+                %error,
+                "failed to open the body store: caching large responses in memory only"
+            )
+        })
         .ok()
 }
 
@@ -220,7 +225,7 @@ impl DiskTier for Disk {
         }
         let mut row = Vec::new();
         if let Err(error) = ciborium::into_writer(&records, &mut row) {
-            return tracing::warn!(%key, %error, "a response isn't kept on disk");
+            return tracing::warn!(%key, %error, "failed to encode response for the disk cache");
         }
         let mut batch = Batch::new();
         batch.put(&self.rows, key.as_bytes(), &row);
@@ -245,7 +250,9 @@ impl DiskTier for Disk {
             for record in self.decode(key.as_bytes()).into_iter().flatten() {
                 match record.read(&self.bodies).await {
                     Ok(stored) => found.push(Arc::new(stored)),
-                    Err(error) => tracing::debug!(%key, %error, "a response is kept no longer"),
+                    Err(error) => {
+                        tracing::debug!(%key, %error, "failed to load response from the disk cache")
+                    }
                 }
             }
             found

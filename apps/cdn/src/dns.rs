@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// The default limit of queries per second from one network by UDP.
-const RATE: NonZeroU32 = NonZeroU32::new(200).expect("it isn't zero");
+const RATE: NonZeroU32 = NonZeroU32::new(200).expect("the constant is nonzero");
 /// The time that a client by TCP has for each query.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONNECTIONS: usize = 256;
@@ -49,10 +49,10 @@ pub type Names = BTreeMap<String, Edge>;
 #[non_exhaustive]
 pub enum DnsError {
     /// A name server's name is invalid.
-    #[error("invalid name {0:?}: write one like ns1.example.org")]
+    #[error("invalid name server name {0:?}: expected a host name such as ns1.example.org")]
     Name(String),
     /// The file of places can't be used.
-    #[error("can't read {} as a MaxMind database: {reason}", path.display())]
+    #[error("failed to read {} as a MaxMind database: {reason}", path.display())]
     Places {
         /// The file.
         path: PathBuf,

@@ -192,7 +192,12 @@ impl Edge {
         let (mut sharing, (is_stopping, stopping)) = (JoinSet::new(), watch::channel(false));
         match node.accept_streams_when_free(&edge.inner.service).await {
             Ok(streams) => drop(sharing.spawn(edge.clone().share(streams, stopping))),
-            Err(error) => tracing::warn!(%error, "other edges get no responses from this one"),
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "failed to accept streams: cached responses will not be shared with other edges"
+                )
+            }
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(edge.clone().apply_changes(changes));
@@ -208,7 +213,7 @@ impl Edge {
     /// Returns the site's internal host name, which replaces the host that clients name. Pass it to
     /// [`serve`](crate::serve).
     pub fn host(&self) -> HeaderValue {
-        self.inner.service.parse().expect("it is a plain name")
+        self.inner.service.parse().expect("the service name is a valid header value")
     }
 
     /// Returns what this edge has done for the site.

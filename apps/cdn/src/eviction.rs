@@ -23,7 +23,7 @@ pub(crate) fn rows(eviction: Eviction, bytes: u64) -> Box<dyn Rows> {
                 .weight_capacity(bytes)
                 .shards(4)
                 .build()
-                .expect("all that it needs is said");
+                .expect("all required options are set");
             let (hasher, lifecycle) = (RandomState::new(), Default::default());
             Box::new(S3Fifo::with_options(options, Weight, hasher, lifecycle))
         }

@@ -75,7 +75,9 @@ fn body(blobs: Blobs, id: BlobId, part: Range<u64>) -> Body {
             }
             let bytes = blobs.read(id, at..end).await?;
             if bytes.is_empty() {
-                return Err(Failure::from("a file is shorter than its folder says"));
+                return Err(Failure::from(
+                    "the file is shorter than its size in the folder listing",
+                ));
             }
             let next = at + u64::try_from(bytes.len())?;
             Ok(Some((Frame::data(bytes), next)))
@@ -131,7 +133,7 @@ impl Origin for Files {
             Found::Missing(Some(entry)) => (StatusCode::NOT_FOUND, "404.html".to_owned(), entry),
             Found::Missing(None) => {
                 let response = response.status(StatusCode::NOT_FOUND);
-                return Ok(response.body("there is no such file\n".to_owned().into())?);
+                return Ok(response.body("file not found\n".to_owned().into())?);
             }
             Found::Folder => {
                 // Two leading slashes would name another host.

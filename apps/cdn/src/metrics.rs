@@ -38,13 +38,13 @@ pub(crate) struct CacheCollector {
 type SiteCounter = (&'static str, &'static str, fn(&Figures) -> u64);
 
 const SITE_COUNTERS: [SiteCounter; 7] = [
-    ("hits", "Requests served from stored responses", |site| site.hits),
-    ("misses", "Requests that were forwarded", |site| site.misses),
-    ("sent_bytes", "Bytes of bodies sent to clients", |site| site.bytes_sent),
+    ("hits", "Requests served from the cache", |site| site.hits),
+    ("misses", "Requests forwarded to the origin or another edge", |site| site.misses),
+    ("sent_bytes", "Body bytes sent to clients", |site| site.bytes_sent),
     ("origin_requests", "Requests to the origin", |site| site.origin_requests),
-    ("origin_bytes", "Bytes of bodies from the origin", |site| site.origin_bytes),
+    ("origin_bytes", "Body bytes received from the origin", |site| site.origin_bytes),
     ("peer_responses", "Responses from other edges", |site| site.peer_responses),
-    ("peer_bytes", "Bytes of bodies from other edges", |site| site.peer_bytes),
+    ("peer_bytes", "Body bytes received from other edges", |site| site.peer_bytes),
 ];
 
 fn encode_sites(
@@ -75,7 +75,7 @@ fn encode_sites(
 
 impl fmt::Debug for CacheCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Reading")
+        f.write_str("CacheCollector")
     }
 }
 
@@ -87,8 +87,8 @@ impl Collector for CacheCollector {
         let gauge = |number: u64| ConstGauge::new(i64::try_from(number).unwrap_or(i64::MAX));
         let addresses = u64::try_from(addresses).unwrap_or(u64::MAX);
         let counters = [
-            ("aether_cdn_hits", "Requests answered by what was stored", hits),
-            ("aether_cdn_misses", "Requests for which somebody else was asked", misses),
+            ("aether_cdn_hits", "Requests served from the cache", hits),
+            ("aether_cdn_misses", "Requests forwarded to the origin or another edge", misses),
         ];
         for (name, help, number) in counters {
             let counter = ConstCounter::new(number);
@@ -100,10 +100,10 @@ impl Collector for CacheCollector {
             )?)?;
         }
         let (addresses, bytes) = (gauge(addresses), gauge(bytes));
-        let help = "Addresses of which something is stored in memory";
+        let help = "URLs cached in memory";
         let kind = addresses.metric_type();
         addresses.encode(encoder.encode_descriptor("aether_cdn_addresses", help, None, kind)?)?;
-        let (help, unit) = ("Bytes that it takes", Some(&Unit::Bytes));
+        let (help, unit) = ("Memory used by cached responses", Some(&Unit::Bytes));
         bytes.encode(encoder.encode_descriptor("aether_cdn_stored", help, unit, kind)?)
     }
 }

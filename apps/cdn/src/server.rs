@@ -250,7 +250,10 @@ impl<O: Origin> Server<O> {
             return response;
         }
         if request.method() == Method::CONNECT {
-            return text_response(StatusCode::NOT_IMPLEMENTED, "this is no forward proxy");
+            return text_response(
+                StatusCode::NOT_IMPLEMENTED,
+                "CONNECT is not supported: this server is not a forward proxy",
+            );
         }
         let named = self.virtual_host(&request, &visitor);
         let (origin, host) = named.as_ref().unwrap_or(&self.site);
@@ -272,7 +275,8 @@ impl<O: Origin> Server<O> {
 }
 
 fn overloaded() -> Response<Body> {
-    let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, "too many requests at once");
+    let mut response =
+        text_response(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests");
     response.headers_mut().insert(header::RETRY_AFTER, 1.into());
     response
 }

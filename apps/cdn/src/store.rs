@@ -45,7 +45,7 @@ pub(crate) struct Stored {
     /// Tags by which the response can be purged.
     pub(crate) tags: Arc<[String]>,
     /// The body's name in the disk tier, if it is stored separately.
-    #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only a disk is a depot"))]
+    #[cfg_attr(not(feature = "mesh"), expect(dead_code, reason = "only the disk tier reads it"))]
     pub(crate) name: Option<Arc<str>>,
 }
 

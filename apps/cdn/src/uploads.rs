@@ -182,7 +182,7 @@ async fn wait_for_continue(mut state: watch::Receiver<ExpectState>) -> Result<()
     }
     // A body error closes the connection, so wait until the response has been read.
     while state.changed().await.is_ok() {}
-    Err("the server has answered without it".into())
+    Err("request body not sent: the server responded without waiting for it".into())
 }
 
 /// Signals the server's reaction to a withheld body.

@@ -42,7 +42,7 @@ const MAX_HEDGE: Duration = Duration::from_millis(7500);
 /// Maximum balancer outputs queued for a request: a few attempts and the outcome.
 const MAX_OUTPUTS: usize = 16;
 /// The number of sliced files whose server is remembered.
-const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("it isn't zero");
+const MAX_VERSIONS: NonZeroUsize = NonZeroUsize::new(256).expect("the constant is nonzero");
 
 /// A set of interchangeable servers, such as two instances of one application.
 ///
@@ -93,19 +93,19 @@ pub struct UpstreamStatus {
 
 /// The error returned while no server is available.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("no server of the origin can be asked for the next {:.1} s", after.as_secs_f32())]
+#[error("all origin servers are unavailable for the next {:.1} s", after.as_secs_f32())]
 pub(crate) struct Unavailable {
     pub(crate) after: Duration,
 }
 
 /// Returns the balancer's id for the server at `index` in the list.
 fn instance(index: usize) -> InstanceId {
-    let number = u64::try_from(index).expect("it is in a list");
+    let number = u64::try_from(index).expect("a list index fits in a u64");
     InstanceId { peer: PublicKey::from_bytes([0; PublicKey::LEN]), number }
 }
 
 fn index_of(instance: &InstanceId) -> usize {
-    usize::try_from(instance.number).expect("it was a place")
+    usize::try_from(instance.number).expect("the instance number was made from a list index")
 }
 
 impl Upstreams {
@@ -251,7 +251,7 @@ fn finish(
 ) -> Result<(HttpResponse, usize), Failure> {
     match outcome {
         Outcome::Attempted { attempt, .. } => {
-            let (answer, index) = answers.remove(attempt).expect("it has ended");
+            let (answer, index) = answers.remove(attempt).expect("a finished attempt has a result");
             Ok((answer?, index))
         }
         Outcome::Unavailable { retry_after } | Outcome::Overloaded { retry_after } => {
@@ -303,16 +303,22 @@ impl Inner {
             match output {
                 Output::Attempt { call, .. } | Output::Done { call, .. } => {
                     if let Some(request) = requests.get(&call) {
-                        request.try_send(output).expect("a request has few attempts");
+                        request
+                            .try_send(output)
+                            .expect("the queue has room for all of a request's attempts");
                     }
                 }
                 Output::Decision(Decision::BreakerOpened { instance, length }) => {
                     let server = self.servers[index_of(&instance)].address();
-                    tracing::warn!(%server, ?length, "a server fails too often, and gets nothing");
+                    tracing::warn!(
+                        %server,
+                        ?length,
+                        "upstream is failing too often: out of rotation"
+                    );
                 }
                 Output::Decision(Decision::BreakerClosed { instance }) => {
                     let server = self.servers[index_of(&instance)].address();
-                    tracing::info!(%server, "a server is back");
+                    tracing::info!(%server, "upstream recovered: back in rotation");
                 }
                 _ => {}
             }
@@ -404,7 +410,11 @@ async fn run_health_checks(inner: Weak<Inner>, path: Uri) {
                 *failed = if healthy { 0 } else { *failed + 1 };
                 if *failed == MAX_FAILURES {
                     let server = inner.servers[index].address();
-                    tracing::warn!(%server, %path, "a server isn't well, and gets nothing");
+                    tracing::warn!(
+                        %server,
+                        %path,
+                        "upstream failed its health checks: out of rotation"
+                    );
                 }
             }
             let nobody = failed.iter().all(|failed| *failed >= MAX_FAILURES);

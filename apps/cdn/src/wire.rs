@@ -15,7 +15,9 @@ pub(crate) fn encode_fields(fields: &HeaderMap) -> Vec<(String, Value)> {
 pub(crate) fn decode_fields(plain: Vec<(String, Value)>) -> Result<HeaderMap, Failure> {
     let mut fields = HeaderMap::new();
     for (name, value) in plain {
-        let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };
+        let Value::Bytes(value) = value else {
+            return Err("malformed stored header: expected a byte string".into());
+        };
         fields.append(HeaderName::try_from(name)?, HeaderValue::from_bytes(&value)?);
     }
     Ok(fields)

@@ -15,7 +15,7 @@ use super::{
 #[non_exhaustive]
 pub enum CopyError {
     /// The target document has already been written to.
-    #[error("there is a document {name:?} already; choose another name for the copy")]
+    #[error("document {name:?} already exists; choose another name for the copy")]
     Exists {
         /// The name of the target.
         name: String,

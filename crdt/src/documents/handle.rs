@@ -75,16 +75,16 @@ pub enum DocumentError {
     #[error("the node has stopped")]
     Closed,
     /// The space was closed or deleted on this node.
-    #[error("the space was closed on this node: open it again, or join it")]
+    #[error("the space was closed on this node: reopen or rejoin it")]
     Left,
     /// The caller's closure, or Automerge under it, panicked. Its edit was rolled back.
-    #[error("reading or editing the document panicked, and nothing was changed")]
+    #[error("a read or edit of the document panicked; the document is unchanged")]
     Panicked,
     /// Reading from the store failed.
     #[error(transparent)]
     Store(ReadError),
     /// Automerge panics every time the document is opened.
-    #[error("the document can't be shown: Automerge panics on it; please report it as a bug")]
+    #[error("failed to open the document: Automerge panicked; please report this as a bug")]
     Broken,
     /// The object doesn't exist or is of a different kind.
     #[error(transparent)]
@@ -93,12 +93,12 @@ pub enum DocumentError {
     #[error(transparent)]
     Shape(#[from] ShapeError),
     /// The requested version refers to changes that are missing or not effective.
-    #[error("this node doesn't have that version of the document")]
+    #[error("document version not found on this node")]
     UnknownVersion,
     /// No actor slot is left for another draft.
     #[error(
-        "this node has begun as many drafts of the document as it can: copy the document, and go \
-         on with the copy"
+        "this node has reached the limit of drafts for the document: copy the document and \
+         continue with the copy"
     )]
     TooManyDrafts,
 }
@@ -132,10 +132,10 @@ pub enum ChangeError {
     #[error(transparent)]
     Document(#[from] DocumentError),
     /// The edits couldn't be written and were rolled back.
-    #[error("what was edited is taken back: {0}")]
+    #[error("the edits were rolled back: {0}")]
     Write(WriteFailed),
     /// Other replicas would reject the change, so it was rolled back.
-    #[error("what was edited is taken back: others would refuse it")]
+    #[error("the edits were rolled back: other replicas would reject them")]
     Refused(#[source] Refused),
 }
 

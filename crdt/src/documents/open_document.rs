@@ -139,7 +139,10 @@ impl OpenDocument {
             }
             other => {
                 if let Some(Err(error)) = other {
-                    tracing::warn!(%error, "a document's file is no good: all entries are read");
+                    tracing::warn!(
+                        %error,
+                        "invalid document snapshot: rebuilding the document from its log entries"
+                    );
                 }
                 open_doc.init();
             }
@@ -466,7 +469,9 @@ impl<'a> Snapshot<'a> {
         writer.u8(1).u64(self.at.as_number());
         self.feed.write(&mut writer);
         writer.u8(self.slot);
-        writer.u32(u32::try_from(self.missing.len()).expect("few entries are missing"));
+        writer.u32(
+            u32::try_from(self.missing.len()).expect("the number of missing entries fits in a u32"),
+        );
         for at in &self.missing {
             writer.u64(at.as_number());
         }

@@ -299,7 +299,10 @@ impl DocumentTask {
         let mut open_doc = opened?;
         // Subscribers only receive updates made after opening.
         while let Some(output) = open_doc.poll_output() {
-            debug_assert!(!matches!(output, Output::Append(..)), "nothing was edited");
+            debug_assert!(
+                !matches!(output, Output::Append(..)),
+                "opening a document produces no edits"
+            );
         }
         self.open_doc = Some(Box::new(open_doc));
         self.feed = Some(writer.feed);
@@ -401,7 +404,7 @@ impl DocumentTask {
         let (reply, mut answer) = oneshot::channel();
         self.with_document(move |open_doc| drop(reply.send(action(open_doc)))).await;
         if let Ok(Err(error)) = answer.try_recv() {
-            tracing::error!(space = %self.space.id(), %error, "a document can't be read");
+            tracing::error!(space = %self.space.id(), %error, "failed to read document");
             self.discard();
         }
     }
@@ -457,10 +460,19 @@ impl DocumentTask {
                 }
                 Output::Patches(..) => {}
                 Output::Void(change, why) => {
-                    tracing::debug!(space = %self.space.id(), ?change, ?why, "a change is void");
+                    tracing::debug!(
+                        space = %self.space.id(),
+                        ?change,
+                        ?why,
+                        "ignoring invalid document change"
+                    );
                 }
                 Output::Lost(why) => {
-                    tracing::error!(space = %self.space.id(), ?why, "edits are taken back");
+                    tracing::error!(
+                        space = %self.space.id(),
+                        ?why,
+                        "rolled back document edits that other replicas would reject"
+                    );
                     rollback = Some(RollbackReason::Refused(why));
                 }
                 Output::Broken => {
@@ -502,7 +514,11 @@ impl DocumentTask {
                 self.panics = 0;
             }
             Err(why) => {
-                tracing::error!(space = %self.space.id(), %why, "edits can't be written");
+                tracing::error!(
+                    space = %self.space.id(),
+                    %why,
+                    "failed to write document edits: rolling them back"
+                );
                 self.unwritten.clear();
                 self.durable = self.appended;
                 self.roll_back(RollbackReason::Write(why));

@@ -15,15 +15,18 @@ pub enum PartitionError {
     #[error("the node has stopped")]
     Closed,
     /// The map's settings haven't been received from another node yet.
-    #[error("the map's settings are not here yet; is a node reachable that has the map?")]
+    #[error(
+        "the map's settings have not been received yet; check that a node with the map is \
+         reachable"
+    )]
     NotReady,
     /// No partition owner was known by the deadline.
-    #[error("the map has no members yet; let a node join its members first")]
+    #[error("the map has no members yet; add a node as a member first")]
     NoMembers,
     /// Too few owners answered a read.
     #[error(
-        "{answered} of the {need} owners that level {level:?} needs answered in time; try again, \
-         or at a lower level"
+        "read timed out: {answered} of the {need} replicas required for consistency level \
+         {level:?} answered; retry, or use a lower level"
     )]
     Short {
         /// The number of owners that responded.
@@ -35,33 +38,43 @@ pub enum PartitionError {
     },
     /// The write wasn't confirmed at the requested level. It may still take effect.
     #[error(
-        "the write wasn't confirmed at level {level:?} in time, and may be done all the same; \
-         write it again, or at a lower level"
+        "write timed out at consistency level {level:?}, but may still take effect; retry, or use \
+         a lower level"
     )]
     Unconfirmed {
         /// The requested consistency level.
         level: Level,
     },
     /// The values of a key or page don't fit in one response.
-    #[error("the values are too large to be answered together; write the key anew, or read less")]
+    #[error("the values are too large for one response; overwrite the key, or request fewer keys")]
     TooLarge,
     /// Leaving would leave the map without owners.
-    #[error("this node is the last member; let another join first, or what it holds stays here")]
+    #[error(
+        "this node is the map's last member and has nobody to hand its data to; add another \
+         member first"
+    )]
     LastMember,
     /// The handoff didn't finish before the deadline.
-    #[error("what this node holds isn't handed over yet; that goes on, see the map's status")]
+    #[error(
+        "timed out waiting for this node's partitions to be handed over; the handover continues, \
+         see the map's status"
+    )]
     StillLeaving,
     /// The space isn't writable by all ticket holders, as a partitioned map must be.
-    #[error("the ticket is that of no partitioned map: its space isn't open to everyone")]
+    #[error(
+        "the ticket is not for a partitioned map: its space is not writable by all ticket holders"
+    )]
     Mode,
     /// This node doesn't have the space as a partitioned map.
-    #[error("the space {name:?} is no partitioned map on this node; join the map by its ticket")]
+    #[error("space {name:?} is not a partitioned map on this node; join the map with its ticket")]
     NotPartitioned {
         /// The name or id of the space.
         name: String,
     },
     /// The member's id contains no public key.
-    #[error("the member's id holds no Ed25519 key; give the id that its node shows")]
+    #[error(
+        "invalid member id: it contains no Ed25519 key; use the id that the member's node reports"
+    )]
     Key,
     /// The partitioning is invalid.
     #[error(transparent)]
@@ -76,7 +89,7 @@ pub enum PartitionError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The service can't be offered.
-    #[error("the map's service can't be offered to other nodes")]
+    #[error("failed to register the map's RPC service")]
     Serve(#[source] aether_mesh::ServeError),
 }
 

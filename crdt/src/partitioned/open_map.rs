@@ -235,7 +235,7 @@ impl Shared {
             Ok(Value::Bytes(bytes)) => MapResponse::decode(&bytes).ok(),
             Ok(_) => None,
             Err(error) => {
-                tracing::debug!(%error, "a node of a partitioned map didn't answer");
+                tracing::debug!(%error, "request to a partitioned map member failed");
                 None
             }
         }

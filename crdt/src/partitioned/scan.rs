@@ -31,7 +31,7 @@ impl fmt::Display for ScanCursor {
 
 /// An error parsing a [`ScanCursor`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a cursor is what the page before gave, a partition's number and a key")]
+#[error("invalid scan cursor: expected <partition>.<hex key>, as returned with the previous page")]
 pub struct ParseCursorError;
 
 impl FromStr for ScanCursor {

@@ -28,7 +28,12 @@ pub(super) fn service(shared: Arc<Shared>) -> Service {
     let handler = move |call: Call<Value>| {
         let shared = Arc::clone(&shared);
         async move {
-            let refused = || Failure::new(1, "whoever asks doesn't show that it has the map");
+            let refused = || {
+                Failure::new(
+                    1,
+                    "request rejected: the caller did not prove that it has access to the map",
+                )
+            };
             let caller = identity::public_key(&call.caller).ok_or_else(refused)?;
             let Value::Bytes(bytes) = call.value else { return Err(refused()) };
             let (proof, payload) = bytes.split_at_checked(32).ok_or_else(refused)?;

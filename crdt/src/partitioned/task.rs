@@ -75,7 +75,7 @@ impl PartitionedMapTask {
             Ok(Some(placement)) => placement,
             Ok(None) => return,
             Err(error) => {
-                tracing::error!(%error, "the control space of a map can't be read");
+                tracing::error!(%error, "failed to read the partitioned map's control space");
                 return;
             }
         };
@@ -148,7 +148,10 @@ impl PartitionedMapTask {
         let (shared, me) = (Arc::clone(&self.shared), self.shared.me);
         self.jobs.spawn(async move {
             if let Err(error) = set_status(&shared.control, me, None).await {
-                tracing::warn!(%error, "a member that left stays in the list");
+                tracing::warn!(
+                    %error,
+                    "failed to remove this node from the map's member list after leaving"
+                );
             }
             None
         });
@@ -161,7 +164,7 @@ impl PartitionedMapTask {
                 match open(&shared, partition).await {
                     Ok(_) => Some(Input::Opened { partition }),
                     Err(error) => {
-                        tracing::error!(%error, partition, "a partition can't be opened");
+                        tracing::error!(%error, partition, "failed to open partition");
                         Some(Input::NotOpened { partition })
                     }
                 }

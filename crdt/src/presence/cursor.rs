@@ -119,7 +119,7 @@ impl<'de> Deserialize<'de> for Cursor {
             type Value = Cursor;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a cursor of a document")
+                f.write_str("a document cursor")
             }
 
             fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Cursor, E> {

@@ -70,19 +70,19 @@ pub enum PresenceError {
     #[error("the node has stopped")]
     Closed,
     /// The space was closed or deleted on this node.
-    #[error("the space was closed on this node: open it again, or join it")]
+    #[error("the space was closed on this node: reopen or rejoin it")]
     Left,
     /// A name or a value is too large.
     #[error(transparent)]
     Set(#[from] SetError),
     /// serde can't encode the value.
-    #[error("the value can't be encoded as CBOR: {reason}")]
+    #[error("failed to encode the value as CBOR: {reason}")]
     Encode {
         /// The encoder's error message.
         reason: String,
     },
     /// The space's topic can't be joined.
-    #[error("presence travels over a topic that this node can't join: {0}")]
+    #[error("failed to join the space's presence topic: {0}")]
     Topic(#[from] TopicError),
 }
 
@@ -196,7 +196,7 @@ fn present<T: DeserializeOwned>(
 ) -> Result<Present<T>, LookupError> {
     let peer = identity::peer_id(&author);
     decode(value).map(|value| Present { peer, value }).inspect_err(|error| {
-        tracing::debug!(%peer, %error, "passed over presence of another type");
+        tracing::debug!(%peer, %error, "ignoring presence value of an unexpected type");
     })
 }
 

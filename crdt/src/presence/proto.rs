@@ -89,21 +89,21 @@ impl Default for Config {
 #[non_exhaustive]
 pub enum SetError {
     /// The name is empty or too long.
-    #[error("a name of presence has 1 to {MAX_NAME} bytes, not {len}")]
+    #[error("invalid presence name: {len} bytes, expected 1 to {MAX_NAME}")]
     Name {
         /// The name's length in bytes.
         len: usize,
     },
     /// The value is too large.
-    #[error("a value of presence has at most {MAX_VALUE} bytes encoded, and this one has {len}")]
+    #[error("presence value too large: {len} bytes encoded, the limit is {MAX_VALUE}")]
     Value {
         /// The value's length in bytes.
         len: usize,
     },
     /// There are too many values, or their total size is too large.
     #[error(
-        "a node has at most {MAX_VALUES} values of presence in a space, of {MAX_BYTES} bytes \
-         together: clear one first"
+        "presence limit reached: a node can set {MAX_VALUES} values per space, {MAX_BYTES} bytes \
+         in total; clear a value first"
     )]
     Full,
 }

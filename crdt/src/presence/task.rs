@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for Frame {
             type Value = Frame;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a message of presence")
+                f.write_str("a presence message")
             }
 
             fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Frame, E> {
@@ -215,7 +215,11 @@ impl PresenceTask {
                 Output::Say(bytes) if self.topic.neighbours() > 0 => {
                     // A full outbox means a slow network; the next message repeats the values.
                     if let Err(error) = self.topic.try_publish(&Frame(bytes)) {
-                        tracing::debug!(space = %self.space.id(), %error, "presence isn't said");
+                        tracing::debug!(
+                            space = %self.space.id(),
+                            %error,
+                            "failed to publish presence"
+                        );
                     }
                 }
                 Output::Say(_) => {

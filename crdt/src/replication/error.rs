@@ -13,19 +13,19 @@ pub enum OpenError {
     #[error("the node has stopped")]
     Closed,
     /// No space has this name or id.
-    #[error("this node has no space {name:?}; join it with a ticket from a node that has it")]
+    #[error("space {name:?} not found on this node; join it with a ticket from a node that has it")]
     NotFound {
         /// The name or id.
         name: String,
     },
     /// The space was closed or deleted on this node.
-    #[error("the space {name:?} is closed on this node; open it again, or join it")]
+    #[error("space {name:?} is closed on this node; reopen or rejoin it")]
     Left {
         /// The name or id.
         name: String,
     },
     /// Several spaces have this name.
-    #[error("{count} spaces are named {name:?}; say which by its id")]
+    #[error("{count} spaces are named {name:?}; specify the space by its id")]
     Ambiguous {
         /// The name.
         name: String,
@@ -39,13 +39,13 @@ pub enum OpenError {
     #[error(transparent)]
     Ticket(#[from] TicketError),
     /// The space's mode isn't supported.
-    #[error("spaces of mode {0:?} are not offered by this release; upgrade")]
+    #[error("unsupported space mode {0:?}; upgrade to a newer release")]
     Mode(Mode),
     /// The stored space can't be read.
-    #[error("what is stored of the space can't be read")]
+    #[error("failed to read the space from the store")]
     Read(#[from] ReadError),
     /// The space can't be stored.
-    #[error("the space can't be stored")]
+    #[error("failed to write the space to the store")]
     Write(#[from] CommitError),
 }
 

@@ -101,7 +101,7 @@ pub(super) async fn run(stream: Stream, number: u64, events: mpsc::Sender<Event>
     };
     tokio::select! {
         result = writing => if let Err(error) = result {
-            tracing::debug!(%peer, %error, "a link of spaces broke");
+            tracing::debug!(%peer, %error, "replication stream failed");
         },
         () = reading => {}
     }

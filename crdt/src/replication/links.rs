@@ -150,7 +150,7 @@ impl Links {
         self.tasks.spawn(async move {
             match node.open_stream(peer, STREAM).await {
                 Ok(stream) => link::run(stream, number, events).await,
-                Err(error) => tracing::debug!(%peer, %error, "no link of spaces"),
+                Err(error) => tracing::debug!(%peer, %error, "failed to open replication stream"),
             }
             (peer, number)
         });

@@ -155,17 +155,20 @@ pub enum WriteFailed {
     #[error("the node has stopped")]
     Closed,
     /// The space was closed or deleted on this node.
-    #[error("the space was closed on this node: open it again, or join it")]
+    #[error("the space was closed on this node: reopen or rejoin it")]
     Left,
     /// The space refused the write.
     #[error(transparent)]
     Refused(#[from] WriteError),
     /// The disk is full, or nearly. Nothing was written.
-    #[error("the disk is nearly full: make room, and write it again")]
+    #[error("the disk is nearly full: free some space and retry the write")]
     DiskFull,
     /// This node's disk turned out to be an old copy, so it writes to a new feed from now on. The
     /// change depends on entries that other nodes don't have.
-    #[error("others have more of what this node wrote than its disk; try again")]
+    #[error(
+        "this node's disk is missing some of its own earlier writes, which peers have (restored \
+         from a backup?); retry the write"
+    )]
     Outrun,
 }
 

@@ -227,7 +227,9 @@ impl fmt::Debug for Space {
 #[non_exhaustive]
 pub enum ChangeAccessError {
     /// The member's id doesn't contain an Ed25519 key, as every node's id does.
-    #[error("the member's id holds no Ed25519 key; give the id that its node shows")]
+    #[error(
+        "invalid member id: it contains no Ed25519 key; use the id that the member's node reports"
+    )]
     Key,
     /// The change wasn't written.
     #[error(transparent)]

@@ -58,7 +58,11 @@ impl Keyspaces {
             for keyspace in keyspaces.all() {
                 if let Err(error) = keyspace.merge() {
                     // The keyspace is unchanged, and will be merged later.
-                    tracing::warn!(keyspace = keyspace.name(), %error, "files can't be merged");
+                    tracing::warn!(
+                        keyspace = keyspace.name(),
+                        %error,
+                        "failed to merge the keyspace's files"
+                    );
                 }
             }
             keyspaces.is_merging.store(false, Ordering::Release);

@@ -167,7 +167,7 @@ impl Driver {
             }
             if !is_open {
                 if !self.has_disk_space() {
-                    tracing::warn!("what waits for room on the disk is given up");
+                    tracing::warn!("disk full during shutdown: dropping pending writes");
                     break;
                 }
                 until = until.min(self.now() + DISK_CHECK_INTERVAL);
@@ -287,19 +287,23 @@ impl Driver {
                 Output::Refused { token, why } => self.on_refused(space, token, why),
                 Output::Forked { feed, evidence } => {
                     let number = evidence.number();
-                    tracing::warn!(%space, author = %feed.author, number, "an author forked");
+                    tracing::warn!(%space, author = %feed.author, number, "feed fork detected: an \
+                                                                           author signed two \
+                                                                           different entries with \
+                                                                           the same number");
                 }
                 Output::Warned(warning) => self.on_warning(space, &warning),
                 Output::Outrun { feed } => tracing::warn!(
                     %space,
                     incarnation = feed.incarnation,
-                    "others have more of this node's feed than its disk: a new one begins"
+                    "peers have entries of this node's feed that are missing from its disk: \
+                     starting a new feed"
                 ),
                 Output::Unreadable { error } => tracing::error!(
                     %space,
                     error,
-                    "a space can't be read: nothing of it is written until a restart; if the disk \
-                     has damaged it, repair the data folder"
+                    "failed to read space: writes to it are disabled until a restart; if the disk \
+                     corrupted it, repair the data folder"
                 ),
                 Output::Close { peer, fault } => self.close(space, &peer, fault),
             }
@@ -447,7 +451,10 @@ impl Driver {
         self.linger_until = now + (now.since(self.commit_started) / 4).min(LINGER);
         self.answered = 0;
         if let Err(error) = done {
-            tracing::error!(%error, "spaces can't be written: nothing is until a restart");
+            tracing::error!(
+                %error,
+                "failed to write spaces to disk: all writes are disabled until a restart"
+            );
             left.extend(self.fail());
             return self.abort_removals(left, &error);
         }

@@ -70,8 +70,10 @@ impl<K: Ord> TaskSet<K> {
     {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(task) = tasks.get(&key) {
-            let (commands, events): &WeakChannels<C, E> =
-                task.channels.downcast_ref().expect("the tasks of a set are of one kind");
+            let (commands, events): &WeakChannels<C, E> = task
+                .channels
+                .downcast_ref()
+                .expect("all tasks in a set have the same channel types");
             // A task may have exited although handles remain, as when its space was closed.
             if let Some(commands) = commands.upgrade().filter(|commands| !commands.is_closed()) {
                 return (commands, events.clone());

@@ -132,7 +132,7 @@ impl TicketMesh {
         let len = (0..=MAX_MESH_NAME.min(text.len())).rfind(is_end).unwrap_or_default();
         let mut name = [0; MAX_MESH_NAME];
         name[..len].copy_from_slice(&text.as_bytes()[..len]);
-        Self { id, name, len: u8::try_from(len).expect("it is cut") }
+        Self { id, name, len: u8::try_from(len).expect("the name was truncated above") }
     }
 
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
@@ -185,21 +185,21 @@ impl fmt::Display for Ticket {
 #[non_exhaustive]
 pub enum TicketError {
     /// The text doesn't start with the ticket prefix.
-    #[error("a ticket of a space begins with \"{PREFIX}\"")]
+    #[error("invalid space ticket: expected the prefix \"{PREFIX}\"")]
     Other,
     /// A part is missing or was changed.
-    #[error("the ticket is not whole; copy all of it")]
+    #[error("the ticket is truncated or corrupt; copy the whole ticket")]
     Torn,
     /// A newer release made the ticket.
-    #[error("the ticket has version {version}, which this release doesn't know; upgrade")]
+    #[error("unsupported ticket version {version}; upgrade to a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// The ticket was made in another mesh, whose nodes this node can't reach.
     #[error(
-        "the ticket is of the mesh {made_in}, and this node is in the mesh {here}: join it on a \
-         node of that mesh"
+        "the ticket is for mesh {made_in}, but this node is in mesh {here}: use a node in the \
+         ticket's mesh"
     )]
     Mesh {
         /// The ticket's mesh.

@@ -56,7 +56,7 @@ pub struct Imported {
 impl fmt::Display for Imported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { taken, known, left, .. } = self;
-        write!(f, "{taken} new, {known} known before, {left} that can't be taken in now")
+        write!(f, "{taken} new, {known} already present, {left} skipped for now")
     }
 }
 
@@ -65,10 +65,10 @@ impl fmt::Display for Imported {
 #[non_exhaustive]
 pub enum ExportError {
     /// The stored space can't be read, or the space was closed or deleted.
-    #[error("what is stored of the space can't be read")]
+    #[error("failed to read the space from the store")]
     Read(#[from] ReadError),
     /// The archive can't be written.
-    #[error("the archive can't be written")]
+    #[error("failed to write the archive")]
     Write(#[source] io::Error),
     /// The runtime is being shut down.
     #[error("the node has stopped")]
@@ -81,7 +81,7 @@ pub enum ExportError {
 #[non_exhaustive]
 pub enum ImportError {
     /// The archive can't be read.
-    #[error("the archive can't be read to its end; of what stands before: {imported}")]
+    #[error("failed to read the archive; records so far: {imported}")]
     Read {
         /// The records imported before the error.
         imported: Imported,
@@ -90,7 +90,7 @@ pub enum ImportError {
         source: io::Error,
     },
     /// The input isn't an archive, or is corrupt.
-    #[error("the import has stopped; of what stands before: {imported}")]
+    #[error("import failed; records so far: {imported}")]
     Archive {
         /// The records imported before the error.
         imported: Imported,
@@ -100,8 +100,8 @@ pub enum ImportError {
     },
     /// The archive contains a record that no author signed, or that breaks the rules of spaces.
     #[error(
-        "record {record} of the archive is none that a node exports ({fault:?}): don't trust who \
-         made it; of what stands before: {imported}"
+        "record {record} of the archive is forged or invalid ({fault:?}): do not trust the \
+         archive's source; records so far: {imported}"
     )]
     Forged {
         /// The records imported before the error.
@@ -112,7 +112,7 @@ pub enum ImportError {
         fault: Fault,
     },
     /// The records can't be stored.
-    #[error("the import has stopped; of what stands before: {imported}")]
+    #[error("import failed; records so far: {imported}")]
     Write {
         /// The records imported before the error.
         imported: Imported,

@@ -30,10 +30,10 @@ pub struct Compacted {
 #[non_exhaustive]
 pub enum CompactError {
     /// This node isn't an owner of the space.
-    #[error("only an owner compacts a space: run it on a node that founded it")]
+    #[error("only an owner can compact a space: run this on a node that created the space")]
     Owner,
     /// The stored space can't be read, or the space was closed or deleted.
-    #[error("what is stored of the space can't be read")]
+    #[error("failed to read the space from the store")]
     Read(#[from] ReadError),
     /// The discard can't be recorded.
     #[error(transparent)]

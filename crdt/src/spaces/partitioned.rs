@@ -63,7 +63,7 @@ impl Spaces {
         }
         // Not fatal: the spaces work without the map, and its users will get the error.
         if let Err(error) = self.maps.open::<(), ()>(&self.driver, space.clone()).await {
-            tracing::error!(space = %space.id(), %error, "a partitioned map doesn't go on");
+            tracing::error!(space = %space.id(), %error, "failed to resume partitioned map");
         }
     }
 }

@@ -278,7 +278,7 @@ async fn a_document_is_a_value_of_the_programs_type() {
     let wrong = list.update(|_: &mut List| Ok(())).await.unwrap_err();
     assert!(wrong.to_string().contains("title: unexpected uint"), "{wrong}");
     let empty = space.document("list").update(|_: &mut List| Ok(())).await.unwrap_err();
-    assert!(empty.to_string().contains("it is empty; open it by"), "{empty}");
+    assert!(empty.to_string().contains("the document is empty; open it with"), "{empty}");
 }
 
 #[tokio::test]

@@ -104,7 +104,8 @@ impl EdgeCache {
             );
         }
         let stored = Arc::new(verdict.stored);
-        let mut response = respond(&stored, req, None).expect("all of it is still to come");
+        let mut response =
+            respond(&stored, req, None).expect("no part of the body has been consumed yet");
         response.headers_mut().extend(verdict.own);
         response.extensions_mut().insert(verdict.refusal);
         let is_stored = verdict.refusal.is_none() && flight.store(stored.clone());
@@ -174,7 +175,8 @@ impl EdgeCache {
         let head = Arc::new(Stored { slices: Some(slices), content, len: Some(0), ..stored });
         let is_stored = flight.store(head.clone());
         if parts.extensions.get::<HeadOnly>().is_some() {
-            let mut response = respond(&head, req, None).expect("no body is read yet");
+            let mut response =
+                respond(&head, req, None).expect("a response without a body can always be built");
             response.headers_mut().extend(own);
             return (response, is_stored);
         }
@@ -234,7 +236,10 @@ impl EdgeCache {
         (body, is_for_disk): (Body, bool),
     ) {
         let (store, largest) = (self.store.clone(), self.options.largest);
-        #[expect(clippy::disallowed_methods, reason = "it ends with the body, or its last reader")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the task ends with the body or its last reader"
+        )]
         tokio::spawn(async move {
             let gone = || store.finalize(&key, &content, (false, None));
             let is_whole = pump(body, &content, (largest, gone)).await;
@@ -296,7 +301,11 @@ async fn pump(
             release(&mut is_retained);
             silence += STALL_TIMEOUT;
             if silence >= SILENCE_TIMEOUT || !content.has_readers() {
-                break Err(format!("the origin sent nothing for {} s", silence.as_secs()).into());
+                break Err(format!(
+                    "timed out: the origin sent no data for {} s",
+                    silence.as_secs()
+                )
+                .into());
             }
             continue;
         };

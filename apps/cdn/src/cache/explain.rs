@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The number of URLs whose reasons are remembered, and the longest of them.
-const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("it isn't zero");
+const MAX_URLS: NonZeroUsize = NonZeroUsize::new(1024).expect("the constant is nonzero");
 const MAX_URL_LEN: usize = 2048;
 
 /// The reason why a response wasn't stored.
@@ -64,24 +64,24 @@ impl Uncached {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::NoLifetime => {
-                "nothing says how long it is good; if it is the same for all, send \
+                "the response has no freshness lifetime; if it is the same for all visitors, send \
                  Cache-Control: max-age, or add a rule"
             }
             Self::Credentials => {
-                "the visitor had a cookie or credentials; if it is the same for all, send \
-                 Cache-Control: public with a max-age, or add such a rule"
+                "the request had a cookie or credentials; if the response is the same for all \
+                 visitors, send Cache-Control: public with a max-age, or add such a rule"
             }
             Self::SetCookie => {
-                "it sets a cookie; if the rest is the same for all, add the rule \
-                 'max-age=60, private=\"set-cookie\"'"
+                "the response sets a cookie; if it is otherwise the same for all visitors, add \
+                 the rule 'max-age=60, private=\"set-cookie\"'"
             }
-            Self::Private => "the origin or a rule says that it is one visitor's",
-            Self::NoStore => "the origin, a rule or the client says no-store",
-            Self::Varies => "the origin sends Vary: *; have it name the headers that matter",
-            Self::Status => "an error or redirect is stored only if it has a max-age",
+            Self::Private => "the origin or a rule marks the response as private",
+            Self::NoStore => "the origin, a rule or the client specifies no-store",
+            Self::Varies => "the origin sends Vary: *; list the relevant headers in Vary instead",
+            Self::Status => "errors and redirects are cached only if they have a max-age",
             Self::TooLarge => {
-                "it exceeds an eighth of the memory; to be stored in slices it needs \
-                 Content-Length, Accept-Ranges, and ETag or Last-Modified"
+                "the response is larger than an eighth of the cache's memory; to be cached in \
+                 slices it needs Content-Length, Accept-Ranges, and ETag or Last-Modified"
             }
         }
     }

@@ -30,7 +30,7 @@ impl<T: Send> Future for Handover<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let (work, _) = self.0.as_mut().expect("it isn't polled after its end");
+        let (work, _) = self.0.as_mut().expect("future polled after completion");
         let output = ready!(work.as_mut().poll(cx));
         self.0 = None;
         Poll::Ready(output)

@@ -84,7 +84,13 @@ impl EdgeCache {
             };
             if Control::of(req.fields()).only_if_cached {
                 let outcome = CacheStatus::Forwarded { why, status: None, is_stored: false };
-                return (text_response(StatusCode::GATEWAY_TIMEOUT, "it isn't stored"), outcome);
+                return (
+                    text_response(
+                        StatusCode::GATEWAY_TIMEOUT,
+                        "the response is not cached, and the request specifies only-if-cached",
+                    ),
+                    outcome,
+                );
             }
             // Responses to HEAD aren't stored, so these requests aren't collapsed.
             if req.parts.method == Method::HEAD {
@@ -252,7 +258,9 @@ impl EdgeCache {
         let (response, is_stored) = match found.filter(|_| !flight.is_solo()) {
             Some(stored) if code == StatusCode::NOT_MODIFIED => {
                 let renewed = self.freshen(flight, req, &stored, response.headers(), times);
-                renewed.unwrap_or_else(|| (gateway_error(&"the stored body is gone".into()), false))
+                renewed.unwrap_or_else(|| {
+                    (gateway_error(&"the cached body is no longer available".into()), false)
+                })
             }
             found => {
                 let admitted = self.admit(flight, req, response, times);
@@ -281,7 +289,7 @@ impl EdgeCache {
         let mut req = req.clone();
         // The original request may have been a HEAD.
         req.parts.method = Method::GET;
-        #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the origin's response")]
         tokio::spawn(async move {
             drop(
                 cache.fetch(&flight, &req, (Forwarded::Stale, Some(stored)), false, &origin).await,

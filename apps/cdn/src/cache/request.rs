@@ -199,11 +199,17 @@ pub(super) fn origin_request(
         fields.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
     if cookies.len() > 1 {
         let joined = HeaderValue::from_bytes(&cookies.join(&b"; "[..]));
-        fields.insert(header::COOKIE, joined.expect("its parts were values"));
+        fields.insert(
+            header::COOKIE,
+            joined.expect("joined header values form a valid header value"),
+        );
     }
     fields.append(header::VIA, HeaderValue::from_static("1.1 aether"));
     let capability = format!("{SURROGATE}=\"Surrogate/1.0\"");
-    fields.insert("surrogate-capability", capability.parse().expect("it is short"));
+    fields.insert(
+        "surrogate-capability",
+        capability.parse().expect("the capability is a valid header value"),
+    );
     if req.takes_trailers {
         fields.insert(header::TE, HeaderValue::from_static("trailers"));
     }

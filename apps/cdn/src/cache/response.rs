@@ -50,7 +50,7 @@ pub(super) fn serve_collapsed(
 /// Returns the response for a request that has waited for one on which the origin failed. That
 /// one's body may be meant for its client alone.
 pub(crate) fn failure_of_another(status: StatusCode) -> Response<Body> {
-    text_response(status, "the origin failed")
+    text_response(status, "request to the origin failed")
 }
 
 /// Serves a stale response after an origin failure, if allowed.
@@ -132,8 +132,12 @@ pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Body> {
 pub(super) fn gateway_error(error: &Failure) -> Response<Body> {
     // The HTTP client's own text says no more than that it couldn't connect.
     let cause = std::iter::successors(error.source(), |it| it.source()).last();
-    tracing::warn!(%error, cause = cause.map(tracing::field::display), "the origin failed");
-    let text = "the origin can't be asked";
+    tracing::warn!(
+        %error,
+        cause = cause.map(tracing::field::display),
+        "request to the origin failed"
+    );
+    let text = "the origin server is unavailable";
     if let Some(Unavailable { after }) = error.downcast_ref() {
         let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, text);
         response.headers_mut().insert(header::RETRY_AFTER, (after.as_secs() + 1).into());
@@ -151,6 +155,8 @@ pub(super) fn with_cache_status(
 ) -> Response<Body> {
     let mut text = status.to_string();
     text.extend(reason.into_iter().flat_map(|reason| ["; detail=", reason.name()]));
-    response.headers_mut().append(CACHE_STATUS, text.try_into().expect("it is plain text"));
+    response
+        .headers_mut()
+        .append(CACHE_STATUS, text.try_into().expect("the cache status is a valid header value"));
     response
 }

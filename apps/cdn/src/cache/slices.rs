@@ -60,21 +60,27 @@ impl EdgeCache {
             let from = part.start.max(slice.start) - slice.start;
             let to = part.end.min(slice.end) - slice.start;
             // Others may wait for the slice, so its fetch can't pause when this client does.
-            #[expect(clippy::disallowed_methods, reason = "it ends with the origin's answer")]
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the task ends with the origin's response"
+            )]
             let task = tokio::spawn(async move {
                 let (cache, head, req, origin) = &*shared;
                 let fetch =
                     |flight| cache.fetch_slice((head, slices), (slice, flight), req, origin);
                 let (stored, is_hit) =
                     cache.derive(derived_key(req, head, number), head, fetch).await?;
-                let body = stored.content.read(from, Some(to)).ok_or("a slice is too long")?;
+                let body = stored
+                    .content
+                    .read(from, Some(to))
+                    .ok_or("the slice is too large to be cached")?;
                 Ok::<_, Failure>((body, is_hit))
             });
             async move { task.await? }
         };
         let numbers = part.start / slices.each..part.end.div_ceil(slices.each);
         let mut bodies = Box::pin(stream::iter(numbers).map(start).buffered(PIPELINE));
-        let first = bodies.next().await.ok_or("the part is empty")??;
+        let first = bodies.next().await.ok_or("the requested range is empty")??;
         let is_hit = first.1;
         let bodies = stream::once(ready(Ok(first))).chain(bodies);
         let frames = bodies.map_ok(|(body, _)| BodyStream::new(body)).try_flatten();
@@ -101,7 +107,7 @@ impl EdgeCache {
         let response = origin.fetch(request).await?;
         let (status, fields) = (response.status(), response.headers());
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            return Err(format!("the origin answers {status} for a slice").into());
+            return Err(format!("the origin returned {status} for a range request").into());
         }
         let is_same = version.matches(&response)
             && status == StatusCode::PARTIAL_CONTENT

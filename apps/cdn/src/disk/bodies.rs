@@ -49,9 +49,14 @@ impl Bodies {
         let added = spawn_blocking(move || store.add_bytes(&bytes)).await.ok()?;
         match (&added, self.has_failed.swap(added.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {
-                tracing::warn!(%error, "large responses are only kept in memory")
+                tracing::warn!(
+                    %error,
+                    "failed to write a body to disk: caching large responses in memory only"
+                )
             }
-            (Ok(_), true) => tracing::info!("large responses are kept on disk again"),
+            (Ok(_), true) => {
+                tracing::info!("disk writes recovered: caching large responses on disk again")
+            }
             _ => {}
         }
         added.ok().map(|added| added.id())
@@ -59,7 +64,7 @@ impl Bodies {
 
     /// Reads a body, and verifies it.
     pub(super) async fn read(&self, id: BlobId) -> Result<Bytes, Failure> {
-        let store = self.store_of(&id).ok_or("its body was evicted")?.clone();
+        let store = self.store_of(&id).ok_or("the cached body was evicted")?.clone();
         let read = move || {
             let mut reader = store.reader(&id)?;
             let mut body = Vec::with_capacity(usize::try_from(reader.size())?);
@@ -105,7 +110,7 @@ impl Bodies {
             for (store, id) in found {
                 // One that is being read stays until the next sweep.
                 if let Err(error) = store.remove(&id) {
-                    tracing::debug!(%id, %error, "can't delete a cached body");
+                    tracing::debug!(%id, %error, "failed to delete a cached body");
                 }
             }
         };

@@ -82,16 +82,21 @@ impl Record {
         let fields = decode_fields(self.fields)?;
         let audience = match self.audience {
             Some(audience) => audience,
-            None => legacy_audience(&fields, &self.policy).ok_or("it may be one user's")?,
+            None => legacy_audience(&fields, &self.policy)
+                .ok_or("the response was cached by an earlier release and may be private")?,
         };
         let (bytes, name) = match self.body {
             RecordBody::Here(Value::Bytes(bytes)) => (Bytes::from(bytes), None),
-            RecordBody::Here(_) => return Err("a body isn't bytes".into()),
+            RecordBody::Here(_) => {
+                return Err("malformed stored body: expected a byte string".into());
+            }
             RecordBody::Blob(name) => (bodies.read(name.parse()?).await?, Some(name.into())),
         };
         let mut selection = Vec::new();
         for (name, value) in self.selection {
-            let Value::Bytes(value) = value else { return Err("a field isn't bytes".into()) };
+            let Value::Bytes(value) = value else {
+                return Err("malformed stored header: expected a byte string".into());
+            };
             selection.push((HeaderName::try_from(name)?, value));
         }
         Ok(Stored {

@@ -19,7 +19,9 @@ const MAX_HOLDERS: usize = 3;
 
 /// Returns a number for a text, the same at all edges.
 pub(super) fn short_hash(bytes: &[u8]) -> u64 {
-    u64::from_be_bytes(*RANK.hash(bytes).as_bytes().first_chunk().expect("a hash is longer"))
+    u64::from_be_bytes(
+        *RANK.hash(bytes).as_bytes().first_chunk().expect("a hash has at least 8 bytes"),
+    )
 }
 
 /// An edge's notice that it is about to fetch a URL, or a slice of it.

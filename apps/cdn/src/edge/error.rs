@@ -12,13 +12,13 @@ use crate::origin::UpstreamError;
 #[non_exhaustive]
 pub enum EdgeError {
     /// The site's shared state can't be read.
-    #[error("what the edges of the site share can't be read")]
+    #[error("failed to read the site's shared state")]
     Read(#[from] LookupError),
     /// The site's shared state can't be written.
-    #[error("what the edges of the site share can't be written")]
+    #[error("failed to write the site's shared state")]
     Write(#[from] WriteError),
     /// The node's store can't be read.
-    #[error("what was purged before can't be read")]
+    #[error("failed to read the record of earlier purges")]
     Done(#[from] ReadError),
     /// The node's store can't be used.
     #[error(transparent)]
@@ -31,8 +31,8 @@ pub enum EdgeError {
     Upstream(#[from] UpstreamError),
     /// The rule has an invalid prefix or no recognized directive.
     #[error(
-        "{prefix} {control} is no rule: say a path such as /static/, and what Cache-Control may \
-         say, such as max-age=3600 or no-store"
+        "invalid rule {prefix} {control}: expected a path such as /static/ and Cache-Control \
+         directives such as max-age=3600 or no-store"
     )]
     Rule {
         /// The rule's path prefix.
@@ -42,18 +42,21 @@ pub enum EdgeError {
     },
     /// The path isn't a valid path on the site.
     #[error(
-        "{path} is no path of the site: say what follows the host, from its / on, such as \
-         /news?page=2; a # in a name is %23"
+        "invalid path {path}: expected the part of the URL after the host, such as /news?page=2, \
+         with any # encoded as %23"
     )]
     Path {
         /// The rejected path.
         path: String,
     },
     /// The maintenance page is too large.
-    #[error("a maintenance page has at most {} KiB: link to its pictures", MAX_PAGE >> 10)]
+    #[error(
+        "maintenance page too large: the limit is {} KiB; link to images instead of embedding them",
+        MAX_PAGE >> 10
+    )]
     Page,
     /// The id of the site's folder is malformed.
-    #[error("{id} isn't the id of a folder")]
+    #[error("invalid folder id {id}")]
     Files {
         /// The rejected id.
         id: String,
@@ -67,7 +70,9 @@ pub enum EdgeError {
         reason: String,
     },
     /// The edge is a partner's, and may only serve.
-    #[error("this edge only serves the site: make changes at one that has the site's own ticket")]
+    #[error(
+        "this edge is a read-only partner: make changes on an edge that has the site's own ticket"
+    )]
     OnlyServes,
     /// A partner's name is invalid or unknown, or its ticket is damaged.
     #[error("{0}")]

@@ -128,7 +128,7 @@ impl Edge {
         match (&self.own, &state.given, &state.source) {
             (Some(own), ..) | (None, Given::One(own), _) => Ok(SiteOrigin::Own(Arc::clone(own))),
             (None, _, Some((_, source))) => Ok(source.clone()),
-            (None, _, None) => Err("the site has no source yet".into()),
+            (None, _, None) => Err("the site has no origin or folder configured yet".into()),
         }
     }
 

@@ -108,7 +108,7 @@ impl FromStr for PartnerTicket {
                 ticket.site.len() == 32 && ticket.site.bytes().all(|it| it.is_ascii_alphanumeric());
             is_id.then_some(ticket)
         };
-        let damaged = "the partner's ticket is cut off or mistyped: copy it again";
+        let damaged = "the partner ticket is truncated or mistyped: copy it again";
         parse().ok_or_else(|| EdgeError::Partner(damaged.to_owned()))
     }
 }
@@ -126,7 +126,7 @@ impl Edge {
         cache: EdgeCache,
     ) -> Result<(Self, EdgeGuard), EdgeError> {
         if ticket.mesh != node.mesh().short() {
-            let why = "the ticket is of another mesh: start the node in the mesh of the site";
+            let why = "the ticket is for a different mesh: start the node in the site's mesh";
             return Err(EdgeError::Partner(why.to_owned()));
         }
         for seed in &ticket.seeds {
@@ -159,7 +159,7 @@ impl Edge {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
         if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
             let why =
-                format!("invalid name {name:?}: use up to {MAX_NAME} of a-z, 0-9, -, _ and .");
+                format!("invalid name {name:?}: use 1 to {MAX_NAME} letters, digits, -, _ or .");
             return Err(EdgeError::Partner(why));
         }
         let _one_at_a_time = self.inner.publishing.lock().await;
@@ -264,7 +264,7 @@ impl Edge {
                 && state.roster.cooperating().min() == Some(peer)
         };
         if is_due && let Err(error) = self.copy_rows(peer).await {
-            tracing::warn!(%peer, %error, "can't copy the site's settings from another edge");
+            tracing::warn!(%peer, %error, "failed to copy the site's settings from another edge");
         }
     }
 

@@ -97,7 +97,8 @@ impl PathRule {
         let mut names = directives.filter_map(|it| std::str::from_utf8(it).ok()?.split('=').next());
         let is_known = |name: &&str| DIRECTIVES.iter().any(|it| it.eq_ignore_ascii_case(name));
         let Some(name) = names.find(|name| !is_known(name)) else { return Ok(()) };
-        let reason = format!("unknown directive {name:?}: use any of {}", DIRECTIVES.join(", "));
+        let reason =
+            format!("unknown directive {name:?}: expected one of {}", DIRECTIVES.join(", "));
         Err(EdgeError::PathRule { pattern: self.pattern.clone(), reason })
     }
 
@@ -166,10 +167,12 @@ impl CompiledRule {
     fn compile(rule: PathRule) -> Result<Self, String> {
         let (pattern, stars) = (&rule.pattern, rule.pattern.matches('*').count());
         if !pattern.starts_with(['/', '*']) || pattern.contains('#') {
-            return Err("write a prefix such as /static/, or a pattern such as *.css".to_owned());
+            return Err("expected a prefix such as /static/, or a pattern such as *.css".to_owned());
         }
         if let Some(control) = rule.control.as_ref().filter(|control| !has_directive(control)) {
-            return Err(format!("no known directive in {control:?}: write one like max-age=3600"));
+            return Err(format!(
+                "no known directive in {control:?}: expected one such as max-age=3600"
+            ));
         }
         if let Some(target) = &rule.redirect {
             check_redirect(target, stars.max(1))?;
@@ -198,9 +201,9 @@ impl CompiledRule {
         let first = step(&self.pattern.replace('*', "/a"));
         let is_endless = first.as_ref().and_then(|it| step(it)).is_some_and(|it| Some(it) != first);
         let reason = if !self.is_prefix && self.pattern.contains('?') {
-            "a pattern with * is held against the path alone: leave out the query"
+            "a pattern with * matches only the path: remove the query string"
         } else if is_endless {
-            "the redirect leads to a path that it matches again"
+            "redirect loop: the target matches the pattern again"
         } else {
             return Ok(());
         };
@@ -220,7 +223,9 @@ impl CompiledRule {
 fn header_name(name: &str) -> Result<HeaderName, String> {
     let parsed: HeaderName = name.parse().map_err(|_| format!("invalid header name {name:?}"))?;
     match FRAMING.contains(&parsed.as_str()) {
-        true => Err(format!("{parsed} can't be changed: clients need it to read the response")),
+        true => {
+            Err(format!("header {parsed} cannot be changed: clients need it to read the response"))
+        }
         false => Ok(parsed),
     }
 }
@@ -232,11 +237,14 @@ fn check_redirect(target: &str, captures: usize) -> Result<(), String> {
     // A client must not get to choose the host.
     if !is_place || host.is_some_and(|host| host.contains('$')) || target.parse::<Uri>().is_err() {
         return Err(format!(
-            "can't redirect to {target:?}: write /new/$1 or https://example.org/$1"
+            "invalid redirect target {target:?}: expected one such as /new/$1 or \
+             https://example.org/$1"
         ));
     }
     match (captures + 1..=9).find(|number| target.contains(&format!("${number}"))) {
-        Some(number) => Err(format!("the redirect has ${number}, but the pattern not as many *")),
+        Some(number) => {
+            Err(format!("the redirect uses ${number}, but the pattern has too few * wildcards"))
+        }
         None => Ok(()),
     }
 }

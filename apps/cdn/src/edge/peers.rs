@@ -48,7 +48,7 @@ struct Report {
 }
 
 fn stranger() -> Refusal {
-    Refusal::new(2, "only edges of the site may ask for this")
+    Refusal::new(2, "request rejected: the caller is not an edge of this site")
 }
 
 impl Edge {
@@ -129,7 +129,7 @@ impl Edge {
     }
 
     fn on_failure(&self, peer: &PeerId, error: &CallFailed) {
-        tracing::debug!(%peer, %error, "another edge did not answer");
+        tracing::debug!(%peer, %error, "request to another edge failed");
         let mut state = self.state();
         match error {
             CallFailed::Overloaded { .. } | CallFailed::Busy => return,
@@ -140,7 +140,10 @@ impl Edge {
                 state.roster.hear(instant(), *peer, None);
             }
             CallFailed::Service(_) if self.is_partner() && state.roster.answers(peer) => {
-                tracing::warn!(%peer, "an edge of the site refuses this one: is its ticket revoked?");
+                tracing::warn!(
+                    %peer,
+                    "another edge rejected this edge's request: its partner ticket may be revoked"
+                );
                 state.roster.lose(peer);
             }
             _ => state.roster.lose(peer),

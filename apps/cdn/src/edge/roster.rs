@@ -34,7 +34,9 @@ impl FromStr for Place {
         let place = text.split_once(',').and_then(|(north, east)| {
             Some(Self { latitude: degrees(north, 90.0)?, longitude: degrees(east, 180.0)? })
         });
-        place.ok_or_else(|| format!("invalid place {text:?}: write degrees, such as 52.52,13.40"))
+        place.ok_or_else(|| {
+            format!("invalid place {text:?}: expected latitude,longitude such as 52.52,13.40")
+        })
     }
 }
 

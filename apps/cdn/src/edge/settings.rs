@@ -138,7 +138,8 @@ impl Edge {
         let known = self.path_rules();
         let earlier = known.iter().find(|known| known.pattern == rule.pattern);
         if earlier.is_none() && known.len() >= MAX_RULES {
-            let reason = format!("the site has {MAX_RULES} rules already: remove some");
+            let reason =
+                format!("the site has reached the limit of {MAX_RULES} rules: remove some");
             return Err(EdgeError::PathRule { pattern: rule.pattern, reason });
         }
         let scope = match earlier.into_iter().chain([&rule]).any(PathRule::affects_the_store) {

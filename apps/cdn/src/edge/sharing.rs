@@ -79,13 +79,18 @@ fn encode(offer: Offer) -> Response<Body> {
         Offer::Stale => (empty(), "stale".to_owned()),
         Offer::Other => (empty(), "other".to_owned()),
     };
-    response.headers_mut().insert(OFFER, kind.try_into().expect("it is plain text"));
+    response
+        .headers_mut()
+        .insert(OFFER, kind.try_into().expect("the offer kind is a valid header value"));
     response
 }
 
 fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
     let (mut parts, body) = response.into_parts();
-    let kind = parts.headers.remove(OFFER).ok_or("the reply is no offer")?;
+    let kind = parts
+        .headers
+        .remove(OFFER)
+        .ok_or("malformed response from another edge: no offer header")?;
     let mut response = Response::new(Body::new(body));
     (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
     Ok(match kind.to_str()? {
@@ -102,7 +107,10 @@ fn decode(response: Response<Incoming>) -> Result<Offer, Failure> {
 
 /// Makes a head into a response whose body the cache will fetch in slices.
 fn without_body(mut response: Response<Body>, len: u64) -> Response<Body> {
-    *response.body_mut() = Body::sized(stream::iter([Err("the body is left out".into())]), len);
+    *response.body_mut() = Body::sized(
+        stream::iter([Err("the body was omitted and must be fetched in slices".into())]),
+        len,
+    );
     response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
     response.extensions_mut().insert(HeadOnly);
     response
@@ -134,7 +142,9 @@ impl Edge {
                 }
                 Ok(Offer::Stale) => return None,
                 Ok(_) => {}
-                Err(error) => tracing::debug!(peer = %holder.0, %error, "can't ask another edge"),
+                Err(error) => {
+                    tracing::debug!(peer = %holder.0, %error, "failed to fetch from another edge")
+                }
             }
         }
         None
@@ -149,7 +159,10 @@ impl Edge {
     ) -> Result<Offer, Failure> {
         let digest = {
             let state = self.state();
-            state.is_trusted(&peer).then_some(state.digest).ok_or("it is no edge of the site")?
+            state
+                .is_trusted(&peer)
+                .then_some(state.digest)
+                .ok_or("the peer is not an edge of this site")?
         };
         let mut encoded = Vec::new();
         ciborium::into_writer(&(digest, lookup.in_flight(flight)), &mut encoded)?;
@@ -165,7 +178,7 @@ impl Edge {
         let silent = self.wait_for(|state| (!state.roster.answers(&peer)).then_some(()));
         tokio::select! {
             biased;
-            () = silent => Err("it is silent".into()),
+            () = silent => Err("the edge stopped responding".into()),
             offer = reply => offer,
         }
     }
@@ -223,7 +236,7 @@ impl Edge {
         let served =
             aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
         if let Err(error) = served.await {
-            tracing::debug!(%peer, %error, "the connection from another edge broke");
+            tracing::debug!(%peer, %error, "connection from another edge failed");
         }
     }
 

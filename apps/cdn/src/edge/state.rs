@@ -97,7 +97,7 @@ impl State {
     /// XORs an item into the digest. A second call removes it again.
     fn toggle_digest(&mut self, row: &str, at: u64) {
         let hash = PURGE.hash(&[&at.to_be_bytes(), row.as_bytes()].concat());
-        let first = hash.as_bytes().first_chunk().expect("a hash is longer");
+        let first = hash.as_bytes().first_chunk().expect("a hash has at least 8 bytes");
         self.digest ^= u64::from_be_bytes(*first);
     }
 
@@ -129,7 +129,8 @@ impl State {
 pub(super) fn readable<T>(read: Result<T, LookupError>) -> Result<Option<T>, LookupError> {
     match read {
         Err(error @ (LookupError::Decode { .. } | LookupError::Key)) => {
-            tracing::warn!(%error, "an edge of another release said something about the site");
+            tracing::warn!(%error, "ignoring a site setting that failed to decode, probably \
+                                    written by another release");
             Ok(None)
         }
         read => read.map(Some),
@@ -182,7 +183,8 @@ impl Edge {
                 Err(error) => Err(error),
             };
             if let Err(error) = applied {
-                tracing::error!(%error, "an edge doesn't know what changed of its site");
+                tracing::error!(%error, "failed to apply changes to the site's settings: this \
+                                         edge stops following them");
                 return;
             }
         }
@@ -282,7 +284,7 @@ impl Edge {
         }
         match (!rule.is_empty()).then(|| compile(rule)) {
             None => {}
-            Some(Err(error)) => tracing::error!(%error, "a rule of the site can't be used"),
+            Some(Err(error)) => tracing::error!(%error, "ignoring invalid site rule"),
             Some(Ok(new)) => {
                 state.toggle_digest(&format!("{:?}", new.rule), 0);
                 state.rules.insert(new.rule.pattern.clone(), Arc::new(new));
@@ -298,7 +300,7 @@ impl Edge {
         }
         let origin = match self.build_origin(&source) {
             Ok(origin) => origin,
-            Err(error) => return tracing::error!(%error, "the site's source can't be used"),
+            Err(error) => return tracing::error!(%error, "failed to set up the site's source"),
         };
         state.toggle_digest(&format!("{source:?}"), 0);
         if let Some((before, _)) = state.source.replace((source, origin)) {

@@ -39,7 +39,7 @@ impl fmt::Debug for Upstream {
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
     /// The address is invalid.
-    #[error("{address} is no address: give one like http://127.0.0.1:3000")]
+    #[error("invalid address {address}: expected a URL such as http://127.0.0.1:3000")]
     Address {
         /// The rejected address.
         address: String,
@@ -47,16 +47,16 @@ pub enum UpstreamError {
         source: Option<InvalidUri>,
     },
     /// No address was given.
-    #[error("no server is given: give at least one address, like http://127.0.0.1:3000")]
+    #[error("no origin server specified: give at least one URL, such as http://127.0.0.1:3000")]
     Nobody,
     /// The health check path is invalid.
-    #[error("{path} is no path: give one like /health")]
+    #[error("invalid health check path {path}: expected a path such as /health")]
     Health {
         /// The rejected path.
         path: String,
     },
     /// TLS can't be set up.
-    #[error("TLS can't be set up")]
+    #[error("failed to set up TLS")]
     Tls(#[from] rustls::Error),
 }
 
@@ -105,7 +105,7 @@ impl Upstream {
     /// Returns the server's host, with the port if the address has one.
     pub fn host(&self) -> HeaderValue {
         let host = self.base.authority().and_then(|host| host.as_str().parse().ok());
-        host.expect("an address has a host, which is plain text")
+        host.expect("the URL was checked to have a valid host")
     }
 
     fn has_tls(&self) -> bool {
@@ -214,7 +214,7 @@ pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
             config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()
         }
         Err(error) => {
-            tracing::debug!(%error, "this system has no certificates to trust");
+            tracing::debug!(%error, "failed to load the system's root certificates");
             config.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
         }
     })
@@ -222,7 +222,7 @@ pub(super) fn tls() -> Result<ClientConfig, rustls::Error> {
 
 /// The error for a server that didn't respond in time.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the origin hasn't answered within {} s", patience.as_secs_f32())]
+#[error("timed out: the origin did not respond within {} s", patience.as_secs_f32())]
 pub(crate) struct TimedOut {
     pub(crate) patience: Duration,
 }

@@ -41,7 +41,10 @@ pub(crate) fn select(
         }
         RequestedRange::Nothing => (StatusCode::RANGE_NOT_SATISFIABLE, "*".to_owned(), 0..0),
     };
-    fields.insert(header::CONTENT_RANGE, format!("bytes {range}/{len}").parse().expect("digits"));
+    fields.insert(
+        header::CONTENT_RANGE,
+        format!("bytes {range}/{len}").parse().expect("a byte range is a valid header value"),
+    );
     fields.insert(header::CONTENT_LENGTH, (part.end - part.start).into());
     (status, part)
 }

@@ -147,7 +147,7 @@ pub(super) async fn accept_all<O: Origin>(
         async move {
             let peer = accepted.peer();
             if let Err(error) = shake_hands(server, &builder, stream, accepted).await {
-                tracing::debug!(%peer, %error, "a connection ended early");
+                tracing::debug!(%peer, %error, "connection closed with an error");
             }
         }
     };
@@ -180,7 +180,8 @@ async fn shake_hands<O: Origin>(
         peer = proxy_protocol::read(&mut stream).await?.unwrap_or(peer).to_canonical();
     }
     let limiter = server.connections.clone().filter(|_| !server.forwarding.is_proxy(peer));
-    let slot = limiter.map(|limiter| limiter.admit(peer).ok_or("the client has too many"));
+    let slot =
+        limiter.map(|limiter| limiter.admit(peer).ok_or("too many connections from this client"));
     let _slot = slot.transpose()?;
     let mut stream = TimeoutStream::new(Fair::new(stream));
     stream.set_write_timeout(Some(server.write_timeout));
@@ -189,7 +190,7 @@ async fn shake_hands<O: Origin>(
     match tls {
         None => Box::pin(serve(server, builder, stream, accepted, peer)).await,
         Some(tls) => {
-            let stream = accepted.handshake(stream, tls).await.ok_or("the handshake failed")?;
+            let stream = accepted.handshake(stream, tls).await.ok_or("the TLS handshake failed")?;
             Box::pin(serve(server, builder, stream, accepted, peer)).await
         }
     }

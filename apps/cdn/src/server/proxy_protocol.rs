@@ -28,7 +28,7 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option
         });
     }
     if !header.starts_with(b"PROXY ") {
-        return Err("a trusted proxy doesn't speak the PROXY protocol".into());
+        return Err("the trusted proxy did not send a PROXY protocol header".into());
     }
     while !header.ends_with(b"\n") && header.len() < MAX_TEXT {
         header.push(stream.read_u8().await?);

@@ -92,7 +92,7 @@ pub(crate) fn wanted_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
 /// Returns a `Sec-WebSocket-Key`, which HTTP/2 does without (RFC 8441, section 5).
 fn nonce() -> HeaderValue {
     let bytes = [0, 1].map(|half: u8| RandomState::new().hash_one(half).to_be_bytes()).concat();
-    data_encoding::BASE64.encode(&bytes).parse().expect("it is base64")
+    data_encoding::BASE64.encode(&bytes).parse().expect("base64 is a valid header value")
 }
 
 /// Copies until either side ends or fails, and passes the end on.

@@ -254,7 +254,7 @@ async fn who_is_not_in_the_space_is_not_believed() {
         let call = client.call::<Vec<String>>("warm", &["/warm"]).peer(&edges[0].node.id());
         // The caller may not have discovered the service yet.
         let refused = format!("{:?}", call.await.unwrap_err());
-        if refused.contains("only edges") {
+        if refused.contains("not an edge of this site") {
             break;
         }
     }
@@ -343,7 +343,7 @@ async fn a_rule_says_what_the_origin_does_not() {
     let wrong = [("static", "max-age=1"), ("/", "max-ago=1"), ("/", "max-age = 1"), ("/", "")];
     for (prefix, control) in wrong {
         let wrong = edges[0].edge.set_rule(prefix, Some(control)).await.unwrap_err();
-        assert!(wrong.to_string().contains("is no rule"), "{wrong}");
+        assert!(wrong.to_string().starts_with("invalid rule "), "{wrong}");
     }
     for one in edges {
         one.node.shutdown().await;
@@ -368,7 +368,7 @@ async fn addresses_may_be_typed_as_they_are_read() {
     assert_eq!(missing.into_iter().collect::<Vec<_>>(), ["/café/ü"], "as it was typed");
     for wrong in ["https://example.org/a", "example.org/a", "a", "/a#b", ""] {
         let error = purge(Scope::Address(wrong.into())).await.unwrap_err().to_string();
-        assert!(error.contains("is no path of the site"), "{error}");
+        assert!(error.starts_with("invalid path "), "{error}");
     }
     assert!(purge(Scope::Prefix("example.org".into())).await.is_err());
     assert!(purge(Scope::Prefix(String::new())).await.is_ok(), "all begin so");

@@ -213,8 +213,8 @@ async fn bad_addresses_are_reported() {
         Upstreams::new(&urls, LONG, health).unwrap_err().to_string()
     };
     assert!(error_of(&[], None).contains("at least one"));
-    assert!(error_of(&["http://a", "a b"], None).starts_with("a b is no address"));
-    assert!(error_of(&["http://a"], Some("health")).contains("like /health"));
+    assert!(error_of(&["http://a", "a b"], None).starts_with("invalid address a b:"));
+    assert!(error_of(&["http://a"], Some("health")).contains("such as /health"));
 }
 
 /// Starts a server for two sites, with an optional per-client limit on requests per second.

@@ -212,7 +212,7 @@ impl Body {
     /// # Panics
     /// If there are accepted changes that haven't been applied.
     pub fn differences(&self, earlier: &Self) -> Result<Vec<Patch>, Broken> {
-        assert!(self.accepted.is_empty(), "something is taken and not applied");
+        assert!(self.accepted.is_empty(), "accepted changes must be applied first");
         let before = earlier.view()?;
         let touched = patches::all_visible(&before, &self.view()?)?;
         Baseline::in_view(&before, touched)?.diff(self)
@@ -223,7 +223,7 @@ impl Body {
         match std::mem::replace(&mut self.core, Core::Broken) {
             Core::Idle(document) => Ok(document),
             Core::Broken => Err(Broken),
-            Core::Open(_) => panic!("own edits are pending"),
+            Core::Open(_) => panic!("pending local edits must be committed first"),
         }
     }
 
@@ -295,7 +295,7 @@ impl Body {
     /// # Panics
     /// If local edits are pending, or accepted changes haven't been applied.
     pub fn save(&mut self) -> Result<Vec<u8>, Broken> {
-        assert!(self.accepted.is_empty(), "something is taken and not applied");
+        assert!(self.accepted.is_empty(), "accepted changes must be applied first");
         let document = self.take_document()?;
         let bytes = guarded(|| document.save())?;
         self.core = Core::Idle(document);
@@ -364,7 +364,7 @@ impl Body {
         let document = match &self.core {
             Core::Idle(document) => document,
             Core::Broken => return Err(Broken),
-            Core::Open(_) => panic!("own edits are pending"),
+            Core::Open(_) => panic!("pending local edits must be committed first"),
         };
         let heads: Vec<_> = heads.iter().map(to_automerge).collect();
         let known = |hash| document.get_change_meta_by_hash(hash).is_some();

@@ -124,7 +124,7 @@ impl Prop {
 
 /// A value that is not an object.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the variant names are self-explanatory")]
 pub enum Scalar {
     Null,
     Boolean(bool),

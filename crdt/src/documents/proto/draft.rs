@@ -44,7 +44,7 @@ pub struct Draft {
 #[non_exhaustive]
 pub enum MergeError {
     /// The base version is no longer effective: an author forked or was removed.
-    #[error("what the draft was made of is no part of the document any more: begin another")]
+    #[error("the draft's base version is no longer part of the document: create a new draft")]
     Base,
     /// The draft's edits can't be committed.
     #[error(transparent)]

@@ -39,22 +39,22 @@ use super::{
 #[non_exhaustive]
 pub enum EditError {
     /// There is no such object.
-    #[error("there is no such object")]
+    #[error("object not found")]
     NotFound,
     /// The object is of another kind, or doesn't support this kind of key or index.
-    #[error("the object is of another kind")]
+    #[error("wrong object type for this operation")]
     WrongType,
     /// The value isn't a counter, or conflicts with a value that isn't.
-    #[error("what is there is no counter")]
+    #[error("the value is not a counter")]
     NotACounter,
     /// An index is past the end or within a character, or a mark's range is empty.
     #[error("the position is out of range")]
     OutOfRange,
     /// A key, a value, the change or the document exceeds its limit.
-    #[error("it is too large")]
+    #[error("the key, value, change or document is too large")]
     TooLarge,
     /// Other replicas would reject the edit.
-    #[error("documents don't hold that")]
+    #[error("unsupported edit: other replicas would reject it")]
     Unsupported,
     /// The document doesn't match the requested type.
     #[error(transparent)]

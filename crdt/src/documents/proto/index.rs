@@ -195,7 +195,11 @@ impl Index {
     /// If another change was added since validation, which may have invalidated the verdict.
     pub fn apply(&mut self, accepted: Accepted) {
         let Accepted { hash, actor, log, deps, past, last_op, weight, staged, .. } = accepted;
-        assert_eq!(accepted.validated_at, self.len(), "the index is not the one that judged");
+        assert_eq!(
+            accepted.validated_at,
+            self.len(),
+            "the index changed after the change was validated"
+        );
         if log as usize == self.logs.len() {
             self.actors.insert(actor, log);
             self.logs.push(ActorLog::new(actor));

@@ -81,7 +81,7 @@ pub enum PatchAction {
 
 /// A patch doesn't match the content it is applied to: it was computed for other content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the patch is of another content")]
+#[error("the patch does not match the content it is applied to")]
 pub struct PatchMismatch;
 
 impl Content {

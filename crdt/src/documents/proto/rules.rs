@@ -56,46 +56,46 @@ pub const MAX_DEPTH: u32 = 64;
 #[non_exhaustive]
 pub enum VoidReason {
     /// A dependency isn't an effective change of this document, or isn't in the entry's past.
-    #[error("the dependency {0:?} is not in its past")]
+    #[error("dependency {0:?} is not a valid change in this change's causal history")]
     Dep(ChangeHash),
     /// The sequence number isn't the actor's next.
-    #[error("it is not the next change of its actor slot")]
+    #[error("unexpected sequence number: not the actor's next change")]
     Seq,
     /// The actor's last change isn't a dependency.
-    #[error("it does not depend on the change before it")]
+    #[error("the change does not depend on its actor's previous change")]
     Previous,
     /// The operation numbers don't continue from those of the past.
-    #[error("its operations are numbered from {0}, not from {1}")]
+    #[error("unexpected first operation number {0}, expected {1}")]
     Start(u32, u32),
     /// An object doesn't exist.
-    #[error("operation {0} is in no object")]
+    #[error("operation {0} targets an object that does not exist")]
     Object(usize),
     /// An operation isn't allowed on this kind of object.
-    #[error("operation {0} does not go with its object's kind")]
+    #[error("operation {0} is not allowed on this type of object")]
     Kind(usize),
     /// An object is nested too deeply.
-    #[error("operation {0} makes an object too deep")]
+    #[error("operation {0} nests an object too deeply")]
     Depth(usize),
     /// An element doesn't exist, is in another object, or belongs to a mark.
-    #[error("operation {0} names no element of its object")]
+    #[error("operation {0} refers to an element that is not in its object")]
     Element(usize),
     /// A predecessor doesn't exist, or is at another location.
-    #[error("operation {0} has a predecessor that is not at its place")]
+    #[error("operation {0} has a predecessor that is missing or at a different location")]
     Pred(usize),
     /// An increment targets a value that isn't a counter.
-    #[error("operation {0} adds to what is no counter")]
+    #[error("operation {0} increments a value that is not a counter")]
     NoCounter(usize),
     /// A mark ends before it starts.
-    #[error("operation {0} ends a mark before its begin")]
+    #[error("operation {0} ends a mark before its start")]
     Mark(usize),
     /// The document would have this weight, which exceeds the limit.
-    #[error("the document would weigh {0}")]
+    #[error("document too large: its weight would be {0}, which exceeds the limit")]
     Weight(u64),
     /// The closure has this many actors, which exceeds the limit.
-    #[error("it builds on {0} actor slots")]
+    #[error("too many actors in the change's history: {0}, the limit is {MAX_LANES}")]
     Lanes(usize),
     /// Too many of the actor's changes have a hash that starts with a zero byte.
-    #[error("its hash begins with zero, as too many of its actor slot do")]
+    #[error("too many of the actor's changes have a hash that starts with a zero byte")]
     Fragments,
 }
 
@@ -167,7 +167,11 @@ impl Index {
         if last.is_some_and(|last| change.deps.binary_search(&last).is_err()) {
             return Err(VoidReason::Previous);
         }
-        debug_assert_eq!(past.of(log), before, "an actor is in the past of its last change");
+        debug_assert_eq!(
+            past.of(log),
+            before,
+            "the causal history must include all of the actor's earlier changes"
+        );
         Ok(before + 1)
     }
 

@@ -35,7 +35,7 @@ impl Template {
     /// Returns a template with one text, under the key [`TEXT`].
     pub fn text() -> Self {
         let made = Self::new(|edit| edit.put_object(ObjId::Root, TEXT, Object::Text).map(drop));
-        made.expect("a text is a small document")
+        made.expect("an empty text is within the document limits")
     }
 
     /// Creates a template by editing an empty document. The edit must be the same on every node: a

@@ -97,7 +97,7 @@ pub enum TypedError {
 
 /// A mismatch between a document's content and the requested type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the document has another shape than the program's type, at {place}: {reason}")]
+#[error("the document does not match the expected type at {place}: {reason}")]
 pub struct ShapeError {
     /// The path from the root: keys and indices separated by slashes.
     pub place: String,
@@ -107,8 +107,8 @@ pub struct ShapeError {
 
 impl ShapeError {
     fn empty() -> Self {
-        let reason = "it is empty; open it by `Space::document_from` with `Template::of` a first \
-                      value, as everybody else does";
+        let reason = "the document is empty; open it with `Space::document_from` and a \
+                      `Template::of` the initial value, the same on every node";
         Self { place: "the root".to_owned(), reason: reason.to_owned() }
     }
 }

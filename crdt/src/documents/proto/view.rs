@@ -23,10 +23,10 @@ use super::{
 #[non_exhaustive]
 pub enum ViewError {
     /// No object has that id.
-    #[error("there is no such object")]
+    #[error("object not found")]
     NotFound,
     /// The object is of another kind.
-    #[error("the object is of another kind")]
+    #[error("wrong object type for this operation")]
     WrongType,
     /// See [`Broken`].
     #[error(transparent)]

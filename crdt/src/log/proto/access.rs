@@ -250,7 +250,11 @@ impl Access {
         header: &Checked<Header>,
         authority: Authority,
     ) -> Result<BTreeSet<PublicKey>, Full> {
-        debug_assert_eq!(header.space(), self.genesis.space_id(), "a header that fits");
+        debug_assert_eq!(
+            header.space(),
+            self.genesis.space_id(),
+            "the header must belong to this space"
+        );
         let mut affected = BTreeSet::new();
         let (id, Some(change)) = (header.id(), header.access()) else { return Ok(affected) };
         if self.ops.contains_key(&id) {
@@ -416,7 +420,7 @@ const fn permits(rank: Role, change: &AccessOp) -> bool {
 #[non_exhaustive]
 pub enum ModeError {
     /// The space's members are those of a group.
-    #[error("spaces whose members are a group's are not offered yet")]
+    #[error("spaces whose membership is managed by a group are not supported yet")]
     Group,
 }
 

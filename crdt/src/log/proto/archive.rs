@@ -151,24 +151,24 @@ impl Encoder {
     pub fn record(&mut self, record: &Record) -> Vec<u8> {
         let (kind, first, rest) = match record {
             Record::Entry { header, payload } => {
-                assert!(payload.len() <= MAX_PAYLOAD, "no valid entry's payload is longer");
+                assert!(payload.len() <= MAX_PAYLOAD, "payload exceeds the maximum length");
                 self.contents.entries += 1;
                 (ENTRY, header, payload)
             }
             Record::Evidence { first, second } => {
-                assert!(second.len() <= MAX_HEADER, "no valid header is longer");
+                assert!(second.len() <= MAX_HEADER, "header exceeds the maximum length");
                 self.contents.evidence += 1;
                 (EVIDENCE, first, second)
             }
             Record::Credential { header } => {
-                assert!(header.len() <= MAX_HEADER, "no valid header is longer");
+                assert!(header.len() <= MAX_HEADER, "header exceeds the maximum length");
                 self.contents.credentials += 1;
                 let mut writer = start_record(CREDENTIAL, header.len());
                 writer.slice(header);
                 return self.append_checksum(writer.finish());
             }
         };
-        assert!(first.len() <= MAX_HEADER, "no valid header is longer");
+        assert!(first.len() <= MAX_HEADER, "header exceeds the maximum length");
         let mut writer = start_record(kind, 2 + first.len() + rest.len());
         writer.bytes16(first).slice(rest);
         self.append_checksum(writer.finish())
@@ -201,7 +201,7 @@ impl Encoder {
 
 fn start_record(kind: u8, len: usize) -> Writer {
     let mut writer = Writer::with_capacity(HEAD_LEN + len + CHECKSUM_LEN);
-    writer.u8(kind).u32(u32::try_from(len).expect("a body has few MiB"));
+    writer.u8(kind).u32(u32::try_from(len).expect("the record length fits in a u32"));
     writer
 }
 

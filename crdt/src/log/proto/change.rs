@@ -211,7 +211,7 @@ impl<'a> Change<'a> {
 ///
 /// [`rules`]: crate::proto::document::rules
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "the module says what each rule asks for")]
+#[expect(missing_docs, reason = "the rules are described in the module docs")]
 pub enum Rule {
     A1,
     A2,
@@ -239,109 +239,109 @@ pub enum Rule {
 #[non_exhaustive]
 pub enum DecodeError {
     /// More than [`MAX_CHUNK`] bytes.
-    #[error("a change has at most {MAX_CHUNK} bytes")]
+    #[error("change too large: the limit is {MAX_CHUNK} bytes")]
     TooLarge,
     /// The first four bytes aren't Automerge's magic number.
-    #[error("not a chunk of Automerge")]
+    #[error("not an Automerge chunk: wrong magic bytes")]
     Magic,
     /// The chunk is a document, a compressed change, a bundle, or of an unknown type.
-    #[error("a chunk of type {0} is no plain change")]
+    #[error("unsupported chunk type {0}: expected an uncompressed change")]
     Type(u8),
     /// The length doesn't match the header.
-    #[error("the chunk's length is not what its header says")]
+    #[error("the chunk's length does not match its header")]
     Length,
     /// The checksum isn't a prefix of the hash.
-    #[error("the checksum is wrong")]
+    #[error("checksum mismatch")]
     Checksum,
     /// A field before the columns is malformed.
     #[error("a field before the columns is malformed")]
     Field(#[source] ColumnError),
     /// The dependencies aren't in ascending order.
-    #[error("the dependencies do not ascend")]
+    #[error("the dependencies are not in ascending order")]
     DepOrder,
     /// The other actors aren't in ascending order, or include the author.
-    #[error("the other actors do not ascend, or name the author")]
+    #[error("the list of other actors is not in ascending order, or includes the author")]
     ActorOrder,
     /// An actor id isn't 16 bytes long.
-    #[error("an actor has sixteen bytes")]
+    #[error("invalid actor id: expected 16 bytes")]
     ActorLength,
     /// A column is unknown, out of order, compressed or empty.
-    #[error("column {0:#x} is unknown, empty or out of place")]
+    #[error("column {0:#x} is unknown, compressed, empty or out of order")]
     UnknownColumn(u64),
     /// Bytes after the last column.
-    #[error("bytes after the last column")]
+    #[error("unexpected bytes after the last column")]
     Extra,
     /// A column is malformed.
     #[error("column {0:?} is malformed")]
     Column(Column, #[source] ColumnError),
     /// The columns of an object's id disagree.
-    #[error("an object's id is half there, or zero")]
+    #[error("invalid object id: incomplete or zero")]
     Object,
     /// The columns of a key disagree.
-    #[error("a key is neither a string, nor an element, nor the head")]
+    #[error("invalid key: expected a string, a list element or the list head")]
     Key,
     /// An operation's predecessors aren't in ascending order, or one is zero.
-    #[error("predecessors do not ascend")]
+    #[error("an operation's predecessors are not in ascending order, or include zero")]
     PredOrder,
     /// No operation, or too many.
-    #[error("a change has 1 to 100,000 operations")]
+    #[error("invalid number of operations in a change: expected 1 to 100,000")]
     Operations,
     /// Too many rows for the size of the chunk.
-    #[error("more operations than the chunk's bytes allow")]
+    #[error("too many operations for the size of the chunk")]
     Rows,
     /// Too many predecessors for the number of operations.
-    #[error("more predecessors than the operations allow")]
+    #[error("too many predecessors for the number of operations")]
     Preds,
     /// Too many dependencies.
-    #[error("a change has at most 4,096 dependencies")]
+    #[error("too many dependencies in a change: the limit is 4,096")]
     Deps,
     /// The message is too long.
-    #[error("a message has at most 1 KiB")]
+    #[error("change message too long: the limit is 1 KiB")]
     Message,
     /// The time is before 1970 or too late.
-    #[error("the time is out of range")]
+    #[error("the timestamp is out of range")]
     Time,
     /// The actor doesn't belong to the author.
-    #[error("the actor is not the author's")]
+    #[error("the change's actor id does not belong to its author")]
     Actor,
     /// An actor index is out of range.
-    #[error("an actor's index names none")]
+    #[error("actor index out of range")]
     ActorIndex,
     /// A listed actor isn't referenced by any operation.
-    #[error("an actor is listed and not named")]
+    #[error("a listed actor is not referenced by any operation")]
     UnusedActor,
     /// An action is unknown or creates a table.
-    #[error("action {0} is not allowed")]
+    #[error("unsupported action {0}")]
     Action(u64),
     /// A value has an unknown type.
-    #[error("a value of type {0} is not allowed")]
+    #[error("unsupported value type {0}")]
     ValueType(u8),
     /// An operation in none of the allowed shapes.
-    #[error("operation {0} has no allowed shape")]
+    #[error("operation {0} has an invalid combination of fields")]
     Shape(usize),
     /// A key is too long.
-    #[error("a key has at most 1 KiB")]
+    #[error("key too long: the limit is 1 KiB")]
     KeyLength,
     /// A mark's name is empty or too long.
-    #[error("a mark's name has 1 to 128 bytes")]
+    #[error("invalid mark name: expected 1 to 128 bytes")]
     MarkName,
     /// A mark's value is too long.
-    #[error("a mark's value has at most 4 KiB")]
+    #[error("mark value too large: the limit is 4 KiB")]
     MarkValue,
     /// Too many marks.
-    #[error("a change has at most 1,024 marks")]
+    #[error("too many marks in a change: the limit is 1,024")]
     Marks,
     /// A counter's initial value is too large.
-    #[error("a counter starts between -2^53 and 2^53")]
+    #[error("initial counter value out of range: expected -2^53 to 2^53")]
     Counter,
     /// An increment is too large.
-    #[error("an increment is between -2^32 and 2^32")]
+    #[error("increment out of range: expected -2^32 to 2^32")]
     Increment,
     /// An operation number is too large.
-    #[error("numbers of operations stay below 2^31")]
+    #[error("operation number too large: must be below 2^31")]
     OperationNumber,
     /// A predecessor is referenced by two operations.
-    #[error("a predecessor is named twice")]
+    #[error("a predecessor is referenced twice")]
     PredTwice,
 }
 

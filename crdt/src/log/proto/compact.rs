@@ -100,7 +100,7 @@ impl DeadKeyIndex {
     ) -> Result<Liveness, R::Error> {
         let (feed, number) = (entry.header().feed(), entry.header().number());
         let (rows, feeds) = (store.rows(), store.catalog());
-        let local = feeds.local(&feed).expect("an entry that is kept");
+        let local = feeds.local(&feed).expect("a stored entry's feed is in the catalog");
         let is_plain =
             |feed: &FeedId| store.known(feed).is_some_and(|known| is_linear(known.feed()));
         let mut judged = Liveness { is_free: is_plain(&feed), alive: Vec::new(), dead: Vec::new() };

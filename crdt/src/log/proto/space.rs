@@ -223,7 +223,7 @@ fn encode(mode: Mode, salt: &[u8; 16], name: &str, owners: &[PublicKey]) -> Vec<
         Mode::Group(_) => 3,
     });
     writer.array(salt).bytes16(name.as_bytes());
-    writer.u16(u16::try_from(owners.len()).expect("at most 16 owners"));
+    writer.u16(u16::try_from(owners.len()).expect("a space has at most 16 owners"));
     for owner in owners {
         writer.array(owner.as_bytes());
     }
@@ -238,31 +238,34 @@ fn encode(mode: Mode, salt: &[u8; 16], name: &str, owners: &[PublicKey]) -> Vec<
 #[non_exhaustive]
 pub enum GenesisError {
     /// The name is too long.
-    #[error("a space's name has at most 255 bytes, not {len}")]
+    #[error("space name too long: {len} bytes, the limit is 255")]
     Name {
         /// Length found, in bytes.
         len: usize,
     },
     /// Written by a later release.
-    #[error("space version {version} is not known here; a newer release may read it")]
+    #[error("unsupported space version {version}; a newer release may support it")]
     Version {
         /// Version found.
         version: u8,
     },
     /// No such mode.
-    #[error("space mode {mode} is not known here; a newer release may read it")]
+    #[error("unsupported space mode {mode}; a newer release may support it")]
     Mode {
         /// Mode found.
         mode: u8,
     },
     /// The name isn't UTF-8.
-    #[error("the space's name is not UTF-8")]
+    #[error("the space name is not valid UTF-8")]
     NotText,
     /// The owners don't fit the mode, are too many, are unsorted, or aren't valid keys.
-    #[error("a space has 1 to 16 owners' Ed25519 keys, ascending, and a group's has none")]
+    #[error(
+        "invalid owners: expected 1 to 16 Ed25519 keys in ascending order, or none if a group \
+         manages the space"
+    )]
     Owners,
     /// Too short, too long, or a length out of bounds.
-    #[error("the genesis is torn")]
+    #[error("malformed genesis record")]
     Torn(#[from] WireError),
 }
 

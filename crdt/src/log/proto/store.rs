@@ -179,7 +179,9 @@ impl<R: Rows> EntryStore<R> {
                 if !self.counts(*local, *tip)? {
                     continue;
                 }
-                let entry = self.entry(*local, *tip)?.expect("what has a place is kept");
+                let entry = self
+                    .entry(*local, *tip)?
+                    .expect("an entry with a log position is in the store");
                 let batch = map::Batch::of(&entry, *at);
                 map::apply_to(collection, &batch, &mut self.rows, &self.catalog)?;
             }
@@ -393,7 +395,7 @@ impl<R: Rows> EntryStore<R> {
         let row = layout::header(local, tip);
         let Some(value) = self.rows.get(&row)? else { return Ok(None) };
         let (position, _) = layout::read_header(&value);
-        let entry = self.entry(local, tip)?.expect("what has a header is kept");
+        let entry = self.entry(local, tip)?.expect("an entry with a stored header is in the store");
         let mut gone = None;
         if entry.header().access().is_some() {
             gone = Some(entry.header().id());
@@ -477,8 +479,8 @@ pub fn entry<B: Base>(rows: &B, local: u32, tip: Tip) -> Result<Option<Entry>, B
     let header = restore(header);
     // A concurrent reader may see a half-evicted entry.
     let Some(payload) = payload(rows, position, &header)? else { return Ok(None) };
-    let payload = Payload::decode(payload).expect("what was put is read back");
-    Ok(Some(Entry::new(header, payload).expect("what was put is read back")))
+    let payload = Payload::decode(payload).expect("rows written by this store are well-formed");
+    Ok(Some(Entry::new(header, payload).expect("rows written by this store are well-formed")))
 }
 
 /// Whether an entry is retained, with or without its payload.
@@ -555,7 +557,7 @@ pub fn last<B: Base>(rows: &B) -> Result<Position, B::Error> {
 }
 
 fn restore(bytes: &[u8]) -> Checked<Header> {
-    Header::restore(bytes).expect("what was put is read back")
+    Header::restore(bytes).expect("rows written by this store are well-formed")
 }
 
 /// Whether another entry of the same number has the same tag, so that a dot means both.

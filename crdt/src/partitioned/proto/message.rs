@@ -364,7 +364,7 @@ pub fn write_elements(elements: &[Element]) -> Vec<u8> {
     for element in elements {
         element.entry.write(&mut writer);
         writer.u32(element.index).u64(element.time.to_bits());
-        let len = u32::try_from(element.value.len()).expect("values have a million bytes at most");
+        let len = u32::try_from(element.value.len()).expect("a value is smaller than 1 MiB");
         writer.u32(len).slice(&element.value);
     }
     writer.finish()

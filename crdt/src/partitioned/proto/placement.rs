@@ -93,13 +93,13 @@ impl Default for Partitioning {
 #[non_exhaustive]
 pub enum PartitioningError {
     /// The number of partitions is zero or too large.
-    #[error("a map has 1 to 1,024 partitions, not {partitions}")]
+    #[error("invalid partition count {partitions}: expected 1 to 1,024")]
     Partitions {
         /// The requested number.
         partitions: u16,
     },
     /// The number of replicas is zero or too large.
-    #[error("a partition has 1 to 16 replicas, not {replicas}")]
+    #[error("invalid replica count {replicas}: expected 1 to 16")]
     Replicas {
         /// The requested number.
         replicas: u8,
@@ -246,7 +246,7 @@ impl Placement {
         let hash = KEY.hasher().update(self.control.as_hash().as_bytes()).update(key).finish();
         let front = *hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         let number = u64::from_be_bytes(front) % u64::from(self.partitioning.partitions);
-        u16::try_from(number).expect("below the number of partitions")
+        u16::try_from(number).expect("the remainder is below the partition count, a u16")
     }
 
     /// Returns the joined members ranked for a partition, owners first.

@@ -29,7 +29,8 @@ impl Message {
     /// If names or values exceed their limits.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(MAX_BYTES.min(1 << 10));
-        let short = |len: usize| u8::try_from(len).expect("the bounds are those of a byte");
+        let short =
+            |len: usize| u8::try_from(len).expect("name lengths and the value count fit in a u8");
         writer.u8(VERSION).u8(self.asks.into()).u8(short(self.values.len()));
         for (name, value) in &self.values {
             writer.u8(short(name.len())).slice(name.as_bytes()).bytes16(value);

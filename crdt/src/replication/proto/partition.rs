@@ -31,5 +31,5 @@ pub fn genesis_of(control: &Genesis, partition: u16) -> Genesis {
     let salt = *hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
     let owners = control.owners().iter().copied();
     let genesis = Genesis::new(Mode::Open, salt, control.name(), owners);
-    genesis.expect("its name and owners stand in a genesis already")
+    genesis.expect("the name and owners come from a valid genesis")
 }

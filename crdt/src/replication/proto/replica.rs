@@ -172,10 +172,10 @@ impl From<SecretKey> for Keys {
 #[non_exhaustive]
 pub enum OpenError<E> {
     /// The space's mode isn't supported.
-    #[error("spaces of mode {0:?} are not offered by this release")]
+    #[error("unsupported space mode {0:?}")]
     Mode(Mode),
     /// The base can't be read.
-    #[error("what is stored of the space can't be read")]
+    #[error("failed to read the space from the store")]
     Rows(#[source] E),
 }
 

@@ -38,19 +38,19 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] aether_store::LogError),
     /// The list of spaces can't be written.
-    #[error("the list of spaces can't be written")]
+    #[error("failed to write the list of spaces")]
     Write(#[source] aether_store::CommitError),
     /// The store can't be read.
     #[error(transparent)]
     Read(#[from] aether_store::ReadError),
     /// The list of spaces is in a format unknown to this release.
     #[error(
-        "the list of spaces is of another release, whose rows this one can't read; export the \
-         spaces by that release, and import them"
+        "the list of spaces is in an unsupported format; export the spaces with the release that \
+         wrote it, then import them"
     )]
     List,
     /// A space can't be opened.
-    #[error("space {space} can't be opened")]
+    #[error("failed to open space {space}")]
     Space {
         /// The space.
         space: SpaceId,
@@ -59,10 +59,10 @@ pub enum StartError {
         source: OpenError,
     },
     /// Spaces are open already on this node.
-    #[error("the spaces of this node are open already; clone their handle")]
+    #[error("spaces are already open on this node; clone the existing `Spaces` handle")]
     Taken,
     /// The driver's thread can't be started.
-    #[error("no thread can be had for the spaces")]
+    #[error("failed to start the replication thread")]
     Thread(#[source] std::io::Error),
     /// The node has stopped.
     #[error("the node has stopped")]

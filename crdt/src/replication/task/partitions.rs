@@ -139,7 +139,7 @@ impl Driver {
                 if let Some(open) = self.part(&space) {
                     match open.replica.covers(&rows) {
                         Ok(covers) => drop(reply.send((covers, open.is_covered_by(&rows)))),
-                        Err(error) => tracing::error!(%error, "a partition can't be read"),
+                        Err(error) => tracing::error!(%error, "failed to read partition"),
                     }
                 }
             }
@@ -181,7 +181,7 @@ impl Driver {
                 Some(opened)
             }
             Err(error) => {
-                tracing::error!(%space, %error, "a partition can't be opened");
+                tracing::error!(%space, %error, "failed to open partition");
                 None
             }
         }

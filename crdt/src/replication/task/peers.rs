@@ -162,7 +162,7 @@ impl Driver {
         let ours = tag_prefix(&tag(&space, &self.key.public(), to));
         let Some(link) = self.links.get(&peer) else { return };
         if link.frames.try_send(Frame::Message(ours, message.into())).is_err() {
-            tracing::debug!(%peer, "a link of spaces is full, and ends");
+            tracing::debug!(%peer, "replication stream's send queue is full: closing the stream");
             self.drop_link(&peer);
         }
     }
@@ -171,7 +171,7 @@ impl Driver {
     pub(super) fn close(&mut self, space: SpaceId, key: &PublicKey, fault: Option<Fault>) {
         let Some(peer) = self.link_of(key) else { return };
         if let Some(fault) = fault {
-            tracing::warn!(%space, %peer, ?fault, "a peer broke the protocol of spaces");
+            tracing::warn!(%space, %peer, ?fault, "peer violated the replication protocol");
             // Makes the link task delay redialing. If it is busy, a later fault will reach it.
             let _ = self.faults.try_send(peer);
             return self.drop_link(&peer);

@@ -284,7 +284,10 @@ impl Driver {
                     }
                     Err(ReadError::Corrupt { key, .. }) => key,
                     Err(error) => {
-                        tracing::error!(%error, "a deleted space is removed after a restart");
+                        tracing::error!(
+                            %error,
+                            "failed to remove a deleted space's data: will retry after a restart"
+                        );
                         self.removals.sweeping.pop_front();
                         return;
                     }

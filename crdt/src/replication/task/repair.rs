@@ -66,7 +66,7 @@ pub enum RepairError {
     #[error(transparent)]
     Write(#[from] CommitError),
     /// A space can't be rebuilt.
-    #[error("the space {space} can't be made anew")]
+    #[error("failed to rebuild space {space}")]
     Space {
         /// The space.
         space: SpaceId,
@@ -75,7 +75,7 @@ pub enum RepairError {
         source: OpenError,
     },
     /// Data written to the new store can't be read back.
-    #[error("the repaired space {space} can't be read back; check the disk: {reason}")]
+    #[error("failed to read back the repaired space {space}; check the disk: {reason}")]
     Unreadable {
         /// The space.
         space: SpaceId,

@@ -47,14 +47,18 @@ impl Driver {
         let ends = self.tips.iter().filter(goes_on).map(|((space, _), tip)| write_tip(space, tip));
         let ends: Vec<Vec<u8>> = ends.collect();
         let mark = marker::make(self.store.path()).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the folder isn't marked: new feeds will begin");
+            tracing::warn!(
+                %error,
+                "failed to mark the data folder: new feeds will be started after a restart"
+            );
             None
         });
         let Some(mark) = mark else { return };
         let mut batch = Batch::new();
         batch.rewrite(&self.tips_log, [vec![mark], ends].concat()).use_reserve();
         if let Err(error) = self.store.commit(batch, Durability::Synced).await {
-            tracing::warn!(%error, "where own feeds end isn't written down: new ones will begin");
+            tracing::warn!(%error, "failed to save the positions of this node's feeds: new feeds \
+                                    will be started after a restart");
         }
     }
 }

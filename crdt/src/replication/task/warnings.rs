@@ -25,26 +25,27 @@ impl Driver {
 fn describe(warning: &Warning, now: Wall) -> String {
     match warning {
         Warning::Ahead { peer, by } => format!(
-            "this node's clock is {} ahead of that of {}, which takes what this node writes only \
-             when its own shows that time: set the one that is wrong",
+            "this node's clock is {} ahead of peer {}, which accepts this node's writes only once \
+             its own clock catches up: correct whichever clock is wrong",
             humanize(*by),
             peer_id(peer)
         ),
         Warning::Waiting { until } => format!(
-            "this node's clock was ahead, and what it wrote then is taken by others in {}; what \
-             it writes now they take at once, also if it is the same again",
+            "this node's clock was ahead: peers will accept the writes made during that time in \
+             {}; new writes, including repeats of those, are accepted immediately",
             humanize(until.since(now))
         ),
         Warning::Early { author, until } => format!(
-            "the clock of {} is ahead of this node's, or was: what it wrote then is taken in {}; \
-             set the one that is wrong",
+            "the clock of peer {} is or was ahead of this node's: its writes from that time will \
+             be accepted in {}; correct whichever clock is wrong",
             peer_id(author),
             humanize(until.since(now))
         ),
-        Warning::Twin => "another node writes with this node's key, which isn't supported, and \
-                          some of what either writes may reach nobody: stop one of the two, and \
-                          give it a data folder of its own"
-            .to_owned(),
+        Warning::Twin => {
+            "another node is writing with this node's key, which is unsupported and may lose \
+             writes of either node: stop one of them and give it its own data folder"
+                .to_owned()
+        }
     }
 }
 

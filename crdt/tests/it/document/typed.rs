@@ -241,8 +241,7 @@ fn another_shape_is_an_error_that_says_where() {
     assert_eq!(place(error.clone()).0, "cards/1/votes");
     assert_eq!(
         error.to_string(),
-        "the document has another shape than the program's type, at cards/1/votes: \
-         unexpected string"
+        "the document does not match the expected type at cards/1/votes: unexpected string"
     );
     let (at, reason) = place(view.hydrate_at::<String>(ROOT, "nothing").unwrap_err());
     assert_eq!((&at[..], &reason[..]), ("nothing", "unexpected None"));

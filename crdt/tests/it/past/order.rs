@@ -124,7 +124,7 @@ fn a_void_change_leaves_no_trace_and_voids_what_builds_on_it() {
 }
 
 #[test]
-#[should_panic(expected = "not the one that judged")]
+#[should_panic(expected = "the index changed after the change was validated")]
 fn a_verdict_is_of_no_use_once_another_change_was_added() {
     let Past { mut index, .. } = Past::default();
     let bytes = |by| change(by, 1, 1, &[], &put()).bytes();

@@ -9,11 +9,11 @@ impl Body {
     /// # Panics
     /// If local edits are pending, or accepted changes haven't been applied.
     pub(in super::super) fn fork(&self, at: Option<&[ChangeHash]>) -> Result<Option<Self>, Broken> {
-        assert!(self.accepted.is_empty(), "something is taken and not applied");
+        assert!(self.accepted.is_empty(), "accepted changes must be applied first");
         let document = match &self.core {
             Core::Idle(document) => document,
             Core::Broken => return Err(Broken),
-            Core::Open(_) => panic!("own edits are pending"),
+            Core::Open(_) => panic!("pending local edits must be committed first"),
         };
         let Some(heads) = at else {
             let document = guarded(|| document.clone())?;
@@ -56,7 +56,7 @@ impl Body {
         &self,
         heads: &[ChangeHash],
     ) -> Result<Vec<Patch>, Broken> {
-        assert!(self.accepted.is_empty(), "something is taken and not applied");
+        assert!(self.accepted.is_empty(), "accepted changes must be applied first");
         let Some(before) = self.view_at(heads)? else { return Err(Broken) };
         let touched = patches::all_visible(&before, &self.view()?)?;
         patches::Baseline::in_view(&before, touched)?.diff(self)

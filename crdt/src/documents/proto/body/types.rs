@@ -8,7 +8,7 @@ use crate::documents::proto::{
 ///
 /// The body returns this error from now on. The document's changes remain valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the document in memory is broken")]
+#[error("the in-memory document is corrupt")]
 pub struct Broken;
 
 /// The reason why a change was rejected.
@@ -18,7 +18,7 @@ pub enum Refused {
     #[error("the change is malformed")]
     Malformed(#[source] DecodeError),
     /// The change is void.
-    #[error("the change is void")]
+    #[error("the change is invalid for this document")]
     Void(#[source] VoidReason),
     /// The change can't be validated because the body is broken.
     #[error(transparent)]
@@ -41,7 +41,7 @@ impl Refused {
 #[non_exhaustive]
 pub enum CommitError {
     /// The change is invalid, and every replica would reject it.
-    #[error("others would refuse the change")]
+    #[error("other replicas would reject the change")]
     Refused(#[source] Refused),
     /// See [`Broken`].
     #[error(transparent)]
@@ -50,7 +50,7 @@ pub enum CommitError {
 
 /// Automerge failed to load a saved document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the file is damaged")]
+#[error("the saved document is corrupt")]
 pub struct LoadError;
 
 /// A committed local change, encoded for replication.

@@ -72,7 +72,7 @@ impl Mark {
 
 /// The ends at which a mark expands to cover inserted text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the variant names are self-explanatory")]
 pub enum Expand {
     Before,
     #[default]

@@ -12,16 +12,16 @@ use crate::log::proto::{
 #[non_exhaustive]
 pub enum Refusal {
     /// The entry's feed is void.
-    #[error("the feed is void")]
+    #[error("the feed is not authorized")]
     Void(#[from] Void),
     /// The entry's access operation exceeds its feed's rank. The feed is cut before it.
-    #[error("a feed of an {rank} may not change access like that")]
+    #[error("a feed with the role {rank} is not allowed to make this access change")]
     Beyond {
         /// The feed's rank.
         rank: Role,
     },
     /// The space has no capacity for the entry's access operation.
-    #[error("no room")]
+    #[error("limit reached")]
     Full(#[from] Full),
 }
 

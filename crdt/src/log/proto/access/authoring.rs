@@ -14,19 +14,19 @@ use crate::log::proto::{
 #[non_exhaustive]
 pub enum ChangeError {
     /// The author's feed is void.
-    #[error("the author's feed does not stand")]
+    #[error("the author's feed is not authorized")]
     Void(#[from] Void),
     /// The author was removed, so new entries in the feed don't count.
-    #[error("the author was removed")]
+    #[error("the author was removed from the space")]
     Removed,
     /// The author is neither owner nor admin in the feed.
-    #[error("a {rank} changes nobody's access")]
+    #[error("a {rank} is not allowed to change access")]
     Rank {
         /// The feed's rank.
         rank: Role,
     },
     /// The role to grant, or the member to remove, ranks too high for the author.
-    #[error("an {rank} can neither grant the role of {role} nor take it away")]
+    #[error("an {rank} is not allowed to grant or revoke the {role} role")]
     Above {
         /// The author's rank.
         rank: Role,
@@ -34,28 +34,31 @@ pub enum ChangeError {
         role: Role,
     },
     /// The member is an owner, or would become one. Owners are fixed when the space is founded.
-    #[error("the owners of a space are the same for ever")]
+    #[error("the owners of a space cannot be changed")]
     Owner,
     /// The member has the role, or a higher one: to lower it, remove the member first.
-    #[error("the member is a {role} already")]
+    #[error("the member already has the {role} role")]
     Has {
         /// The member's current role.
         role: Role,
     },
     /// No valid grant names the member.
-    #[error("no grant names the member")]
+    #[error("member not found: it has not been granted a role")]
     Unknown,
     /// The member was removed, and no removal is pending.
-    #[error("the member was removed already")]
+    #[error("the member was already removed")]
     AlreadyRemoved,
     /// The member has more removals than one grant can override, and needs a new key.
-    #[error("more removals stand against the member than a grant can override, which are 16")]
+    #[error(
+        "the member has more than 16 removals, too many for a grant to override: it needs a new \
+         key"
+    )]
     TooManyRemovals,
     /// The tips to preserve aren't valid pins.
-    #[error("what the removal leaves standing breaks the rules of pins")]
+    #[error("invalid list of entries for the removal to preserve")]
     Pins(#[from] AccessError),
     /// The space has no capacity for more access operations.
-    #[error("no room")]
+    #[error("limit reached")]
     Full(#[from] Full),
 }
 

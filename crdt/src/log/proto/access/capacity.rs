@@ -69,5 +69,5 @@ impl Access {
 /// named by them. A sixteenth of each is reserved for owners. An owner frees capacity by removing
 /// the admin who used it up, and pinning little of that admin's feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the space has no room for one more change of access")]
+#[error("the space has reached its limit of access changes")]
 pub struct Full;

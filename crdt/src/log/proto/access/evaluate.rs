@@ -30,16 +30,16 @@ pub enum FeedStatus {
 #[non_exhaustive]
 pub enum Void {
     /// The feed has no grant, its author isn't an owner, and the space isn't open.
-    #[error("the author is a stranger here")]
+    #[error("the author is not a member of the space")]
     Stranger,
     /// The feed's grant isn't held, isn't a grant to its author, or doesn't count.
-    #[error("the grant of the feed does not stand")]
+    #[error("the feed's grant is missing or invalid")]
     Grant,
     /// The grant makes its author a reader.
-    #[error("a reader writes nothing")]
+    #[error("the author has read-only access")]
     Reader,
     /// The author was removed, and a removal preserves nothing of the feed.
-    #[error("the author was removed, and nothing of the feed left standing")]
+    #[error("the author was removed, and none of the feed's entries were preserved")]
     Removed {
         /// One such removal, identified by its last entry.
         by: EntryId,

@@ -216,21 +216,21 @@ fn read_pair(body: &[u8], max: usize) -> Option<(Vec<u8>, Vec<u8>)> {
 #[non_exhaustive]
 pub enum ArchiveError {
     /// The file doesn't start with the magic bytes.
-    #[error("this is no archive of a space; `aether space export` makes one")]
+    #[error("not a space archive; create one with `aether space export`")]
     Other,
     /// A later release wrote the archive.
-    #[error("the archive has version {version}, which this release doesn't know; upgrade")]
+    #[error("unsupported archive version {version}; upgrade to a newer release")]
     Version {
         /// Version found.
         version: u8,
     },
     /// The genesis is invalid.
-    #[error("the archive's space is none")]
+    #[error("the archive's genesis record is invalid")]
     Genesis(#[from] GenesisError),
     /// The archive is truncated.
     #[error(
-        "the archive isn't whole: it ends at byte {at}, in record {record}; copy it again, or \
-         export the space again"
+        "the archive is truncated at byte {at}, in record {record}; copy it again, or export the \
+         space again"
     )]
     Torn {
         /// The truncated record.
@@ -240,8 +240,8 @@ pub enum ArchiveError {
     },
     /// The archive is corrupt.
     #[error(
-        "the archive was damaged: bytes {from} to {to}, record {record}, aren't what was written; \
-         copy it again, or export the space again"
+        "the archive is corrupt in record {record} (bytes {from} to {to}); copy it again, or \
+         export the space again"
     )]
     Changed {
         /// The corrupt record.
@@ -252,7 +252,7 @@ pub enum ArchiveError {
         to: u64,
     },
     /// A record has an unknown kind.
-    #[error("record {record} of the archive is of kind {kind}, which this release doesn't know")]
+    #[error("record {record} of the archive has unsupported kind {kind}")]
     Unknown {
         /// The record's number.
         record: u64,
@@ -260,13 +260,13 @@ pub enum ArchiveError {
         kind: u8,
     },
     /// A record has a valid checksum but violates the format.
-    #[error("record {record} of the archive breaks the rules of archives; export the space again")]
+    #[error("record {record} of the archive is malformed; export the space again")]
     Malformed {
         /// The record's number.
         record: u64,
     },
     /// Bytes follow the end record.
-    #[error("the archive ends at byte {at}, and something else is behind it; cut that off")]
+    #[error("unexpected data after the end of the archive; truncate the file to {at} bytes")]
     Behind {
         /// The offset at which the archive ends.
         at: u64,

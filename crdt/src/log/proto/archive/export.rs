@@ -177,7 +177,8 @@ impl<B: Base> Export<B> {
         let Some(stored) = self.store.stored(&Walker::new(local, tip, 0))? else {
             return Ok(false);
         };
-        let header = Header::decode(&stored.header).expect("what was put is read back");
+        let header =
+            Header::decode(&stored.header).expect("rows written by this store are well-formed");
         if may_wait && self.must_wait(&header, stored.position)? {
             self.waiting_ids.insert(stored.id);
             self.waiting.push_back(named);

@@ -20,28 +20,28 @@
 #[non_exhaustive]
 pub enum ColumnError {
     /// The input ends in the middle of a value.
-    #[error("bytes are missing")]
+    #[error("unexpected end of input")]
     Truncated,
     /// An integer in a longer form than needed.
-    #[error("an integer is not in its shortest form")]
+    #[error("overlong integer encoding")]
     Overlong,
     /// An integer that doesn't fit, or a value out of its range.
     #[error("a value is out of range")]
     Range,
     /// Runs that an encoder would have merged, split or omitted.
-    #[error("the runs are not those of an encoder")]
+    #[error("non-canonical run-length encoding")]
     Runs,
     /// Text that isn't UTF-8.
-    #[error("text is not UTF-8")]
+    #[error("text is not valid UTF-8")]
     Text,
     /// A null where none is allowed.
-    #[error("a value is null that can't be")]
+    #[error("unexpected null value")]
     Null,
     /// A column of only nulls or false, which must be omitted.
-    #[error("it says nothing and must be left out")]
+    #[error("a column of only null or false values must be omitted")]
     Blank,
     /// More or fewer values than there are operations or predecessors.
-    #[error("it has not as many values as it must")]
+    #[error("wrong number of values in the column")]
     Count,
 }
 

@@ -137,7 +137,7 @@ impl AccessOp {
             Self::Discard { feed, runs } => {
                 writer.u8(3);
                 feed.write(&mut writer);
-                writer.u16(u16::try_from(runs.len()).expect("384 at most"));
+                writer.u16(u16::try_from(runs.len()).expect("a discard has at most 384 ranges"));
                 for run in runs {
                     writer.u64(run.first).u64(run.last);
                 }
@@ -221,7 +221,7 @@ fn ascending<T: Ord>(list: &[T]) -> Result<(), AccessError> {
 
 /// A length that was checked against a bound below 256.
 fn count(len: usize) -> u8 {
-    u8::try_from(len).expect("the bounds are below 256")
+    u8::try_from(len).expect("the length was checked to be below 256")
 }
 
 /// An error for an invalid access operation.
@@ -229,30 +229,30 @@ fn count(len: usize) -> u8 {
 #[non_exhaustive]
 pub enum AccessError {
     /// No such kind.
-    #[error("an operation on access of kind {kind} is not known here")]
+    #[error("unsupported access operation kind {kind}")]
     Kind {
         /// Kind found.
         kind: u8,
     },
     /// The role can't be granted.
-    #[error("only reader, writer and admin can be granted")]
+    #[error("invalid role: only reader, writer and admin can be granted")]
     Role,
     /// The continuation flag is neither 0 nor 1.
-    #[error("a removal says neither that it ends nor that it goes on")]
+    #[error("invalid continuation flag in a removal: expected 0 or 1")]
     More,
     /// A list's length is out of bounds.
     #[error(
-        "a grant overrides at most 16 removals, a removal pins at most 128 entries, a discard \
-         names 1 to 384 runs"
+        "invalid list length: the limits are 16 overridden removals per grant, 128 pinned entries \
+         per removal and 1 to 384 ranges per discard"
     )]
     TooMany,
     /// A list is unsorted or has duplicates.
-    #[error("a list is not strictly ascending")]
+    #[error("a list is unsorted or has duplicates")]
     Order,
     /// An entry's number is zero.
-    #[error("the numbers of entries begin at 1")]
+    #[error("invalid entry number 0: numbers start at 1")]
     Number,
     /// Too short or too long.
-    #[error("the operation on access is torn")]
+    #[error("malformed access operation")]
     Torn(#[from] WireError),
 }

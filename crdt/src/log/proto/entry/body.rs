@@ -125,7 +125,7 @@ impl Body {
         writer.u64(self.number).array(self.previous.as_bytes()).u64(self.time.to_bits());
         writer.u32(self.content.bytes).u16(self.content.groups);
         writer.array(self.content.root.as_bytes());
-        writer.u8(u8::try_from(self.frontier.len()).expect("at most 64 rows"));
+        writer.u8(u8::try_from(self.frontier.len()).expect("a frontier has at most 64 rows"));
         self.frontier.iter().for_each(|row| row.write(&mut writer));
         match self.authority {
             None => {}

@@ -135,9 +135,9 @@ fn encode(groups: &BTreeMap<Collection, Vec<Vec<u8>>>, len: usize) -> Vec<u8> {
     let mut writer = Writer::with_capacity(len);
     for (collection, ops) in groups {
         writer.array(collection.id()).u8(collection.kind().to_byte());
-        writer.u32(u32::try_from(ops.len()).expect("at most 65,536 operations"));
+        writer.u32(u32::try_from(ops.len()).expect("a payload has at most 65,536 operations"));
         for op in ops {
-            writer.u32(u32::try_from(op.len()).expect("at most 1 MiB")).slice(op);
+            writer.u32(u32::try_from(op.len()).expect("a payload is at most 1 MiB")).slice(op);
         }
     }
     writer.finish()
@@ -151,15 +151,15 @@ pub enum DraftError {
     #[error("the entry is full")]
     Full,
     /// The key doesn't belong to the feed's author.
-    #[error("the key is not the author's")]
+    #[error("the signing key does not belong to the feed's author")]
     Key,
     /// The feed's timestamps are exhausted.
-    #[error("there is no time after the feed's last")]
+    #[error("timestamp overflow: the feed's last entry has the maximum timestamp")]
     Time,
     /// The header would break a rule.
-    #[error("the header would break a rule")]
+    #[error("the entry's header would be invalid")]
     Header(#[from] HeaderError),
     /// The payload would break a rule.
-    #[error("the payload would break a rule")]
+    #[error("the entry's payload would be invalid")]
     Payload(#[from] PayloadError),
 }

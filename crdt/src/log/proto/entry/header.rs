@@ -135,13 +135,15 @@ impl Header {
     /// The bytes are too short to be a header.
     pub fn time_of(bytes: &[u8]) -> Hybrid {
         const TIME: usize = 1 + 1 + 32 + 32 + 8 + 8 + 32;
-        let time = bytes[TIME..].first_chunk().expect("a header has its time there");
+        let time = bytes[TIME..]
+            .first_chunk()
+            .expect("an encoded header is long enough to contain a timestamp");
         Hybrid::from_bits(u64::from_be_bytes(*time))
     }
 
     /// Encodes the header as in the table above.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.body.encode().expect("the rules were checked when it was made");
+        let mut bytes = self.body.encode().expect("the header was validated on construction");
         bytes.extend_from_slice(self.signature.as_bytes());
         bytes
     }
@@ -173,7 +175,7 @@ impl Header {
 
     /// Validates and signs a header. The caller must pass the author's key.
     pub(super) fn sign(body: Body, key: &SecretKey) -> Result<Checked<Self>, HeaderError> {
-        debug_assert_eq!(key.public(), body.feed.author, "an author signs for itself");
+        debug_assert_eq!(key.public(), body.feed.author, "the signing key must be the author's");
         let hash = HEADER.hash(&body.encode()?);
         Ok(Checked(Self { body, hash, signature: key.sign(&hash) }))
     }
@@ -234,43 +236,47 @@ impl<T> Deref for Checked<T> {
 #[non_exhaustive]
 pub enum HeaderError {
     /// The input exceeds the maximum header size.
-    #[error("a header has at most 12,288 bytes, not {len}")]
+    #[error("header too large: {len} bytes, the limit is 12,288")]
     TooLong {
         /// Length found, in bytes.
         len: usize,
     },
     /// Written by a later release.
-    #[error("header version {version} is not known here; a newer release may read it")]
+    #[error("unsupported header version {version}; a newer release may support it")]
     Version {
         /// Version found.
         version: u8,
     },
     /// Unknown flags are set.
-    #[error("flags of {flags:#010b} are not known here")]
+    #[error("unsupported header flags {flags:#010b}")]
     Flags {
         /// Flags found.
         flags: u8,
     },
     /// The number is zero.
-    #[error("the numbers of entries begin at 1")]
+    #[error("invalid entry number 0: numbers start at 1")]
     Number,
     /// A first header has a parent, or a later header has none.
-    #[error("all headers but the first follow another")]
+    #[error(
+        "invalid parent hash: required in every header except a feed's first, which must have none"
+    )]
     Previous,
     /// The payload's length, group count and root are inconsistent or out of bounds.
-    #[error("what the header says of its payload can't be")]
+    #[error("invalid payload length, group count or root hash in the header")]
     Content,
     /// Frontier rows are unsorted or too many, or cite the feed itself or number 0.
-    #[error("the frontier breaks its rules")]
+    #[error("invalid frontier in the header")]
     Frontier,
     /// The authority is missing, is in a later header, or isn't a valid entry id.
-    #[error("the first header states an authority, and no others")]
+    #[error(
+        "invalid authority field: required in a feed's first header and not allowed in later ones"
+    )]
     Authority,
     /// The access operation is invalid.
-    #[error("the operation on access breaks its rules")]
+    #[error("invalid access operation")]
     Access(#[from] AccessError),
     /// Too short, too long, or a length out of bounds.
-    #[error("the header is torn")]
+    #[error("malformed header")]
     Torn(#[from] WireError),
 }
 
@@ -279,16 +285,16 @@ pub enum HeaderError {
 #[non_exhaustive]
 pub enum ChainError {
     /// Another space, author or incarnation.
-    #[error("the headers are of different feeds")]
+    #[error("the headers belong to different feeds")]
     OtherFeed,
     /// The numbers aren't consecutive.
-    #[error("the numbers of a feed have no gap")]
+    #[error("the entry numbers are not consecutive")]
     Number,
     /// The header links to a different parent.
-    #[error("the header does not link to the one before it")]
+    #[error("the header's parent hash does not match the previous header")]
     Link,
     /// The header's time isn't later than its parent's.
-    #[error("times rise strictly along a feed")]
+    #[error("the header's timestamp is not later than the previous header's")]
     Time,
 }
 
@@ -297,12 +303,12 @@ pub enum ChainError {
 #[non_exhaustive]
 pub enum SpaceRuleError {
     /// The header belongs to another space.
-    #[error("the header is of another space")]
+    #[error("the header belongs to a different space")]
     OtherSpace,
     /// An entry in an owner's own feed has a payload or a frontier.
-    #[error("an owner's own feed has no payloads and no frontiers")]
+    #[error("unexpected payload or frontier in an owner key's feed")]
     OwnersFeed,
     /// An author other than an owner discards payloads.
-    #[error("only an owner's own feed discards payloads")]
+    #[error("only an owner key's feed is allowed to discard payloads")]
     Discard,
 }

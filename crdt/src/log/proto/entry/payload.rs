@@ -200,8 +200,8 @@ impl Payload {
         });
         let hashes: Vec<Hash> = hashes.collect();
         Content {
-            bytes: u32::try_from(self.bytes.len()).expect("at most 1 MiB"),
-            groups: u16::try_from(self.groups.len()).expect("at most 256 groups"),
+            bytes: u32::try_from(self.bytes.len()).expect("a payload is at most 1 MiB"),
+            groups: u16::try_from(self.groups.len()).expect("a payload has at most 256 groups"),
             root: merkle::root(&hashes),
         }
     }
@@ -237,7 +237,7 @@ fn op_hash(op: &[u8]) -> Hash {
 }
 
 fn group_hash(collection: &Collection, count: usize, ops: &Hash) -> Hash {
-    let count = u32::try_from(count).expect("at most 65,536 operations");
+    let count = u32::try_from(count).expect("a payload has at most 65,536 operations");
     GROUP
         .hasher()
         .update(&collection.id)
@@ -252,33 +252,33 @@ fn group_hash(collection: &Collection, count: usize, ops: &Hash) -> Hash {
 #[non_exhaustive]
 pub enum PayloadError {
     /// The payload has too many bytes.
-    #[error("a payload has at most 1 MiB, not {len} bytes")]
+    #[error("payload too large: {len} bytes, the limit is 1 MiB")]
     TooLong {
         /// Length found, in bytes.
         len: usize,
     },
     /// The payload has too many groups.
-    #[error("a payload has at most 256 groups")]
+    #[error("too many groups in a payload: the limit is 256")]
     TooManyGroups,
     /// The payload has too many operations.
-    #[error("a payload has at most 65,536 operations")]
+    #[error("too many operations in a payload: the limit is 65,536")]
     TooManyOps,
     /// A group without operations.
-    #[error("a group has at least one operation")]
+    #[error("invalid payload: a group has no operations")]
     EmptyGroup,
     /// Groups are unsorted, or two have the same collection.
-    #[error("the groups are not strictly ascending")]
+    #[error("invalid payload: the groups are unsorted or have duplicates")]
     Order,
     /// No such kind of collection.
-    #[error("a collection of kind {kind} is not known here")]
+    #[error("unsupported collection kind {kind}")]
     Kind {
         /// Kind found.
         kind: u8,
     },
     /// The payload doesn't match the header's commitment.
-    #[error("the payload is not this header's")]
+    #[error("the payload does not match its header")]
     OtherHeader,
     /// Too short, or a length beyond the end.
-    #[error("the payload is torn")]
+    #[error("malformed payload")]
     Torn(#[from] WireError),
 }

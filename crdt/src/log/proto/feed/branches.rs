@@ -293,17 +293,17 @@ impl Branches {
                 self.set_fork(old, &node);
             }
             Placed::Lowered { beside, .. } => {
-                let [smaller, _] = self.fork.expect("a fork that is lowered is there");
+                let [smaller, _] = self.fork.expect("lowering a fork requires a forked feed");
                 let old = Branch { head: beside, tip: smaller.tip };
                 self.set_fork(old, &node);
             }
             Placed::Replaced { .. } if is_child_of(&node, self.trunk) => {
-                let [smaller, _] = self.fork.expect("a head that is replaced is there");
+                let [smaller, _] = self.fork.expect("replacing a head requires a forked feed");
                 self.set_fork(smaller, &node);
             }
             Placed::Replaced { evicted } => {
                 let branch = self.branch_of(evicted, kept);
-                let branches = self.fork.as_mut().expect("a branch that is replaced is there");
+                let branches = self.fork.as_mut().expect("replacing a branch requires a fork");
                 branches[branch].tip = node.tip();
             }
             Placed::Held | Placed::Gap | Placed::Lost { .. } => {}
@@ -316,7 +316,7 @@ impl Branches {
         let branches = self.fork.iter_mut().flatten().map(|branch| &mut branch.tip);
         // In a forked feed, a child of the trunk's end is never appended.
         let tip = branches.chain([&mut self.trunk]).find(|tip| is_child_of(node, **tip));
-        *tip.expect("what is appended links to a tip") = node.tip();
+        *tip.expect("an appended entry is the child of a tip") = node.tip();
     }
 
     /// Sets the fork to a branch and a new entry, directly above the entry's parent.
@@ -335,13 +335,17 @@ impl Branches {
     /// Returns the branch of a retained entry above the fork, by walking up from it to the height
     /// of the shorter branch's tip.
     fn branch_of(&self, tip: Tip, kept: &impl Kept) -> usize {
-        let branches = self.fork.as_ref().expect("an entry above the fork");
+        let branches = self
+            .fork
+            .as_ref()
+            .expect("the feed is forked, since the entry is above the fork point");
         let shorter = usize::from(branches[1].tip.number < branches[0].tip.number);
         let end = branches[shorter].tip;
         let mut at = tip;
         while at.number < end.number {
             // The entry is the tip of neither branch, so it has a child.
-            let child = kept.child(at.number + 1, at.hash).expect("below a tip there is a child");
+            let child =
+                kept.child(at.number + 1, at.hash).expect("an entry that is not a tip has a child");
             at = child.tip();
         }
         if at == end { shorter } else { 1 - shorter }

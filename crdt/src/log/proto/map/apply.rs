@@ -158,7 +158,7 @@ where
 {
     let Some(Placed { collection, .. }) = group.first() else { return Ok(()) };
     let entry = &batch.entry;
-    let local = feeds.local(&entry.feed).expect("the feed of what is applied has a number");
+    let local = feeds.local(&entry.feed).expect("an applied entry's feed is in the catalog");
     let named = rows::absent_in(collection, &entry.feed, entry.number, entry.tag());
     let mut has_absent = scan_prefix(rows, &named).next().transpose()?.is_some();
     for placed in group {

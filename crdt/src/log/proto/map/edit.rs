@@ -107,20 +107,20 @@ impl Edit {
 #[non_exhaustive]
 pub enum EditError {
     /// A key that is too long.
-    #[error("a key has at most 1,024 bytes, not {len}")]
+    #[error("key too long: {len} bytes, the limit is 1,024")]
     Key {
         /// Length in bytes.
         len: usize,
     },
     /// A value that is too large.
-    #[error("a value has at most 1,040,384 bytes, not {len}")]
+    #[error("value too large: {len} bytes, the limit is 1,040,384")]
     Value {
         /// Length in bytes.
         len: usize,
     },
     /// The action is for another kind of collection, a set element has a value, or a register has a
     /// key.
-    #[error("a collection of kind {kind:?} takes no such edit")]
+    #[error("unsupported edit for a collection of kind {kind:?}")]
     Kind {
         /// The collection's kind.
         kind: Kind,
@@ -214,13 +214,13 @@ where
 #[non_exhaustive]
 pub enum WriteError<E: Error + 'static> {
     /// The feed's total for a counter doesn't fit in 64 bits.
-    #[error("edit {at} makes the feed's total too large")]
+    #[error("edit {at} overflows this feed's 64-bit total for the counter")]
     Overflow {
         /// The index of the edit, from 0.
         at: usize,
     },
     /// The rows can't be read.
-    #[error("the rows can't be read")]
+    #[error("failed to read from the store")]
     Rows(#[source] E),
 }
 
@@ -352,7 +352,8 @@ impl KeyPlan {
             return Vec::new();
         }
         let over = if step.overwrites { &self.others[..] } else { &[] };
-        let ops = Op::all(key, over, change.clone()).expect("an edit keeps the limits of keys");
+        let ops = Op::all(key, over, change.clone())
+            .expect("the edit's size limits were checked on construction");
         ops.iter().map(Op::encode).collect()
     }
 }
@@ -372,7 +373,7 @@ impl Plan {
     /// Adds an edit if it fits, and returns whether it did.
     fn try_add(&mut self, limits: &Limits, edit: &Edit, step: Step) -> bool {
         let at = (edit.collection, edit.key.clone());
-        let key = self.keys.get_mut(&at).expect("the key was looked up");
+        let key = self.keys.get_mut(&at).expect("the key's state was loaded before planning");
         let ops = key.ops(&edit.key, &step);
         let size = |ops: &[Vec<u8>]| ops.iter().map(|op| op.len() + OP_OVERHEAD).sum::<usize>();
         let bytes = self.bytes - size(&key.ops) + size(&ops);
@@ -403,9 +404,12 @@ impl Plan {
     /// Removes the values of as many feeds as allowed, for a first edit that references too many.
     fn clear_some(&mut self, limits: &Limits, edit: &Edit) {
         let at = (edit.collection, edit.key.clone());
-        let key = self.keys.get_mut(&at).expect("the key was looked up");
+        let key = self.keys.get_mut(&at).expect("the key's state was loaded before planning");
         let all: BTreeSet<FeedId> = key.others.iter().map(|dot| dot.feed).collect();
-        assert!(all.len() > limits.named, "any other edit fits an entry of its own");
+        assert!(
+            all.len() > limits.named,
+            "only an edit that references too many feeds can overflow an empty entry"
+        );
         self.named = all.into_iter().take(limits.named).collect();
         key.others.retain(|dot| self.named.contains(&dot.feed));
         let step = Step { total: 0, overwrites: true, change: Some(Change::Remove) };

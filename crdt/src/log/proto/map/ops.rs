@@ -130,7 +130,8 @@ impl Op {
         let mut feeds: Vec<FeedId> = self.over.iter().map(|dot| dot.feed).collect();
         feeds.dedup();
         let mut writer = Writer::default();
-        let byte = |count: usize| u8::try_from(count).expect("at most 64");
+        let byte =
+            |count: usize| u8::try_from(count).expect("an operation references at most 64 dots");
         writer.u8(match &self.change {
             Change::Put(_) => 1,
             Change::Remove => 2,
@@ -201,33 +202,36 @@ fn read_over(reader: &mut Reader<'_>) -> Result<Vec<Dot>, OpError> {
 #[non_exhaustive]
 pub enum OpError {
     /// A key that is too long.
-    #[error("a key has at most 1,024 bytes, not {len}")]
+    #[error("key too long: {len} bytes, the limit is 1,024")]
     Key {
         /// Length in bytes.
         len: usize,
     },
     /// A value that is too long.
-    #[error("a value has at most 1,040,384 bytes, not {len}")]
+    #[error("value too large: {len} bytes, the limit is 1,040,384")]
     Value {
         /// Length in bytes.
         len: usize,
     },
     /// Too many dots or feeds.
-    #[error("an operation names at most 64 dots, not {count}")]
+    #[error("the operation overwrites too many earlier writes: {count}, the limit is 64")]
     Over {
         /// The number found.
         count: usize,
     },
     /// Dots or feeds are out of order, duplicated or unused.
-    #[error("the dots are not strictly ascending, or not of the feeds that are listed")]
+    #[error(
+        "the operation's list of overwritten writes is unsorted, has duplicates or does not match \
+         its list of feeds"
+    )]
     Order,
     /// The change type is unknown.
-    #[error("a change of kind {change} is not known here")]
+    #[error("unsupported change kind {change}")]
     Change {
         /// The byte found.
         change: u8,
     },
     /// The encoding is too short or too long.
-    #[error("the operation is torn")]
+    #[error("malformed map operation")]
     Torn(#[from] WireError),
 }

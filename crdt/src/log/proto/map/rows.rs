@@ -127,7 +127,7 @@ pub(super) fn read_key(row: &[u8]) -> (([u8; 16], u8), &[u8]) {
         reader.u8()?;
         Ok::<_, WireError>(((reader.array()?, reader.u8()?), reader.rest()))
     };
-    read().expect("what was put is read back")
+    read().expect("rows written by this store are well-formed")
 }
 
 /// Returns the prefix of a collection's absent-dot rows.

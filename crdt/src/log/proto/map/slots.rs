@@ -115,7 +115,10 @@ impl Source {
         let number = |number: usize| u64::try_from(number).expect("a payload has at most 1 MiB");
         match self {
             Self::Inline(value) => {
-                writer.u8(u8::try_from(value.len()).expect("it is short")).slice(value);
+                writer
+                    .u8(u8::try_from(value.len())
+                        .expect("an inline value is shorter than 256 bytes"))
+                    .slice(value);
             }
             Self::Payload(part) => match u8::try_from(part.len()) {
                 Ok(len) if usize::from(len) > MAX_INLINE_VALUE && len < TAG_LONG => {
@@ -176,7 +179,7 @@ fn read_rows<R: Base>(rows: &R, from: &[u8], prefix: usize) -> Result<Vec<Slot>,
         let name = Slot::read_id(&mut Reader::new(row.get(prefix..).unwrap_or_default()));
         let source = Source::read(&mut Reader::new(&value));
         let read = name.and_then(|name| Ok(Slot::new(name, source?)));
-        Ok(read.expect("what was put is read back"))
+        Ok(read.expect("rows written by this store are well-formed"))
     });
     slots.collect()
 }
@@ -205,7 +208,7 @@ pub(super) enum KeyRow {
 impl KeyRow {
     /// Reads a key's row.
     pub(super) fn read(value: &[u8]) -> Self {
-        Self::try_read(value).expect("what was put is read back")
+        Self::try_read(value).expect("rows written by this store are well-formed")
     }
 
     fn try_read(value: &[u8]) -> Result<Self, WireError> {
@@ -345,7 +348,7 @@ impl<'a> KeyEditor<'a> {
             KeyRow::Inline(inline) if inline.len() > MAX_INLINE_SLOTS => {
                 self.key_row = KeyRow::Inline(Vec::new());
                 inline.iter().try_for_each(|slot| self.put(slot, rows))?;
-                KeyRow::Spilled(u32::try_from(inline.len()).expect("a few"))
+                KeyRow::Spilled(u32::try_from(inline.len()).expect("the slot count fits in a u32"))
             }
             KeyRow::Spilled(count)
                 if usize::try_from(count).is_ok_and(|count| count <= MAX_INLINE_SLOTS) =>

@@ -45,7 +45,7 @@ where
     for row in scan_prefix(rows, &rows::keys()) {
         let (row, value) = row?;
         let ((id, kind), key) = rows::read_key(&row);
-        let kind = Kind::from_byte(kind).expect("what was put is read back");
+        let kind = Kind::from_byte(kind).expect("rows written by this store are well-formed");
         let alive = Alive::of(&Collection::from_parts(id, kind), key, &value, rows)?;
         let mut elements = alive.elements(rows, feeds)?;
         elements.sort_by_key(|element| (element.entry, element.index));
@@ -59,7 +59,7 @@ fn encode_elements(id: &CollectionId, kind: Kind, key: &[u8], elements: &[Elemen
     let mut writer = Writer::default();
     for Element { entry, index, time, value } in elements {
         writer.array(id).u8(kind.to_byte());
-        writer.u32(u32::try_from(key.len()).expect("at most 1,024 bytes")).slice(key);
+        writer.u32(u32::try_from(key.len()).expect("a key is at most 1,024 bytes")).slice(key);
         entry.write(&mut writer);
         writer.u32(*index).u64(time.to_bits());
         writer.array(VALUE.hash(value).as_bytes());

@@ -77,7 +77,7 @@ impl Catalog {
     }
 
     pub(super) fn push(&mut self, known: FeedRecord) -> u32 {
-        let local = u32::try_from(self.feeds.len()).expect("feeds are few");
+        let local = u32::try_from(self.feeds.len()).expect("the number of feeds fits in a u32");
         self.index.insert(known.id, local);
         self.feeds.push(known);
         local

@@ -96,7 +96,7 @@ pub(super) fn header_value(position: Position, bytes: &[u8]) -> Vec<u8> {
 /// Decodes a header row into position and header.
 pub(super) fn read_header(value: &[u8]) -> (Position, &[u8]) {
     let mut reader = Reader::new(value);
-    let position = reader.u64().expect("what was put is read back");
+    let position = reader.u64().expect("rows written by this store are well-formed");
     (Position::from_number(position), reader.rest())
 }
 
@@ -129,8 +129,9 @@ pub(super) fn order_value(local: u32, tip: Tip) -> Vec<u8> {
 pub(super) fn read_order(row: &[u8], value: &[u8]) -> (Position, u32, Tip) {
     let mut key = Reader::new(row.get(1..).unwrap_or_default());
     let mut value = Reader::new(value);
-    let position = key.u64().expect("what was put is read back");
-    let (local, tip) = read_entry_ref(&mut value).expect("what was put is read back");
+    let position = key.u64().expect("rows written by this store are well-formed");
+    let (local, tip) =
+        read_entry_ref(&mut value).expect("rows written by this store are well-formed");
     (Position::from_number(position), local, tip)
 }
 
@@ -173,8 +174,12 @@ pub(super) const fn all_stale() -> ([u8; 1], [u8; 1]) {
 /// Decodes the collection of a [`stale`] row.
 pub(super) fn read_stale(row: &[u8]) -> Collection {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
-    let id = reader.array().expect("what was put is read back");
-    let kind = reader.u8().ok().and_then(Kind::from_byte).expect("what was put is read back");
+    let id = reader.array().expect("rows written by this store are well-formed");
+    let kind = reader
+        .u8()
+        .ok()
+        .and_then(Kind::from_byte)
+        .expect("rows written by this store are well-formed");
     Collection::from_parts(id, kind)
 }
 
@@ -197,8 +202,9 @@ pub(super) fn changes(document: &Collection, from: Position) -> (Vec<u8>, Vec<u8
 pub(super) fn read_change(row: &[u8], value: &[u8]) -> (Position, u32, Tip) {
     let mut key = Reader::new(row.get(17..).unwrap_or_default());
     let mut value = Reader::new(value);
-    let position = key.u64().expect("what was put is read back");
-    let (local, tip) = read_entry_ref(&mut value).expect("what was put is read back");
+    let position = key.u64().expect("rows written by this store are well-formed");
+    let (local, tip) =
+        read_entry_ref(&mut value).expect("rows written by this store are well-formed");
     (Position::from_number(position), local, tip)
 }
 
@@ -235,7 +241,7 @@ pub(super) fn uncounted_of(local: u32) -> Vec<u8> {
 /// Decodes the entry of an [`operation`] or [`uncounted`] row.
 pub(super) fn read_entry(row: &[u8]) -> (u32, Tip) {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
-    read_entry_ref(&mut reader).expect("what was put is read back")
+    read_entry_ref(&mut reader).expect("rows written by this store are well-formed")
 }
 
 /// The key prefix of the [`credential`] rows.
@@ -262,7 +268,7 @@ pub(super) fn staged(id: &EntryId) -> Vec<u8> {
 /// Decodes the entry id of a [`staged`] row.
 pub(super) fn read_staged(row: &[u8]) -> EntryId {
     let mut reader = Reader::new(row.get(1..).unwrap_or_default());
-    EntryId::read(&mut reader).expect("what was put is read back")
+    EntryId::read(&mut reader).expect("rows written by this store are well-formed")
 }
 
 /// The key prefix of a feed's [`staged`] rows.
@@ -299,7 +305,7 @@ pub(super) fn discarded_value(discarded: &Discarded) -> Vec<u8> {
 
 /// Reads a row of [`discarded`].
 pub(super) fn read_discarded(row: &[u8], value: &[u8]) -> (FeedId, Discarded) {
-    try_read_discarded(row, value).expect("what was put is read back")
+    try_read_discarded(row, value).expect("rows written by this store are well-formed")
 }
 
 fn try_read_discarded(row: &[u8], value: &[u8]) -> Result<(FeedId, Discarded), WireError> {
@@ -364,7 +370,7 @@ pub(super) fn write_feed(id: &FeedId, authority: Authority, feed: &Feed) -> Vec<
             writer.u8(PINNED);
             write_tip(&mut writer, chains.base());
             let tips: Vec<Tip> = chains.pinned().collect();
-            writer.u32(u32::try_from(tips.len()).expect("removals pin few tips"));
+            writer.u32(u32::try_from(tips.len()).expect("the number of pinned tips fits in a u32"));
             tips.into_iter().for_each(|tip| write_tip(&mut writer, tip));
         }
     }
@@ -379,7 +385,7 @@ pub(super) fn write_feed(id: &FeedId, authority: Authority, feed: &Feed) -> Vec<
 
 /// Decodes the output of [`write_feed`].
 pub(super) fn read_feed(row: &[u8], value: &[u8]) -> (u32, FeedId, Authority, Feed) {
-    try_read_feed(row, value).expect("what was put is read back")
+    try_read_feed(row, value).expect("rows written by this store are well-formed")
 }
 
 fn try_read_feed(row: &[u8], value: &[u8]) -> Result<(u32, FeedId, Authority, Feed), WireError> {

@@ -51,7 +51,7 @@ impl<R: Rows> EntryStore<R> {
         rows.map(|row| {
             let (local, tip) = layout::read_entry(&row?.0);
             let value = self.rows.get(&layout::header(local, tip))?;
-            let value = value.expect("what has an operation is kept");
+            let value = value.expect("an indexed access operation has a stored header");
             Ok(restore(layout::read_header(&value).1))
         })
     }
@@ -119,7 +119,8 @@ impl<R: Rows> EntryStore<R> {
         let known = self.catalog.at_mut(local);
         let before = known.feed.evidence();
         let evicted = known.feed.pin(Tip::ROOT, &pinned.tips(), &kept);
-        let evicted = evicted.expect("a removal counts once its chains are kept");
+        let evicted =
+            evicted.expect("a removal takes effect only after its pinned entries are stored");
         let is_forked_anew = known.feed.evidence() != before;
         if is_forked_anew {
             self.store_witnesses(local, before, &[])?;
@@ -135,7 +136,8 @@ impl<R: Rows> EntryStore<R> {
             [_] => Ok(pinned.tips()),
             _ => pinned.counted(&kept),
         };
-        let counted = counted.expect("a removal counts once its chains are kept");
+        let counted =
+            counted.expect("a removal takes effect only after its pinned entries are stored");
         let uncounted = off_chain(&counted, &kept);
         self.set_uncounted(local, &uncounted)?;
         self.recount(local)?;
@@ -244,7 +246,7 @@ impl<R: Rows> EntryStore<R> {
     pub fn stage(&mut self, entry: &Entry) -> Result<(), R::Error> {
         let mut writer = Writer::default();
         let header = entry.header().encode();
-        writer.u32(u32::try_from(header.len()).expect("headers are short"));
+        writer.u32(u32::try_from(header.len()).expect("the header length fits in a u32"));
         writer.slice(&header).slice(entry.payload().as_bytes());
         self.rows.put(layout::staged(&entry.header().id()), writer.finish())
     }
@@ -253,14 +255,15 @@ impl<R: Rows> EntryStore<R> {
     pub fn staged(&self, id: &EntryId) -> Result<Option<Entry>, R::Error> {
         let Some(value) = self.rows.get(&layout::staged(id))? else { return Ok(None) };
         let mut reader = Reader::new(&value);
-        let len = reader.u32().expect("what was put is read back");
+        let len = reader.u32().expect("rows written by this store are well-formed");
         let (header, payload) = reader.rest().split_at(usize::try_from(len).unwrap_or(usize::MAX));
         let header = restore(header);
         if payload.is_empty() && !header.content().is_empty() {
             return Ok(Some(Entry::bare(header)));
         }
-        let payload = Payload::decode(payload.to_vec()).expect("what was put is read back");
-        Ok(Some(Entry::new(header, payload).expect("what was put is read back")))
+        let payload =
+            Payload::decode(payload.to_vec()).expect("rows written by this store are well-formed");
+        Ok(Some(Entry::new(header, payload).expect("rows written by this store are well-formed")))
     }
 
     /// Returns how far the chain to a pin is staged. Reads the staged entries.

@@ -271,35 +271,33 @@ pub enum Fault {
 #[non_exhaustive]
 pub enum WriteError {
     /// Too many writes aren't synced.
-    #[error("too many writes are not synced yet; wait for some of them")]
+    #[error("too many writes are waiting to be synced to disk; wait for some to complete")]
     Busy,
     /// A disk read or write failed, now or earlier.
-    #[error(
-        "the disk failed, which the node's log tells more of; nothing is written until a restart"
-    )]
+    #[error("disk I/O failed (see the node's log); writes are disabled until a restart")]
     Failed,
     /// The feed limit is reached.
-    #[error("the space has as many feeds as are taken")]
+    #[error("the space has reached its limit of feeds")]
     Feeds,
     /// The draft doesn't form a valid entry.
-    #[error("the draft makes no entry")]
+    #[error("failed to build a log entry from the write")]
     Draft(#[from] DraftError),
     /// The entry isn't allowed in the space: an owner's key can't write payloads, and no other key
     /// can discard them.
-    #[error("the entry can't stand in the space")]
+    #[error("the entry is not allowed in this space")]
     Misfit(#[from] SpaceRuleError),
     /// The limit on access operations, which include discards, is reached.
-    #[error("no room")]
+    #[error("limit reached")]
     Full(#[from] Full),
     /// This node may not write in the space.
-    #[error("this node may not write in the space; ask one of its admins to make it a writer")]
+    #[error("this node has no write access to the space; ask an admin to grant it the writer role")]
     NotGranted,
     /// The access change would have no effect.
-    #[error("the access can't be changed so")]
+    #[error("access change rejected")]
     Access(#[from] ChangeError),
     /// This author's total contribution to a counter would overflow 64 bits. No part of the write
     /// was applied.
-    #[error("the edits make what this author added to a counter too large")]
+    #[error("counter overflow: this author's total would not fit in 64 bits")]
     Overflow,
 }
 

@@ -232,7 +232,8 @@ impl<B: Base> Replica<B> {
 
     /// Returns an unused feed id.
     fn new_feed_id(&mut self, now: Time, author: PublicKey) -> FeedId {
-        let random = u16::try_from(self.rng.next_u32() >> 16).expect("sixteen bits");
+        let random = u16::try_from(self.rng.next_u32() >> 16)
+            .expect("a u32 shifted right by 16 fits in a u16");
         let mut feed = FeedId::begin(author, self.wall(now), random);
         while self.store.known(&feed).is_some() {
             // This takes a clock that was set back, and a 1 in 65,536 collision.
@@ -248,7 +249,7 @@ impl<B: Base> Replica<B> {
             return Ok(Some(Place::first(self.space, feed, authority)));
         };
         let id = EntryId { feed, number: tip.number, hash: tip.hash };
-        let parent = self.store.header(&id)?.expect("the tip of a feed is kept");
+        let parent = self.store.header(&id)?.expect("a feed's latest entry is in the store");
         Ok(Place::after(&parent, authority))
     }
 }

@@ -37,7 +37,8 @@ impl From<EntryId> for WireEntryId {
 impl From<WireEntryId> for EntryId {
     fn from(WireEntryId(bytes): WireEntryId) -> Self {
         let bytes: [u8; Self::LEN] = bytes.into();
-        Self::read(&mut Reader::new(&bytes)).expect("all names of this length are read")
+        Self::read(&mut Reader::new(&bytes))
+            .expect("any bytes of this length decode as an entry id")
     }
 }
 

@@ -97,7 +97,7 @@ impl Row {
     fn write(&self, writer: &mut Writer) {
         self.feed.write(writer);
         let tips = if self.many.is_some() { Self::MANY } else { self.tips.len() };
-        let tips = u8::try_from(tips).expect("two tips at most");
+        let tips = u8::try_from(tips).expect("a feed has at most two tips");
         writer.u8(tips | if self.evidence.is_some() { Self::EVIDENCE } else { 0 });
         let pairs = self.tips.iter().map(|tip| (tip.number, tip.hash));
         for (number, hash) in pairs.chain(self.many).chain(self.evidence) {

@@ -326,7 +326,7 @@ fn credentials<R: Rows>(store: &EntryStore<R>, header: &[u8]) -> Result<Vec<Vec<
     if !store.has_credentials() {
         return Ok(Vec::new());
     }
-    let header = Header::decode(header).expect("what was put is read back");
+    let header = Header::decode(header).expect("rows written by this store are well-formed");
     let mut feeds: Vec<FeedId> = header.frontier().iter().map(|cited| cited.feed).collect();
     feeds.dedup();
     // For a retained feed, the peer is sent the entries instead.
