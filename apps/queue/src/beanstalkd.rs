@@ -1,7 +1,7 @@
-//! The door for beanstalkd's clients, by the protocol of its release 1.12.
+//! A beanstalkd-compatible server, using the protocol of beanstalkd 1.12.
 //!
-//! A tube is a queue, a job is a task of the same number, and a buried job is a dead task.
-//! `command` parses, `session` serves a connection, and `stats` describes.
+//! A tube is a queue, a job is the task with the same id, and a buried job is a dead task.
+//! `command` parses commands, `session` serves a connection, and `stats` reports statistics.
 
 mod command;
 mod session;
@@ -18,13 +18,13 @@ use aether_listener::Listener;
 use tokio::net::TcpListener;
 
 use self::stats::Counts;
-use crate::BrokerSlot;
+use crate::broker::BrokerSlot;
 
-/// A server through which programs that were written for beanstalkd use a broker's tasks. The
-/// protocol has no passwords: whoever reaches the door can do all that it offers. Requests from
-/// web pages are refused.
+/// A beanstalkd-compatible server that lets unmodified beanstalkd clients use a broker's task
+/// queues. The protocol has no authentication: anyone who can connect can run every command. HTTP
+/// requests, such as those from web pages, are rejected.
 ///
-/// **Consistency.** That of the [`Broker`](crate::Broker).
+/// **Consistency.** The same as the [`Broker`](crate::Broker)'s.
 #[derive(Debug)]
 pub struct Door {
     broker: BrokerSlot,
@@ -32,7 +32,7 @@ pub struct Door {
 }
 
 impl Door {
-    /// Returns a door to a broker.
+    /// Creates a server for a broker.
     pub fn new(broker: impl Into<BrokerSlot>) -> Self {
         Self { broker: broker.into(), counts: Mutex::new(Counts::new()) }
     }
@@ -46,12 +46,12 @@ impl Door {
     /// Serves until `stop` completes. Each connection is then closed once its current command is
     /// answered, or after five seconds; one that waits for a job is closed at once.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let door = Arc::new(self);
+        let server = Arc::new(self);
         Listener::new("beanstalkd", listener)
             .refusal("OUT_OF_MEMORY\r\n")
             // There is no greeting, and producers connect long before their first job.
             .greeting_timeout(Duration::MAX)
-            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&door)))
+            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&server)))
             .await;
     }
 }

@@ -1,4 +1,4 @@
-//! What the doors have in common.
+//! Helpers shared by the NATS, Faktory and beanstalkd listeners.
 
 use std::time::Duration;
 
@@ -6,10 +6,11 @@ use aether_listener::Accepted;
 use aether_mesh::memory::Reservation;
 use tokio::io::{self, AsyncBufReadExt as _, AsyncRead, BufReader};
 
-/// The time limit for a client's greeting, which a person may be typing.
+/// Timeout for a client's greeting. It is long because a person may be typing it.
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads a command as [`read_line`] does, but fails if the door stops before one begins.
+/// Reads a command like [`read_line`], but fails if the listener stops before the first byte
+/// arrives.
 pub(crate) async fn read_command(
     reader: &mut BufReader<impl AsyncRead + Unpin>,
     max: usize,
@@ -23,8 +24,8 @@ pub(crate) async fn read_command(
     read_line(reader, max).await
 }
 
-/// Reads a line without its ending. Returns `None` for one that exceeds `max` bytes or the node's
-/// memory, after reading all of it.
+/// Reads a line and strips its line ending. If the line exceeds `max` bytes or the node's memory
+/// budget, discards all of it and returns `None`.
 pub(crate) async fn read_line(
     reader: &mut BufReader<impl AsyncRead + Unpin>,
     max: usize,
@@ -38,8 +39,9 @@ pub(crate) async fn read_line(
         }
         let end = available.iter().position(|byte| *byte == b'\n');
         let piece = &available[..end.map_or(available.len(), |end| end + 1)];
-        // A line that comes in one piece needs no more than the reader has anyway.
+        // A line that arrives in one read is no larger than the reader's buffer: don't count it.
         let needed = if end.is_some() { 0 } else { 2 * piece.len() };
+        // The 2 extra bytes are for the line ending.
         line.take_if(|line| line.len() + piece.len() > max + 2 || memory.grow(needed).is_err());
         match &mut line {
             Some(line) => line.extend_from_slice(piece),
@@ -54,28 +56,31 @@ pub(crate) async fn read_line(
     }
 }
 
-/// Waits until a client has closed its connection, or forever if it sends more.
+/// Waits until the client closes the connection. Never returns if the client sends more data.
 pub(crate) async fn hangup(reader: &mut BufReader<impl AsyncRead + Unpin>) {
     if reader.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
         std::future::pending().await
     }
 }
 
-/// Returns a name that no other has.
+/// Returns a random, practically unique name of 16 hex digits.
 pub(crate) fn random_name() -> String {
-    #[expect(clippy::disallowed_methods, reason = "doors and workers are drivers")]
+    #[expect(clippy::disallowed_methods, reason = "listeners and workers are I/O drivers")]
     let number = rand::random::<u64>();
     format!("{number:016x}")
 }
 
-/// Formats milliseconds since 1970 as in RFC 3339.
+/// Formats a Unix time in milliseconds as RFC 3339.
 pub(crate) fn format_time(millis: u64) -> String {
-    let time = i64::try_from(millis).ok().and_then(|it| jiff::Timestamp::from_millisecond(it).ok());
+    let time = i64::try_from(millis)
+        .ok()
+        .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
     time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// Parses a time as in RFC 3339, to milliseconds since 1970. An earlier one counts as 0.
+/// Parses an RFC 3339 time into Unix milliseconds. Times before 1970 become 0.
 pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
-    let wrong = |_| format!("{text:?} is no time: write one like 2030-01-31T12:00:00Z");
-    Ok(text.parse::<jiff::Timestamp>().map_err(wrong)?.as_millisecond().max(0).unsigned_abs())
+    let invalid =
+        |_| format!("invalid time {text:?}: expected RFC 3339, like 2030-01-31T12:00:00Z");
+    Ok(text.parse::<jiff::Timestamp>().map_err(invalid)?.as_millisecond().max(0).unsigned_abs())
 }

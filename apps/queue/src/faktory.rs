@@ -1,7 +1,8 @@
-//! The door for Faktory's clients and workers, by version 2 of its protocol.
+//! A Faktory-compatible server for producers and workers, using protocol version 2.
 //!
-//! A job is a task: `jid` is its id, `jobtype` its kind, and `args`, in JSON, its payload. `job`
-//! converts between them, `session` serves a connection, and `admin` serves operators.
+//! A job is a task: `jid` is its id, `jobtype` its kind, and the JSON `args` its payload. `job`
+//! converts between jobs and tasks, `session` serves a connection, and `admin` handles the
+//! administrative commands.
 
 mod admin;
 mod job;
@@ -18,12 +19,13 @@ use aether_listener::Listener;
 use aether_mesh::Clock;
 use tokio::net::TcpListener;
 
-use crate::{BrokerSlot, door::GREETING_TIMEOUT};
+use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
 
-/// A server through which programs that were written for Faktory use a broker's tasks.
+/// A Faktory-compatible server that lets unmodified Faktory clients use a broker's task queues.
 ///
-/// **Consistency.** That of the [`Broker`](crate::Broker). As in Faktory, an `ACK` counts whoever
-/// holds the job by then. A `FAIL` counts only from the worker that does.
+/// **Consistency.** The same as the [`Broker`](crate::Broker)'s. As in Faktory, an `ACK` completes
+/// the job no matter which worker holds it. A `FAIL` takes effect only if it comes from the worker
+/// that holds the job.
 pub struct Door {
     broker: BrokerSlot,
     password: Option<String>,
@@ -39,13 +41,15 @@ impl fmt::Debug for Door {
 }
 
 impl Door {
-    /// Returns a door that asks for no password.
+    /// Creates a server that requires no password.
     pub fn new(broker: impl Into<BrokerSlot>) -> Self {
-        let (broker, started) = (broker.into(), Clock::wall_millis());
+        let broker = broker.into();
+        let started = Clock::wall_millis();
         Self { broker, password: None, started, connections: 0.into(), commands: 0.into() }
     }
 
-    /// Sets the password that clients must know. It is never sent, but all else is in the clear.
+    /// Requires clients to know a password. The password itself is never sent, but all other
+    /// traffic is unencrypted.
     #[must_use]
     pub fn password(self, password: impl Into<String>) -> Self {
         Self { password: Some(password.into()), ..self }
@@ -60,11 +64,11 @@ impl Door {
     /// Serves until `stop` completes. Each connection is then closed once its current command is
     /// answered, or after five seconds.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let door = Arc::new(self);
+        let server = Arc::new(self);
         Listener::new("faktory", listener)
             .refusal("-ERR too many connections\r\n")
             .greeting_timeout(GREETING_TIMEOUT)
-            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&door)))
+            .serve(stop, |stream, accepted| session::serve(stream, accepted, Arc::clone(&server)))
             .await;
     }
 }

@@ -1,5 +1,5 @@
-//! The door for clients of NATS: subjects with wildcards, queue groups, requests and headers; and
-//! with a broker, JetStream and its key-value and object stores.
+//! A NATS-compatible server: subjects with wildcards, queue groups, requests and headers. With a
+//! broker it also serves JetStream, including its key-value and object stores.
 //!
 //! ```no_run
 //! use aether_mesh::{Node, Preset};
@@ -11,19 +11,21 @@
 //! let node = Node::spawn(Preset::Lan).await?;
 //! let mut options = nats::Options::default();
 //! options.broker = Broker::create(&node, "shop", 3, Default::default()).await?.into();
-//! let door = nats::Door::open(&node, options).await?;
-//! match door.run(TcpListener::bind("127.0.0.1:4222").await?).await {}
+//! let server = nats::Door::open(&node, options).await?;
+//! match server.run(TcpListener::bind("127.0.0.1:4222").await?).await {}
 //! # }
 //! ```
 //!
-//! The doors of a mesh form one cluster. Each pair has a *route*, on which both say what their
-//! clients subscribe to, and send the messages that match. In a closed mesh, each door holds the
-//! others to their roles: a reader's door can subscribe and read streams, and change nothing.
+//! The NATS servers of a mesh form one cluster. Each pair of servers shares a *route*, over which
+//! both announce their clients' subscriptions and forward matching messages. In a closed mesh, each
+//! server enforces the roles of the others: the server on a node with the reader role can subscribe
+//! and read streams, but not change anything.
 //!
-//! In reading order: `protocol` parses and encodes; a `session` decides what one connection's
-//! operations do; the `router` finds their receivers, and fills each one's `outbox`; `connection`
-//! drives a socket or a route; `routes` keeps those open, and `brokers` knows which broker each
-//! door uses. `jetstream` and `services` are `internal` clients of the router.
+//! In reading order: `protocol` parses and encodes; a `session` executes one connection's
+//! operations; the `router` finds each message's receivers and appends it to their `outbox`;
+//! `connection` does the I/O of a client socket or a route; `routes` keeps the routes open; and
+//! `brokers` tracks which broker each server uses. `jetstream` and `services` are `internal`
+//! clients of the router.
 
 mod brokers;
 mod connection;
@@ -56,47 +58,49 @@ use self::{
     routes::Routes,
     session::Session,
 };
-pub use crate::MAX_PAYLOAD;
-use crate::{BrokerSlot, door::GREETING_TIMEOUT};
+pub use crate::limits::MAX_PAYLOAD;
+use crate::{broker::BrokerSlot, door::GREETING_TIMEOUT};
 
-/// The release of nats-server that the door claims to be. Clients use newer features by it.
+/// The nats-server version reported to clients, which use it to enable newer features.
 const VERSION: &str = "2.10.9";
 
-/// A door's options. What it asks of its own clients isn't asked of other doors, which have
-/// the rights of their nodes.
+/// Options of a NATS server. Credentials and TLS apply only to its clients: other servers get the
+/// permissions of their nodes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// What clients must present. Default: nothing.
+    /// The credentials that clients must present. Default: none.
     pub credentials: Option<Credentials>,
-    /// Makes clients switch to TLS after the door's greeting. Default: none.
+    /// Requires clients to upgrade to TLS after the server's `INFO` greeting. Default: no TLS.
     pub tls: Option<Arc<ServerConfig>>,
-    /// The broker that holds the streams. Without one, the door passes JetStream's calls on to a
-    /// door that has one. Doors of different brokers share only the messages outside streams.
+    /// The broker that holds the streams. Without one, the server forwards JetStream requests to a
+    /// server that has one. Servers of different brokers share only core NATS messages, not
+    /// streams.
     pub broker: BrokerSlot,
-    /// The `host:port` under which the clients of all doors are told of this one, to reconnect to.
-    /// Default: none; then its clients, which would present their credentials there, aren't told of
-    /// other doors either.
+    /// The `host:port` of this server that is advertised to the clients of all servers, for
+    /// reconnecting. Default: none. In that case this server's clients don't learn the addresses of
+    /// other servers either, since they would send their credentials there.
     pub advertise: Option<String>,
 }
 
-/// A door that can't be opened: the node has one already, or has stopped.
+/// The NATS server failed to start: the node already runs one, or has stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Routes can't be accepted.
-    #[error("can't accept routes from other NATS doors")]
+    /// Failed to accept routes from other servers.
+    #[error("failed to accept routes from the NATS listeners of other nodes")]
     Accept(#[from] AcceptError),
-    /// The door can't be announced.
-    #[error("can't announce the NATS door")]
+    /// Failed to announce the server to the mesh.
+    #[error("failed to announce the NATS listener to the mesh")]
     Announce(#[from] ServeError),
 }
 
-/// A server through which programs that were written for NATS exchange messages over the mesh.
+/// A NATS-compatible server that lets unmodified NATS clients exchange messages over the mesh.
 ///
-/// **Consistency.** Outside streams: at most once, in the order of each publisher. A subscription
-/// holds at its own door once a later `PING` is answered, and at the others a message delay later.
-/// JetStream's calls are those of the [`Broker`](crate::Broker).
+/// **Consistency.** Outside streams, delivery is at most once and ordered per publisher. A
+/// subscription is active on its own server once a later `PING` is answered, and on the other
+/// servers one network delay later. JetStream requests have the guarantees of the
+/// [`Broker`](crate::Broker).
 pub struct Door {
     router: Arc<Router>,
     routes: Routes,
@@ -112,18 +116,18 @@ impl fmt::Debug for Door {
 }
 
 impl Door {
-    /// Opens a node's door, and announces it to the others.
+    /// Creates the node's NATS server and announces it to the other nodes.
     ///
     /// # Errors
-    /// The node has a door already, or has stopped.
+    /// The node already runs a NATS server, or has stopped.
     pub async fn open(node: &Node, options: Options) -> Result<Self, OpenError> {
-        let (router, routes) =
-            (Arc::new(Router::new(node, options.advertise.clone())), Routes::open(node).await?);
+        let router = Arc::new(Router::new(node, options.advertise.clone()));
+        let routes = Routes::open(node).await?;
         let tls = options.tls.clone().map(|config| watch::channel(config).1);
         Ok(Self { router, routes, options, tls, node: node.clone() })
     }
 
-    /// Sets [`Options::tls`] to a configuration that can be replaced while the door runs.
+    /// Sets [`Options::tls`] to a configuration that can be replaced while the server runs.
     #[must_use]
     pub fn reloading_tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
@@ -135,37 +139,39 @@ impl Door {
         pending().await
     }
 
-    /// Serves until `stop` completes. Each client is then served until it falls quiet, for two
-    /// seconds at most, and is sent what waits for it.
+    /// Serves until `stop` completes. Each client is then served until it goes idle, for at most
+    /// two seconds, and its pending output is flushed.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
-        let (Self { router, routes, options, tls, node }, mut parts) = (self, JoinSet::new());
+        let Self { router, routes, options, tls, node } = self;
+        let mut parts = JoinSet::new();
         parts.spawn(routes.run(Arc::clone(&router), options.broker.clone()));
         parts.spawn(jetstream::run(Arc::clone(&router), options.broker.clone(), Kind::Internal));
-        let door = Arc::new((node.id().to_string(), options));
+        let server = Arc::new((node.id().to_string(), options));
         parts.spawn(services::run(Arc::clone(&router), node));
         let mut listener = Listener::new("nats", listener).greeting_timeout(GREETING_TIMEOUT);
+        // A client that expects TLS couldn't read a plaintext error.
         if tls.is_none() {
             let info = json!({"version": VERSION, "proto": 1, "max_payload": MAX_PAYLOAD});
-            let words = format!("INFO {info}\r\n-ERR 'maximum connections exceeded'\r\n");
-            listener = listener.refusal(words);
+            let refusal = format!("INFO {info}\r\n-ERR 'maximum connections exceeded'\r\n");
+            listener = listener.refusal(refusal);
         }
         let serve = |stream, accepted| {
             let tls = tls.as_ref().map(|tls| Arc::clone(&tls.borrow()));
-            greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&door))
+            greet(stream, accepted, tls, Arc::clone(&router), Arc::clone(&server))
         };
         listener.serve(stop, serve).await;
     }
 }
 
-/// Sends a client the door's `INFO`, which is never encrypted, and serves it.
+/// Sends the `INFO` greeting, which is never encrypted, and then serves the client.
 async fn greet(
     mut stream: TcpStream,
     accepted: Accepted,
     tls: Option<Arc<ServerConfig>>,
     router: Arc<Router>,
-    door: Arc<(String, Options)>,
+    server: Arc<(String, Options)>,
 ) -> Option<()> {
-    let (name, Options { credentials, .. }) = &*door;
+    let (name, Options { credentials, .. }) = &*server;
     let local = stream.local_addr().ok()?;
     let info = json!({
         "server_id": name, "server_name": name, "version": VERSION, "proto": 1, "go": "",

@@ -1,4 +1,4 @@
-//! Commands, and priorities.
+//! Command parsing, and the mapping between job and task priorities.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn tube(name: &str) -> Option<&str> {
 }
 
 fn seconds(text: &str) -> Option<Duration> {
-    text.parse::<u32>().ok().map(|it| Duration::from_secs(it.into()))
+    text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
 fn read<'a>(words: &[&'a str]) -> Option<Command<'a>> {
@@ -84,26 +84,27 @@ fn read<'a>(words: &[&'a str]) -> Option<Command<'a>> {
     })
 }
 
-/// Returns a line's verb and command, or the answer that refuses it.
+/// Parses a line into its verb and command, or returns the error reply.
 pub(super) fn parse(line: &[u8]) -> Result<(&str, Command<'_>), &'static str> {
     let words: Vec<_> =
         str::from_utf8(line).or(Err("BAD_FORMAT"))?.split_ascii_whitespace().collect();
     let verb = words.first().copied().unwrap_or_default();
-    let is_known = || VERBS.split(' ').chain(["reserve-job", "kick-job"]).any(|it| it == verb);
+    let is_known =
+        || VERBS.split(' ').chain(["reserve-job", "kick-job"]).any(|known| known == verb);
     let refusal = || if is_known() { "BAD_FORMAT" } else { "UNKNOWN_COMMAND" };
     read(&words).map(|command| (verb, command)).ok_or_else(refusal)
 }
 
-/// Whether a line belongs to the head of an HTTP request. A page can make its request line and its
-/// host's name too long to be read, but not the header that announces its body.
+/// Whether a line is part of an HTTP request head. A web page can make the request line and the
+/// `Host` header too long to be read, but not the `Content-Length` header.
 pub(super) fn is_http(line: &[u8]) -> bool {
     let line = line.to_ascii_lowercase();
     [b" http/1.0", b" http/1.1"].iter().any(|version| line.ends_with(*version))
         || ["host:", "content-length:"].iter().any(|name| line.starts_with(name.as_bytes()))
 }
 
-/// Returns a task's priority for a job's, of which the lowest is first. Those below 128 stay apart;
-/// of the others, only the three highest bits count.
+/// Maps a job priority (lowest first) to a task priority (highest first). Values below 128 stay
+/// distinct. Of larger values, only the three most significant bits count.
 pub(super) const fn to_priority(job: u32) -> i8 {
     let level = match job.checked_ilog2() {
         Some(log @ 7..) => 128 + 4 * (log - 7) + (job >> (log - 2) & 3),
@@ -112,7 +113,7 @@ pub(super) const fn to_priority(job: u32) -> i8 {
     (127 - level as i32) as i8
 }
 
-/// Returns the lowest of the priorities of jobs that a task's stands for.
+/// Returns the lowest job priority that maps to a task priority.
 pub(super) fn from_priority(task: i8) -> u32 {
     match (127 - i32::from(task)).unsigned_abs() {
         level @ ..128 => level,
@@ -129,7 +130,8 @@ mod tests {
     proptest! {
         #[test]
         fn priorities_keep_their_order(one: u32, shift in 0..32_u32, step: u8) {
-            let (one, other) = (one >> shift, (one >> shift).saturating_add(u32::from(step)));
+            let one = one >> shift;
+            let other = one.saturating_add(u32::from(step));
             prop_assert!(to_priority(one) >= to_priority(other));
             prop_assert!(from_priority(to_priority(one)) <= one);
             prop_assert_eq!(to_priority(from_priority(to_priority(one))), to_priority(one));

@@ -1,4 +1,4 @@
-//! One connection, and what its commands do.
+//! The state of one connection, and the handling of its commands.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,9 +17,10 @@ use super::{
     stats::{self, Client},
 };
 use crate::{
-    Broker, Error, Kind, MAX_PAYLOAD,
+    broker::Broker,
     door::{hangup, random_name, read_command},
-    error::missing,
+    error::{Error, Kind, missing},
+    limits::MAX_PAYLOAD,
     machine::{
         leases::MAX_QUEUES,
         op::{Action, Demand, Order, Report, TaskOp},
@@ -30,47 +31,60 @@ use crate::{
     tasks::{Retry, Task, TaskSpec, TaskState, find, listed},
 };
 
-/// The maximum size of a job, which leaves room for its notes.
+/// The maximum size of a job's body. It leaves room for the task's notes.
 pub(super) const MAX_JOB: usize = MAX_PAYLOAD - 64;
-/// The time before the end of a reservation from which its holder isn't kept waiting.
+/// beanstalkd's safety margin: this close to the end of one of its reservations, a client's
+/// `reserve` returns `DEADLINE_SOON` instead of waiting.
 const MARGIN: Duration = Duration::from_secs(1);
-/// The interval at which a worker that waits is listed in the registry again.
+/// The interval at which a waiting worker renews its entry in the worker registry.
 const BEAT: Duration = Duration::from_secs(20);
-/// The time limit for a client to take an answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for writing a reply to a client.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Session {
-    door: Arc<Door>,
+    server: Arc<Door>,
     clock: Clock,
-    /// Its name as a worker.
+    /// The session's worker name.
     name: String,
     client: Client,
-    /// The token of each job that it has reserved, its time to run, and when that ends.
-    held: BTreeMap<u64, (u64, Duration, Time)>,
+    /// The jobs that this session has reserved, by id.
+    held: BTreeMap<u64, Held>,
+    /// When the session last renewed its entry in the worker registry.
     listed: Option<Time>,
+}
+
+/// The reservation of a job.
+struct Held {
+    token: u64,
+    /// The job's time to run.
+    ttr: Duration,
+    expires: Time,
 }
 
 pub(super) async fn serve(
     stream: TcpStream,
     accepted: Accepted,
-    door: Arc<Door>,
+    server: Arc<Door>,
 ) -> io::Result<()> {
-    let (name, client) = (format!("beanstalkd-{}", random_name()), Client::default());
-    let (held, clock, mut stream) = (BTreeMap::new(), Clock::start(), BufReader::new(stream));
-    let mut session = Session { door, clock, name, client, held, listed: None };
+    let name = format!("beanstalkd-{}", random_name());
+    let client = Client::default();
+    let held = BTreeMap::new();
+    let clock = Clock::start();
+    let mut stream = BufReader::new(stream);
+    let mut session = Session { server, clock, name, client, held, listed: None };
     session.publish();
     loop {
         let line = read_command(&mut stream, MAX_LINE, &accepted).await?;
         accepted.set_established();
         let mut answer = match line.as_deref().ok_or("BAD_FORMAT").and_then(parse) {
-            // Any web page may post to this port, and its body would be taken for commands.
+            // Any web page can POST to this port, and the body would be run as commands.
             Err(_) if line.as_deref().is_some_and(is_http) => return Ok(()),
             Err(refusal) => refusal.into(),
             Ok((_, Command::Quit)) => return Ok(()),
             Ok((verb, command)) => {
-                session.door.counts().note(verb);
+                session.server.counts().note(verb);
                 let may_wait =
-                    matches!(command, Command::Reserve(it) if it != Some(Duration::ZERO));
+                    matches!(command, Command::Reserve(wait) if wait != Some(Duration::ZERO));
                 let done = match read_body(&mut stream, command).await? {
                     Err(refusal) => Ok(refusal.into()),
                     Ok(body) => tokio::select! {
@@ -86,17 +100,18 @@ pub(super) async fn serve(
             }
         };
         answer.extend_from_slice(b"\r\n");
-        timeout(PATIENCE, stream.write_all(&answer)).await??;
+        timeout(WRITE_TIMEOUT, stream.write_all(&answer)).await??;
     }
 }
 
-/// Reads what follows a command's line.
+/// Reads the job body that follows a `put`. Other commands have an empty body.
 async fn read_body(
     stream: &mut BufReader<TcpStream>,
     command: Command<'_>,
 ) -> io::Result<Result<Vec<u8>, &'static str>> {
     let Command::Put { len, .. } = command else { return Ok(Ok(Vec::new())) };
-    let (mut rest, mut body) = (stream.take(u64::from(len) + 2), Vec::new());
+    let mut rest = stream.take(u64::from(len) + 2);
+    let mut body = Vec::new();
     if len as usize > MAX_JOB {
         return io::copy(&mut rest, &mut io::sink()).await.map(|_| Err("JOB_TOO_BIG"));
     }
@@ -118,7 +133,7 @@ fn refusal(error: &Error) -> &'static str {
         Error::Full(_) => "DRAINING",
         Error::NoSpace | Error::Busy => "OUT_OF_MEMORY",
         _ => {
-            tracing::warn!(%error, "a client of beanstalkd gets INTERNAL_ERROR");
+            tracing::warn!(%error, "beanstalkd command failed: replying INTERNAL_ERROR");
             "INTERNAL_ERROR"
         }
     }
@@ -129,26 +144,26 @@ fn with_job(word: &str, task: &Task) -> Vec<u8> {
     [line.as_bytes(), task.payload()].concat()
 }
 
-/// Returns a task that beanstalkd would still know.
+/// Looks up a task, unless it is completed or cancelled: beanstalkd would have deleted such a job.
 pub(super) fn job(rows: &dyn Rows, id: u64) -> Result<Task, Error> {
-    let is_known = |it: &Task| !matches!(it.state, TaskState::Completed | TaskState::Cancelled);
+    let is_known = |task: &Task| !matches!(task.state, TaskState::Completed | TaskState::Cancelled);
     find(rows, id).ok().filter(is_known).ok_or_else(|| missing(Kind::Task, &id))
 }
 
-/// Returns the job of a tube that is next to leave a state.
+/// Returns the job that is next to leave `state` in a tube.
 fn next(rows: &dyn Rows, tube: &String, state: TaskState) -> Option<Task> {
     let queue = rows.load::<QueueRow>(tube)?;
     let row = match state {
         TaskState::Ready => queue.next_lane()?.list.iter(rows).next(),
-        TaskState::Delayed => listed(rows, queue, state).min_by_key(|it| it.task.due),
+        TaskState::Delayed => listed(rows, queue, state).min_by_key(|row| row.task.due),
         _ => listed(rows, queue, state).next(),
     };
-    row.map(|it| it.whole(rows))
+    row.map(|row| row.whole(rows))
 }
 
 impl Session {
     fn publish(&self) {
-        self.door.counts().set(&self.name, Some(self.client.clone()));
+        self.server.counts().set(&self.name, Some(self.client.clone()));
     }
 
     fn change(&mut self, change: impl FnOnce(&mut Client)) {
@@ -159,9 +174,9 @@ impl Session {
         }
     }
 
-    /// Runs a command. Without a broker, the door is like a server that drains and has no jobs.
+    /// Runs a command. Without a broker, behaves like a beanstalkd in drain mode that has no jobs.
     async fn answer(&mut self, command: Command<'_>, body: Vec<u8>) -> Result<Vec<u8>, Error> {
-        if let Some(broker) = self.door.broker.get() {
+        if let Some(broker) = self.server.broker.get() {
             return self.run(&broker, command, body).await;
         }
         no_broker::warn("beanstalkd");
@@ -174,7 +189,7 @@ impl Session {
             | Command::ListWatched => self.choose_tubes(command).into(),
             Command::Reserve(wait) => {
                 let start = self.clock.now();
-                let joined = timeout(wait.unwrap_or(Duration::MAX), self.door.broker.filled());
+                let joined = timeout(wait.unwrap_or(Duration::MAX), self.server.broker.filled());
                 let Ok(broker) = joined.await else { return Ok("TIMED_OUT".into()) };
                 let left = wait.map(|wait| wait.saturating_sub(self.clock.now().since(start)));
                 self.reserve(&broker, left).await?
@@ -193,9 +208,10 @@ impl Session {
         let used = self.client.used.clone();
         let answer = match command {
             Command::Put { priority, delay, ttr, .. } => {
-                self.change(|it| it.is_producer = true);
+                self.change(|client| client.is_producer = true);
                 let mut spec = TaskSpec::new(used, body).with_priority(to_priority(priority));
-                (spec.lease, spec.max_attempts) = (Some(ttr), Some(u32::MAX));
+                spec.lease = Some(ttr);
+                spec.max_attempts = Some(u32::MAX);
                 spec.notes = Some(format!("{priority} {}", delay.as_secs()));
                 format!("INSERTED {}", broker.tasks().push(spec.with_delay(delay)).await?.id)
             }
@@ -207,37 +223,39 @@ impl Session {
             }
             Command::Delete(id) => self.delete(broker, id).await.map(|()| "DELETED")?.into(),
             Command::Release(id, priority, delay) => {
-                self.give_back(broker, id, (priority, delay), Report::Release(delay)).await?;
+                self.give_back(broker, id, priority, delay, Report::Release(delay)).await?;
                 "RELEASED".into()
             }
             Command::Bury(id, priority) => {
                 let report = Report::Fail("its worker has buried it".to_owned(), Retry::Never);
-                self.give_back(broker, id, (priority, Duration::ZERO), report).await?;
+                self.give_back(broker, id, priority, Duration::ZERO, report).await?;
                 "BURIED".into()
             }
             Command::Touch(id) => {
                 let held = self.held.get_mut(&id).ok_or_else(|| missing(Kind::Task, &id))?;
-                broker.run(TaskOp::Report(id, held.0, Report::Renew)).await?;
-                held.2 = self.clock.now() + held.1;
+                broker.run(TaskOp::Report(id, held.token, Report::Renew)).await?;
+                held.expires = self.clock.now() + held.ttr;
                 "TOUCHED".into()
             }
             Command::Peek(id) => {
-                return Ok(with_job("FOUND", &broker.read(|it| job(it, id)).await?));
+                return Ok(with_job("FOUND", &broker.read(|rows| job(rows, id)).await?));
             }
             Command::PeekNext(state) => {
                 let found = broker.scan(move |rows| Ok(next(rows, &used, state))).await?;
-                return Ok(found.map_or_else(|| "NOT_FOUND".into(), |it| with_job("FOUND", &it)));
+                return Ok(
+                    found.map_or_else(|| "NOT_FOUND".into(), |task| with_job("FOUND", &task))
+                );
             }
             Command::Kick(most) => format!("KICKED {}", kick(broker, &used, most as usize).await?),
             Command::KickJob(id) => broker.redrive(id).await.map(|()| "KICKED")?.into(),
             Command::Pause(tube, time) => {
-                stats::tube(&self.door, broker, tube).await?;
+                stats::tube(&self.server, broker, tube).await?;
                 broker.pause(tube, time).await.map(|()| "PAUSED")?.into()
             }
-            Command::Stats => stats::server(&self.door, broker).await?,
+            Command::Stats => stats::server(&self.server, broker).await?,
             Command::StatsJob(id) => stats::of_job(&broker.read(|rows| job(rows, id)).await?),
-            Command::StatsTube(tube) => stats::tube(&self.door, broker, tube).await?,
-            Command::ListTubes => stats::list(stats::tubes(&self.door, broker).await?.iter()),
+            Command::StatsTube(tube) => stats::tube(&self.server, broker, tube).await?,
+            Command::ListTubes => stats::list(stats::tubes(&self.server, broker).await?.iter()),
             _ => self.choose_tubes(command),
         };
         Ok(answer.into())
@@ -246,12 +264,14 @@ impl Session {
     fn choose_tubes(&mut self, command: Command<'_>) -> String {
         let watched = &self.client.watched;
         match command {
-            Command::Use(tube) => self.change(|it| tube.clone_into(&mut it.used)),
-            Command::Watch(tube) if watched.iter().any(|it| it == tube) => {}
+            Command::Use(tube) => self.change(|client| tube.clone_into(&mut client.used)),
+            Command::Watch(tube) if watched.iter().any(|name| name == tube) => {}
             Command::Watch(_) if watched.len() == MAX_QUEUES => return "OUT_OF_MEMORY".into(),
-            Command::Watch(tube) => self.change(|it| it.watched.push(tube.to_owned())),
+            Command::Watch(tube) => self.change(|client| client.watched.push(tube.to_owned())),
             Command::Ignore(tube) if *watched == [tube] => return "NOT_IGNORED".into(),
-            Command::Ignore(tube) => self.change(|it| it.watched.retain(|it| it != tube)),
+            Command::Ignore(tube) => {
+                self.change(|client| client.watched.retain(|name| name != tube))
+            }
             Command::ListWatched => return stats::list(watched.iter()),
             _ => {}
         }
@@ -264,31 +284,35 @@ impl Session {
     }
 
     fn hold(&mut self, task: &Task) -> Vec<u8> {
-        let (ttr, now) = (Duration::from_millis(task.due - task.since), self.clock.now());
+        let ttr = Duration::from_millis(task.due - task.since);
+        let now = self.clock.now();
+        // Prune expired reservations only at powers of two, to amortize the cost.
         if self.held.len() >= 1024 && self.held.len().is_power_of_two() {
-            self.held.retain(|_, it| it.2 > now);
+            self.held.retain(|_, held| held.expires > now);
         }
-        self.held.insert(task.id, (task.token, ttr, now + ttr));
+        self.held.insert(task.id, Held { token: task.token, ttr, expires: now + ttr });
         with_job("RESERVED", task)
     }
 
     async fn reserve(&mut self, broker: &Broker, wait: Option<Duration>) -> Result<Vec<u8>, Error> {
-        self.change(|it| it.is_worker = true);
-        let (worker, queues) = (self.name.clone(), self.client.watched.clone());
-        let (demand, start) =
-            (Demand { worker, queues, most: 1, order: Order::Urgent }, self.clock.now());
-        let soon = self.held.values().map(|it| it.2).filter(|it| *it > start).min();
+        self.change(|client| client.is_worker = true);
+        let worker = self.name.clone();
+        let queues = self.client.watched.clone();
+        let demand = Demand { worker, queues, most: 1, order: Order::Urgent };
+        let start = self.clock.now();
+        let soon = self.held.values().map(|held| held.expires).filter(|ends| *ends > start).min();
         let soon = soon.map(|ends| ends.since(start).saturating_sub(MARGIN));
-        let (limit, door) = (wait.into_iter().chain(soon).min(), Arc::clone(&self.door));
-        let _waiting = door.wait(&self.name);
+        let limit = wait.into_iter().chain(soon).min();
+        let server = Arc::clone(&self.server);
+        let _waiting = server.wait(&self.name);
         loop {
             let now = self.clock.now();
-            if self.listed.is_none_or(|it| it + BEAT <= now) {
+            if self.listed.is_none_or(|listed| listed + BEAT <= now) {
                 let Demand { worker, queues, .. } = demand.clone();
                 drop(broker.run(TaskOp::Beat { worker, queues, about: "beanstalkd".to_owned() }));
                 self.listed = Some(now);
             }
-            let left = limit.map_or(Duration::MAX, |it| it.saturating_sub(now.since(start)));
+            let left = limit.map_or(Duration::MAX, |limit| limit.saturating_sub(now.since(start)));
             match broker.lease(&demand, left.min(BEAT)).await.map(|mut tasks| tasks.pop()) {
                 Ok(Some(task)) => return Ok(self.hold(&task)),
                 Ok(None) if left > BEAT => {}
@@ -301,7 +325,7 @@ impl Session {
     }
 
     async fn delete(&mut self, broker: &Broker, id: u64) -> Result<(), Error> {
-        if let Some(&(token, ..)) = self.held.get(&id) {
+        if let Some(&Held { token, .. }) = self.held.get(&id) {
             match broker.run(TaskOp::Report(id, token, Report::Complete(Vec::new()))).await {
                 Err(Error::Stale(_)) => self.held.remove(&id),
                 done => return done.map(|_| _ = self.held.remove(&id)),
@@ -317,10 +341,11 @@ impl Session {
         &mut self,
         broker: &Broker,
         id: u64,
-        (priority, delay): (u32, Duration),
+        priority: u32,
+        delay: Duration,
         report: Report,
     ) -> Result<(), Error> {
-        let (token, ..) = *self.held.get(&id).ok_or_else(|| missing(Kind::Task, &id))?;
+        let token = self.held.get(&id).ok_or_else(|| missing(Kind::Task, &id))?.token;
         let amend = Report::Amend(to_priority(priority), format!("{priority} {}", delay.as_secs()));
         drop(broker.run(TaskOp::Report(id, token, amend)));
         broker.run(TaskOp::Report(id, token, report)).await?;
@@ -329,17 +354,17 @@ impl Session {
     }
 }
 
-/// Makes buried jobs ready, or if there are none, delayed ones.
+/// Makes up to `most` buried jobs ready, or delayed jobs if none are buried.
 async fn kick(broker: &Broker, tube: &str, most: usize) -> Result<u64, Error> {
     let tube = tube.to_owned();
     let choose = move |rows: &dyn Rows| {
         let queue = rows.load::<QueueRow>(&tube).unwrap_or_default();
         if queue.dead.len > 0 {
             let first = queue.dead.iter(rows).take(most);
-            return Ok((TaskState::Dead, first.map(|it| it.task.id).collect()));
+            return Ok((TaskState::Dead, first.map(|row| row.task.id).collect()));
         }
         let mut all: Vec<_> =
-            queue.delayed.iter(rows).map(|it| (it.task.due, it.task.id)).collect();
+            queue.delayed.iter(rows).map(|row| (row.task.due, row.task.id)).collect();
         all.sort_unstable();
         Ok((TaskState::Delayed, all.into_iter().take(most).map(|(_, id)| id).collect()))
     };
@@ -349,9 +374,9 @@ async fn kick(broker: &Broker, tube: &str, most: usize) -> Result<u64, Error> {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.door.counts().set(&self.name, None);
-        let Some(broker) = self.door.broker.get() else { return };
-        for (id, (token, ..)) in &self.held {
+        self.server.counts().set(&self.name, None);
+        let Some(broker) = self.server.broker.get() else { return };
+        for (id, Held { token, .. }) in &self.held {
             drop(broker.run(TaskOp::Report(*id, *token, Report::Release(Duration::ZERO))));
         }
     }

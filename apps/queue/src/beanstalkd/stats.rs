@@ -1,4 +1,5 @@
-//! The answers in YAML. Jobs are counted in the broker, commands and connections at this door.
+//! The YAML replies. Job counts cover the whole broker. Command and connection counts cover only
+//! this server.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,9 +14,9 @@ use super::{
     session::MAX_JOB,
 };
 use crate::{
-    Broker, Error, Kind,
+    broker::Broker,
     door::random_name,
-    error::missing,
+    error::{Error, Kind, missing},
     machine::queues::QueueRow,
     tasks::{Task, TaskState},
 };
@@ -43,14 +44,15 @@ pub(super) struct Counts {
     id: String,
     started: u64,
     commands: BTreeMap<&'static str, u64>,
-    /// The clients by name, each with whether it waits for a job.
+    /// The clients by name, each with whether it is waiting for a job.
     clients: BTreeMap<String, (Client, bool)>,
     connections: u64,
 }
 
 impl Counts {
     pub(super) fn new() -> Self {
-        let (id, started) = (random_name(), Clock::wall_millis());
+        let id = random_name();
+        let started = Clock::wall_millis();
         let commands = VERBS.split(' ').map(|verb| (verb, 0)).collect();
         Self { id, started, commands, clients: BTreeMap::new(), connections: 0 }
     }
@@ -62,7 +64,7 @@ impl Counts {
     pub(super) fn set(&mut self, name: &str, client: Option<Client>) {
         let old = self.clients.remove(name);
         self.connections += u64::from(old.is_none());
-        self.clients.extend(client.map(|it| (name.to_owned(), (it, false))));
+        self.clients.extend(client.map(|client| (name.to_owned(), (client, false))));
     }
 
     fn count(&self, is: impl Fn(&Client, bool) -> bool) -> u64 {
@@ -70,12 +72,17 @@ impl Counts {
     }
 }
 
-/// Counts a client as waiting, until it is dropped.
-pub(super) struct Waiting<'a>(&'a Door, String);
+/// A guard that marks a client as waiting until the guard is dropped.
+pub(super) struct Waiting<'a> {
+    server: &'a Door,
+    name: String,
+}
 
 impl Waiting<'_> {
     fn set(&self, is_waiting: bool) {
-        self.0.counts().clients.get_mut(&self.1).into_iter().for_each(|it| it.1 = is_waiting);
+        if let Some((_, flag)) = self.server.counts().clients.get_mut(&self.name) {
+            *flag = is_waiting;
+        }
     }
 }
 
@@ -91,18 +98,19 @@ impl Door {
     }
 
     pub(super) fn wait(&self, name: &str) -> Waiting<'_> {
-        let waiting = Waiting(self, name.to_owned());
+        let waiting = Waiting { server: self, name: name.to_owned() };
         waiting.set(true);
         waiting
     }
 }
 
 fn yaml(lines: impl Iterator<Item = String>) -> String {
-    let text: String = ["---".to_owned()].into_iter().chain(lines).map(|it| it + "\n").collect();
+    let text: String =
+        ["---".to_owned()].into_iter().chain(lines).map(|line| line + "\n").collect();
     format!("OK {}\r\n{text}", text.len())
 }
 
-/// Returns a line for each of some names, which spaces separate, and its number.
+/// Returns a `name: value` line for each of the space-separated `names`.
 fn numbers<const N: usize>(names: &str, values: [u64; N]) -> impl Iterator<Item = String> {
     names.split(' ').zip(values).map(|(name, value)| format!("{name}: {value}"))
 }
@@ -119,13 +127,13 @@ fn jobs(queues: &[QueueRow]) -> impl Iterator<Item = String> {
     };
     let counts = [
         sum(urgent),
-        sum(|it| it.ready() + it.waiting),
-        sum(|it| it.leased.len),
-        sum(|it| it.delayed.len),
-        sum(|it| it.dead.len),
+        sum(|queue| queue.ready() + queue.waiting),
+        sum(|queue| queue.leased.len),
+        sum(|queue| queue.delayed.len),
+        sum(|queue| queue.dead.len),
     ];
     let states = numbers("urgent ready reserved delayed buried", counts);
-    let total = format!("total-jobs: {}", sum(|it| it.pushed));
+    let total = format!("total-jobs: {}", sum(|queue| queue.pushed));
     states.map(|line| format!("current-jobs-{line}")).chain([total])
 }
 
@@ -133,20 +141,23 @@ async fn queues(broker: &Broker) -> Result<Vec<QueueRow>, Error> {
     broker.scan(|rows| Ok(rows.all(b'q').collect())).await
 }
 
-/// Returns the tubes that have jobs, or that a client of this door uses or watches.
+/// Returns the tubes that have jobs, or that a client of this server uses or watches.
 fn live(counts: &Counts, queues: &[QueueRow]) -> BTreeSet<String> {
-    let filled = queues.iter().filter(|it| it.depth() + it.dead.len > 0).map(|it| &it.name);
-    let named = counts.clients.values().flat_map(|(it, _)| it.watched.iter().chain([&it.used]));
+    let filled =
+        queues.iter().filter(|queue| queue.depth() + queue.dead.len > 0).map(|queue| &queue.name);
+    let named =
+        counts.clients.values().flat_map(|(client, _)| client.watched.iter().chain([&client.used]));
     filled.chain(named).cloned().chain([Client::default().used]).collect()
 }
 
-pub(super) async fn tubes(door: &Door, broker: &Broker) -> Result<BTreeSet<String>, Error> {
+pub(super) async fn tubes(server: &Door, broker: &Broker) -> Result<BTreeSet<String>, Error> {
     let queues = queues(broker).await?;
-    Ok(live(&door.counts(), &queues))
+    Ok(live(&server.counts(), &queues))
 }
 
-pub(super) async fn server(door: &Door, broker: &Broker) -> Result<String, Error> {
-    let (queues, counts) = (queues(broker).await?, door.counts());
+pub(super) async fn server(server: &Door, broker: &Broker) -> Result<String, Error> {
+    let queues = queues(broker).await?;
+    let counts = server.counts();
     let commands = counts.commands.iter().map(|(verb, count)| format!("cmd-{verb}: {count}"));
     let names = "max-job-size current-tubes current-connections current-producers current-workers \
                  current-waiting total-connections pid uptime";
@@ -154,17 +165,18 @@ pub(super) async fn server(door: &Door, broker: &Broker) -> Result<String, Error
         MAX_JOB as u64,
         live(&counts, &queues).len() as u64,
         counts.clients.len() as u64,
-        counts.count(|it, _| it.is_producer),
-        counts.count(|it, _| it.is_worker),
+        counts.count(|client, _| client.is_producer),
+        counts.count(|client, _| client.is_worker),
         counts.count(|_, is_waiting| is_waiting),
         counts.connections,
         std::process::id().into(),
         Clock::wall_millis().saturating_sub(counts.started) / 1000,
     ];
-    // Clients that read these into a struct need them all.
+    // These are not tracked and always 0, but clients that parse stats into a struct need them.
     let unknown = "job-timeouts rusage-utime rusage-stime binlog-oldest-index binlog-current-index \
                    binlog-records-migrated binlog-records-written binlog-max-size";
-    let (os, platform) = (std::env::consts::OS, std::env::consts::ARCH);
+    let os = std::env::consts::OS;
+    let platform = std::env::consts::ARCH;
     let id = &counts.id;
     let texts = format!(
         "version: \"1.12\"\ndraining: false\nid: {id}\nhostname: aether\n\
@@ -174,22 +186,23 @@ pub(super) async fn server(door: &Door, broker: &Broker) -> Result<String, Error
     Ok(yaml(all.chain(numbers(unknown, [0; 8])).chain([texts])))
 }
 
-pub(super) async fn tube(door: &Door, broker: &Broker, name: &str) -> Result<String, Error> {
+pub(super) async fn tube(server: &Door, broker: &Broker, name: &str) -> Result<String, Error> {
     let name = name.to_owned();
     let queue = broker.read(|rows| Ok(rows.load::<QueueRow>(&name))).await?;
-    let (queues, counts) = (queue.as_slice(), door.counts());
+    let queues = queue.as_slice();
+    let counts = server.counts();
     if !live(&counts, queues).contains(&name) {
         return Err(missing(Kind::Queue, &name));
     }
-    let until = queue.as_ref().and_then(|it| it.paused_until).unwrap_or(0);
+    let until = queue.as_ref().and_then(|queue| queue.paused_until).unwrap_or(0);
     let pause = until.saturating_sub(Clock::wall_millis());
     let names = "current-using current-watching current-waiting cmd-delete cmd-pause-tube pause \
                  pause-time-left";
     let values = [
-        counts.count(|it, _| it.used == name),
-        counts.count(|it, _| it.watched.contains(&name)),
-        counts.count(|it, is_waiting| is_waiting && it.watched.contains(&name)),
-        queue.as_ref().map_or(0, |it| it.completed),
+        counts.count(|client, _| client.used == name),
+        counts.count(|client, _| client.watched.contains(&name)),
+        counts.count(|client, is_waiting| is_waiting && client.watched.contains(&name)),
+        queue.as_ref().map_or(0, |queue| queue.completed),
         0,
         pause.div_ceil(1000),
         pause / 1000,
@@ -213,7 +226,8 @@ pub(super) fn of_job(task: &Task) -> String {
         TaskState::Dead => ("buried", 0),
         _ => ("ready", 0),
     };
-    let (age, ttr) = (now.saturating_sub(task.pushed), spec.lease.unwrap_or_default().as_secs());
+    let age = now.saturating_sub(task.pushed);
+    let ttr = spec.lease.unwrap_or_default().as_secs();
     let times = numbers(
         "pri age delay ttr time-left file",
         [priority, age / 1000, delay, ttr, left / 1000, 0],

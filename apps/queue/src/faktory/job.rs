@@ -1,4 +1,4 @@
-//! Faktory's jobs as tasks, and tasks as jobs.
+//! Conversion between Faktory jobs and tasks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,9 +8,8 @@ use serde_json::{Value, json, value::RawValue};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    Error,
     door::{format_time, parse_time},
-    error::require,
+    error::{Error, require},
     machine::{
         rows::{Rows, decode},
         tasks::id_key,
@@ -18,12 +17,14 @@ use crate::{
     tasks::{Task, TaskSpec, Unique},
 };
 
-/// What the `jid` of a task that came by another way begins with. Its number follows.
+/// The `jid` prefix for tasks that were not pushed as Faktory jobs. The task id follows it.
 const FOREIGN: &str = "aether-task-";
+/// Faktory's default for `retry`.
 const RETRIES: i64 = 25;
+/// Faktory's default for `reserve_for`, in seconds.
 const RESERVATION: u64 = 1800;
 
-/// A job's fields as they were written, since parsing them would round numbers.
+/// A job's fields as raw JSON, since parsing them would round numbers.
 type Fields = BTreeMap<String, Box<RawValue>>;
 
 #[derive(Debug, Deserialize)]
@@ -48,19 +49,22 @@ struct Custom {
 }
 
 fn time(text: Option<String>) -> Result<Option<u64>, Error> {
-    text.filter(|it| !it.is_empty()).map(|it| parse_time(&it)).transpose().map_err(Error::Invalid)
+    text.filter(|text| !text.is_empty())
+        .map(|text| parse_time(&text))
+        .transpose()
+        .map_err(Error::Invalid)
 }
 
 pub(super) fn to_task(json: &str) -> Result<TaskSpec, Error> {
-    let wrong = |error| Error::Invalid(format!("that is no job: {error}"));
-    let job: Job = serde_json::from_str(json).map_err(wrong)?;
-    let mut fields: Fields = serde_json::from_str(json).map_err(wrong)?;
-    require(job.args.get().starts_with('['), "a job's args are an array")?;
+    let invalid = |error| Error::Invalid(format!("invalid job: {error}"));
+    let job: Job = serde_json::from_str(json).map_err(invalid)?;
+    let mut fields: Fields = serde_json::from_str(json).map_err(invalid)?;
+    require(job.args.get().starts_with('['), "invalid job: args must be an array")?;
     let custom = job.custom.unwrap_or_default();
-    require(custom.bid.is_none(), "batches are not offered by this server")?;
-    require(!job.jid.starts_with(FOREIGN), "a jid can't begin with aether-task-")?;
+    require(custom.bid.is_none(), "batches are not supported by this server")?;
+    require(!job.jid.starts_with(FOREIGN), "invalid jid: the prefix aether-task- is reserved")?;
     let payload = job.args.get().as_bytes().to_vec();
-    let unique = custom.unique_for.filter(|it| *it > 0).map(|seconds| Unique {
+    let unique = custom.unique_for.filter(|seconds| *seconds > 0).map(|seconds| Unique {
         key: HEXLOWER
             .encode(&Sha256::new_with_prefix(&job.jobtype).chain_update(&payload).finalize()),
         until_start: custom.unique_until.as_deref() == Some("start"),
@@ -68,12 +72,15 @@ pub(super) fn to_task(json: &str) -> Result<TaskSpec, Error> {
     });
     let known = ["jid", "jobtype", "args", "queue", "at", "enqueued_at", "failure"];
     fields.retain(|name, value| value.get() != "null" && !known.contains(&&**name));
-    let queue = job.queue.filter(|it| !it.is_empty()).unwrap_or_else(|| "default".to_owned());
-    let lease = job.reserve_for.filter(|it| *it > 0).unwrap_or(RESERVATION);
+    let queue = job.queue.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".to_owned());
+    let lease = job.reserve_for.filter(|seconds| *seconds > 0).unwrap_or(RESERVATION);
     Ok(TaskSpec {
         id: Some(job.jid),
         kind: Some(job.jobtype),
-        priority: job.priority.filter(|it| *it > 0).map_or(0, |it| it.min(9) as i8 - 5),
+        priority: job
+            .priority
+            .filter(|priority| *priority > 0)
+            .map_or(0, |priority| priority.min(9) as i8 - 5),
         at: time(job.at)?,
         deadline: time(custom.expires_at)?,
         unique,
@@ -94,7 +101,7 @@ pub(super) fn jid(task: &Task) -> String {
     own.unwrap_or_else(|| format!("{FOREIGN}{}", task.id))
 }
 
-/// Returns the number of the task that has a `jid`.
+/// Returns the id of the task with the given `jid`.
 pub(super) fn find(rows: &dyn Rows, jid: &str) -> Option<u64> {
     match jid.strip_prefix(FOREIGN) {
         Some(number) => number.parse().ok(),
@@ -102,17 +109,19 @@ pub(super) fn find(rows: &dyn Rows, jid: &str) -> Option<u64> {
     }
 }
 
-/// Iterates over the numbers of all tasks that came as jobs.
+/// Iterates over the ids of all tasks that were pushed as Faktory jobs.
 pub(super) fn all(rows: &dyn Rows) -> impl Iterator<Item = u64> {
     rows.under(id_key("", "")).map(|(_, claim)| decode::<(u64, u64)>(&claim).0)
 }
 
-/// Returns a task as a job. A payload that is no JSON array becomes the only argument.
+/// Encodes a task as a job. A payload that is not a JSON array becomes the job's only argument.
 pub(super) fn from_task(task: &Task) -> String {
-    let (spec, pushed) = (&task.spec, format_time(task.pushed));
-    // In JSON a line can end only between values, and some clients read a job as one line.
+    let spec = &task.spec;
+    let pushed = format_time(task.pushed);
+    // Some clients read a job as one line. Line breaks in JSON occur only between tokens, so
+    // replacing them is safe.
     let json = serde_json::from_slice::<&RawValue>(task.payload());
-    let args = match json.map(|it| it.get().replace(['\r', '\n'], " ")) {
+    let args = match json.map(|json| json.get().replace(['\r', '\n'], " ")) {
         Ok(args) if args.starts_with('[') => args,
         Ok(only) => format!("[{only}]"),
         Err(_) => json!([String::from_utf8_lossy(task.payload())]).to_string(),
@@ -137,12 +146,13 @@ pub(super) fn from_task(task: &Task) -> String {
     serde_json::to_string(&fields).unwrap_or_default()
 }
 
-/// Whether a job is to be dropped when it fails.
+/// Whether a job is discarded when it fails, which `retry: 0` requests.
 pub(super) fn is_ephemeral(task: &Task) -> bool {
-    notes(task).is_some_and(|job| job.get("retry").is_some_and(|it| it.get() == "0"))
+    notes(task).is_some_and(|job| job.get("retry").is_some_and(|retry| retry.get() == "0"))
 }
 
-/// Returns Faktory's wait after a job's attempt, unless it is no job.
+/// Returns Faktory's retry delay after a failed attempt, or `None` if the task is not a Faktory
+/// job.
 pub(super) fn backoff(task: &Task) -> Option<Duration> {
     let retries = u64::from(task.attempts.clamp(1, 1000) - 1);
     let seconds = retries.pow(4) + 15 + task.token % 30 * (retries + 1);

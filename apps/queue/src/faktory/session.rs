@@ -1,4 +1,4 @@
-//! One connection: the greeting, and the commands of producers and workers.
+//! One connection: the handshake, and the commands of producers and workers.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -19,9 +19,9 @@ use tokio::{
 
 use super::{Door, admin, job};
 use crate::{
-    Broker, Error, Kind,
+    broker::Broker,
     door::{hangup, random_name, read_command, read_line},
-    error::{missing, require},
+    error::{Error, Kind, missing, require},
     machine::{
         op::{Action, Demand, Order, Report, TaskOp},
         rows::Rows,
@@ -31,13 +31,15 @@ use crate::{
     tasks::{Retry, Signal, Task, TaskState, brief},
 };
 
-/// The maximum length of a greeting, and of a command.
-const MAX_LINE: (usize, usize) = (16 << 10, 8 << 20);
-/// The time limit for a client to take an answer.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// The wait of a `FETCH`.
-const FETCH: Duration = Duration::from_secs(2);
-/// The times that a password is hashed.
+/// The maximum length of the `HELLO` line.
+const MAX_GREETING: usize = 16 << 10;
+/// The maximum length of a command line.
+const MAX_COMMAND: usize = 8 << 20;
+/// The timeout for writing a reply to a client.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a `FETCH` waits for a job.
+const FETCH_WAIT: Duration = Duration::from_secs(2);
+/// The number of hash iterations for a password.
 const ITERATIONS: usize = 4096;
 const NOT_UNIQUE: &str = "NOTUNIQUE Job not unique";
 
@@ -72,11 +74,12 @@ struct Outcome {
 }
 
 struct Session {
-    door: Arc<Door>,
+    server: Arc<Door>,
     worker: String,
     about: String,
-    /// The queues of its last `FETCH`, and whether the registry has been told of any.
+    /// The queues of the last `FETCH`.
     queues: Vec<String>,
+    /// Whether the worker has been added to the worker registry.
     is_listed: bool,
 }
 
@@ -97,32 +100,34 @@ async fn send(stream: &mut BufReader<TcpStream>, answer: Result<Answer, Error>) 
         Err(Error::Invalid(reason)) if reason == NOT_UNIQUE => format!("-{reason}\r\n"),
         Err(error) => format!("-ERR {}\r\n", error.to_string().replace(char::is_control, " ")),
     };
-    timeout(PATIENCE, stream.write_all(text.as_bytes())).await?
+    timeout(WRITE_TIMEOUT, stream.write_all(text.as_bytes())).await?
 }
 
 pub(super) async fn serve(
     stream: TcpStream,
     accepted: Accepted,
-    door: Arc<Door>,
+    server: Arc<Door>,
 ) -> io::Result<()> {
-    let (mut stream, salt) = (BufReader::new(stream), random_name());
-    let challenge = door.password.as_ref().map(|_| format!(r#","i":{ITERATIONS},"s":"{salt}""#));
+    let mut stream = BufReader::new(stream);
+    let salt = random_name();
+    let challenge = server.password.as_ref().map(|_| format!(r#","i":{ITERATIONS},"s":"{salt}""#));
     let greeting = format!("+HI {{\"v\":2{}}}\r\n", challenge.unwrap_or_default());
     stream.write_all(greeting.as_bytes()).await?;
-    let line = read_line(&mut stream, MAX_LINE.0).await?.unwrap_or_default();
-    let mut session = match Session::greet(door, &String::from_utf8_lossy(&line), &salt) {
+    let line = read_line(&mut stream, MAX_GREETING).await?.unwrap_or_default();
+    let mut session = match Session::greet(server, &String::from_utf8_lossy(&line), &salt) {
         Ok(session) => session,
         Err(error) => return send(&mut stream, Err(error)).await,
     };
     accepted.set_established();
     send(&mut stream, Ok(Answer::Ok)).await?;
     loop {
-        let line = read_command(&mut stream, MAX_LINE.1, &accepted).await?;
+        let line = read_command(&mut stream, MAX_COMMAND, &accepted).await?;
         let answer = match line.as_deref().map(str::from_utf8) {
             None => {
-                Err(Error::Invalid("a command has at most 8 MiB, and must fit in memory".into()))
+                let reason = "command too large: it must be at most 8 MiB and fit in memory";
+                Err(Error::Invalid(reason.into()))
             }
-            Some(Err(_)) => Err(Error::Invalid("a command is text in UTF-8".to_owned())),
+            Some(Err(_)) => Err(Error::Invalid("command is not valid UTF-8".to_owned())),
             Some(Ok("END")) => return Ok(()),
             Some(Ok(line)) => tokio::select! {
                 answer = Box::pin(session.command(line)) => answer,
@@ -134,24 +139,28 @@ pub(super) async fn serve(
 }
 
 impl Session {
-    fn greet(door: Arc<Door>, line: &str, salt: &str) -> Result<Self, Error> {
-        let json = line.strip_prefix("HELLO ").ok_or(Error::Invalid("say HELLO first".into()))?;
+    fn greet(server: Arc<Door>, line: &str, salt: &str) -> Result<Self, Error> {
+        let json = line
+            .strip_prefix("HELLO ")
+            .ok_or(Error::Invalid("expected HELLO as the first command".into()))?;
         let hello: Hello = parse(json)?;
-        // The salt is new, so the time taken to compare tells nothing.
-        let is_admitted = door.password.iter().all(|it| hello.pwdhash == Some(hash(it, salt)));
+        // The salt is fresh for each connection, so the timing of the comparison reveals nothing.
+        let is_admitted =
+            server.password.iter().all(|password| hello.pwdhash == Some(hash(password, salt)));
         require(is_admitted, "Invalid password")?;
-        let (host, labels) = (hello.hostname.unwrap_or_default(), hello.labels.unwrap_or_default());
+        let host = hello.hostname.unwrap_or_default();
+        let labels = hello.labels.unwrap_or_default();
         let about = format!("Faktory, process {} on {host}, {}", hello.pid, labels.join(" "));
         let about = about.trim_end_matches([',', ' ']).chars().take(200).collect();
-        let worker = hello.wid.filter(|it| !it.is_empty());
+        let worker = hello.wid.filter(|id| !id.is_empty());
         let worker = worker.unwrap_or_else(|| format!("faktory-{}", random_name()));
-        door.connections.fetch_add(1, Relaxed);
-        Ok(Self { door, worker, about, queues: Vec::new(), is_listed: false })
+        server.connections.fetch_add(1, Relaxed);
+        Ok(Self { server, worker, about, queues: Vec::new(), is_listed: false })
     }
 
     async fn command(&mut self, line: &str) -> Result<Answer, Error> {
-        self.door.commands.fetch_add(1, Relaxed);
-        let Some(broker) = &self.door.broker.get() else {
+        self.server.commands.fetch_add(1, Relaxed);
+        let Some(broker) = &self.server.broker.get() else {
             no_broker::warn("faktory");
             return Err(Error::Invalid(no_broker::REASON.to_owned()));
         };
@@ -163,16 +172,17 @@ impl Session {
             "ACK" => acknowledge(broker, &parse::<Outcome>(rest)?.jid).await?,
             "FAIL" => self.fail(broker, parse(rest)?).await?,
             "BEAT" => return Ok(self.beat(broker).await),
-            "INFO" => return admin::info(&self.door, broker).await.map(Answer::from),
+            "INFO" => return admin::info(&self.server, broker).await.map(Answer::from),
             "FLUSH" => admin::flush(broker).await?,
             "MUTATE" => admin::mutate(broker, parse(rest)?).await?,
             "QUEUE" => return admin::queues(broker, rest).await,
-            _ => require(false, &format!("{verb:.32} is not offered by this server"))?,
+            _ => require(false, &format!("unsupported command {verb:.32}"))?,
         }
         Ok(Answer::Ok)
     }
 
-    /// Returns a job. While the broker doesn't answer there is none, since an error ends workers.
+    /// Leases a job. If the broker is unavailable, replies "no job", because workers exit on
+    /// errors.
     async fn fetch(&mut self, broker: &Broker, queues: &str) -> Answer {
         self.queues = queues.split_whitespace().map(str::to_owned).collect();
         if self.queues.is_empty() {
@@ -181,20 +191,25 @@ impl Session {
         if !std::mem::replace(&mut self.is_listed, true) {
             drop(broker.run(self.beat_op()));
         }
-        let (worker, queues) = (self.worker.clone(), self.queues.clone());
-        match broker.lease(&Demand { worker, queues, most: 1, order: Order::Listed }, FETCH).await {
+        let worker = self.worker.clone();
+        let queues = self.queues.clone();
+        match broker
+            .lease(&Demand { worker, queues, most: 1, order: Order::Listed }, FETCH_WAIT)
+            .await
+        {
             Ok(tasks) => tasks.first().map(job::from_task).map_or(Answer::Nothing, Answer::Json),
             Err(error) => {
-                tracing::warn!(%error, self.worker, "a worker of Faktory gets no job");
-                tokio::time::sleep(FETCH / 4).await;
+                tracing::warn!(%error, self.worker, "failed to fetch a job for a Faktory worker");
+                tokio::time::sleep(FETCH_WAIT / 4).await;
                 Answer::Nothing
             }
         }
     }
 
     fn beat_op(&self) -> TaskOp {
-        let (worker, queues, about) =
-            (self.worker.clone(), self.queues.clone(), self.about.clone());
+        let worker = self.worker.clone();
+        let queues = self.queues.clone();
+        let about = self.about.clone();
         TaskOp::Beat { worker, queues, about }
     }
 
@@ -211,7 +226,8 @@ impl Session {
         if task.state != TaskState::Leased || task.worker.as_ref() != Some(&self.worker) {
             return Ok(());
         }
-        let kind = outcome.errtype.filter(|it| !it.is_empty()).unwrap_or_else(|| "unknown".into());
+        let kind =
+            outcome.errtype.filter(|kind| !kind.is_empty()).unwrap_or_else(|| "unknown".into());
         let lines = [format!("{kind}: {}", outcome.message.unwrap_or_default())];
         let error = [&lines[..], &outcome.backtrace.unwrap_or_default()].concat().join("\n");
         let retry = job::backoff(&task).map_or(Retry::Backoff, Retry::After);
@@ -229,13 +245,13 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.door.connections.fetch_sub(1, Relaxed);
+        self.server.connections.fetch_sub(1, Relaxed);
     }
 }
 
 fn load(rows: &dyn Rows, jid: &str) -> Result<Task, Error> {
     let row = job::find(rows, jid).and_then(|id| rows.load::<TaskRow>(&id));
-    row.map(|it| it.task).ok_or_else(|| missing(Kind::Task, jid))
+    row.map(|row| row.task).ok_or_else(|| missing(Kind::Task, jid))
 }
 
 async fn push(broker: &Broker, job: &str) -> Result<(), Error> {
@@ -246,17 +262,19 @@ async fn push(broker: &Broker, job: &str) -> Result<(), Error> {
         error => error,
     })?;
     let holder =
-        jid.filter(|_| pushed.is_duplicate).map(|it| broker.local(|rows| job::find(rows, &it)));
+        jid.filter(|_| pushed.is_duplicate).map(|jid| broker.local(|rows| job::find(rows, &jid)));
+    // A duplicate is an error only if another job holds the unique key, not for a retried `jid`.
     require(holder.transpose()?.is_none_or(|id| id == Some(pushed.id)), NOT_UNIQUE)
 }
 
 /// Pushes jobs, and returns the errors by `jid`.
 async fn push_all(broker: &Broker, jobs: Vec<Box<RawValue>>) -> Answer {
-    let (mut errors, mut jobs) = (Map::new(), jobs.into_iter().peekable());
+    let mut errors = Map::new();
+    let mut jobs = jobs.into_iter().peekable();
     while jobs.peek().is_some() {
         let one = async |job: Box<RawValue>| {
             let error = push(broker, job.get()).await.err()?.to_string().into();
-            Some((parse::<Outcome>(job.get()).map(|it| it.jid).unwrap_or_default(), error))
+            Some((parse::<Outcome>(job.get()).map(|job| job.jid).unwrap_or_default(), error))
         };
         errors.extend(join_all(jobs.by_ref().take(1024).map(one)).await.into_iter().flatten());
     }
@@ -264,13 +282,16 @@ async fn push_all(broker: &Broker, jobs: Vec<Box<RawValue>>) -> Answer {
 }
 
 async fn acknowledge(broker: &Broker, jid: &str) -> Result<(), Error> {
-    let complete = |it: Task| broker.run(TaskOp::Report(it.id, it.token, Report::Complete(vec![])));
-    if let Ok(task @ Task { state: TaskState::Leased, .. }) = broker.local(|it| load(it, jid))?
+    let complete =
+        |task: Task| broker.run(TaskOp::Report(task.id, task.token, Report::Complete(vec![])));
+    // Try the local state first, which saves a round trip to the leader.
+    if let Ok(task @ Task { state: TaskState::Leased, .. }) =
+        broker.local(|rows| load(rows, jid))?
         && complete(task).await.is_ok()
     {
         return Ok(());
     }
-    // What is done, cancelled or gone may be acknowledged again.
+    // Acknowledging a completed, cancelled or deleted job is not an error.
     match async { complete(broker.read(|rows| load(rows, jid)).await?).await }.await {
         Err(Error::Stale(_) | Error::NotFound(..)) => Ok(()),
         done => done.map(drop),

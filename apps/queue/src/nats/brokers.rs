@@ -1,33 +1,33 @@
-//! Which broker each door uses.
+//! Tracks which broker each NATS server uses.
 //!
-//! A mesh is meant to have one broker. Should it have more, a door exchanges JetStream's calls and
-//! deliveries only with the doors that use the same.
+//! A mesh is meant to have one broker. If it has several, a server exchanges JetStream requests and
+//! deliveries only with servers that use the same broker.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use aether_core::Time;
 use serde::{Deserialize, Serialize};
 
-/// The time for which a door outside the brokers waits for the one that it has used, before it
-/// turns to another. It outlasts the restart of a node.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a server that isn't a broker member waits for its broker to come back before it
+/// switches to another. Longer than a node restart.
+const FAILOVER_DELAY: Duration = Duration::from_secs(15);
 
-/// What a door tells the others of its broker. Doors of earlier releases tell nothing.
+/// A server's announcement of the broker it uses. Servers of earlier releases don't send one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Claim {
-    /// The id of the broker that it uses.
+    /// The id of the broker that the server uses.
     id: Option<String>,
-    /// Whether it is a member of that broker. Otherwise it passes calls on.
+    /// Whether the server's node is a member of that broker. If not, it forwards requests.
     is_member: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Brokers {
     own: Claim,
-    /// The claims of the other doors, by the id of their route.
+    /// The claims of the other servers, by route id.
     others: BTreeMap<u64, Claim>,
-    /// The time since which this door has had no route to a member of its broker.
+    /// Since when this server has had no route to a member of its broker.
     missed_since: Option<Time>,
 }
 
@@ -36,7 +36,7 @@ impl Brokers {
         &self.own
     }
 
-    /// Notes the broker that this door's node is a member of.
+    /// Records the broker that this node is a member of.
     pub(super) fn set_member(&mut self, id: Option<String>) {
         self.own = Claim { is_member: id.is_some(), id };
         self.choose();
@@ -51,23 +51,24 @@ impl Brokers {
         self.others.remove(&route);
     }
 
-    /// Gives up a broker that has had no door for a while.
+    /// Switches to another broker once no member of the current one has been reachable for
+    /// [`FAILOVER_DELAY`].
     pub(super) fn on_tick(&mut self, now: Time) {
         if self.own.is_member || self.served().any(|id| self.own.id.as_ref() == Some(id)) {
             self.missed_since = None;
-        } else if now >= *self.missed_since.get_or_insert(now) + PATIENCE {
+        } else if now >= *self.missed_since.get_or_insert(now) + FAILOVER_DELAY {
             self.own.id = None;
             self.choose();
         }
     }
 
-    /// Whether the door at the end of a route is known to use another broker.
+    /// Whether the server on `route` is known to use a different broker.
     pub(super) fn is_foreign(&self, route: u64) -> bool {
         let theirs = self.others.get(&route).and_then(|claim| claim.id.as_ref());
         theirs.zip(self.own.id.as_ref()).is_some_and(|(theirs, own)| theirs != own)
     }
 
-    /// Whether that door is a member of another broker.
+    /// Whether the server on `route` is a member of a different broker.
     pub(super) fn is_rival(&self, route: u64) -> bool {
         self.is_foreign(route) && self.others[&route].is_member
     }
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_door_outside_keeps_its_broker_through_a_restart() {
+    fn non_member_keeps_its_broker_through_a_restart() {
         let mut brokers = Brokers::default();
         brokers.on_claim(1, member("old"));
         brokers.on_claim(2, member("new"));
@@ -101,14 +102,14 @@ mod tests {
 
         brokers.on_closed(1);
         brokers.on_tick(Time::ZERO);
-        brokers.on_tick(Time::ZERO + PATIENCE / 2);
+        brokers.on_tick(Time::ZERO + FAILOVER_DELAY / 2);
         assert!(brokers.is_foreign(2));
-        brokers.on_tick(Time::ZERO + PATIENCE);
+        brokers.on_tick(Time::ZERO + FAILOVER_DELAY);
         assert!(!brokers.is_foreign(2));
     }
 
     #[test]
-    fn a_door_of_an_earlier_release_counts_as_the_same_broker() {
+    fn server_without_a_claim_counts_as_the_same_broker() {
         let mut brokers = Brokers::default();
         brokers.set_member(Some("own".to_owned()));
         assert!(!brokers.is_foreign(1));

@@ -1,4 +1,4 @@
-//! The driver of one connection, to a client or to another door.
+//! Reads and writes one connection, to a client or to another server.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -17,39 +17,43 @@ use super::{
     session::Session,
 };
 
-/// The room for one read: for a quiet connection, and for one whose last read filled that.
-const READ: (usize, usize) = (1 << 10, 64 << 10);
-/// The capacity beyond which an emptied buffer is freed.
+/// The buffer space reserved for a read on a quiet connection.
+const SMALL_READ: usize = 1 << 10;
+/// The buffer space reserved once a read has returned at least [`SMALL_READ`] bytes.
+const LARGE_READ: usize = 64 << 10;
+/// The buffer capacity to keep. A larger buffer is freed once it is empty.
 const KEPT: usize = 256 << 10;
-/// The longest wait of a publisher for a congested receiver, for each read. Brief bursts are thus
-/// smoothed, and a receiver that has stopped holds nobody up for long. The second value is for the
-/// broker, which takes all in the end.
-const STALL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
-/// The time after which a connection that hasn't taken `KEPT` bytes is cut off.
+/// The longest a publisher waits for a congested receiver after each read. This smooths short
+/// bursts, without letting a stuck receiver block publishers for long.
+const MAX_STALL: Duration = Duration::from_millis(10);
+/// [`MAX_STALL`] when the receiver is the broker, which always catches up eventually.
+const MAX_BROKER_STALL: Duration = Duration::from_secs(1);
+/// A connection that doesn't accept `KEPT` bytes within this time is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which the rest of the input is discarded. Closing before would reset the
-/// connection, and the client could miss the reason.
+/// How long remaining input is discarded before closing. Closing with unread input resets the
+/// connection, and the client could miss the error message.
 const LINGER: Duration = Duration::from_secs(1);
-/// When the door stops, the silence after which a client's requests count as answered, and the time
-/// after which a client that is never silent is disconnected.
+/// During shutdown, a client that has been idle for this long is assumed to have all its replies.
 const STOP_SILENCE: Duration = Duration::from_millis(500);
+/// During shutdown, a client that never goes idle is disconnected after this time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves a connection until it ends. A route has no listener, and so no `client`.
+/// Serves a connection until it ends. `client` is `None` for a route, which no listener accepted.
 pub(super) async fn serve(
     stream: impl AsyncRead + AsyncWrite,
     mut session: Session,
     client: Option<&Accepted>,
 ) {
     let (mut reader, writer) = io::split(stream);
-    let (outbox, is_route) = (Arc::clone(&session.connection.outbox), session.is_route());
+    let outbox = Arc::clone(&session.connection.outbox);
+    let is_route = session.is_route();
     let mut writing = pin!(write(writer, &outbox));
     let ended = tokio::select! {
         ended = read(&mut reader, &mut session, client) => ended,
         () = after_stop(client, STOP_TIMEOUT) => Ok(()),
         written = &mut writing => {
             if written.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-                tracing::warn!(is_route, "a slow consumer of NATS messages is cut off");
+                tracing::warn!(is_route, "disconnecting a slow NATS consumer");
                 session.router.metrics.slow_consumers.inc();
             }
             return;
@@ -65,20 +69,22 @@ pub(super) async fn serve(
     let _ = timeout(LINGER, io::copy(&mut reader, &mut io::sink())).await;
 }
 
-/// Waits until a client's door stops, and then for `delay`.
+/// Waits until `delay` after the client's listener starts to shut down. Never returns for a route.
 async fn after_stop(client: Option<&Accepted>, delay: Duration) {
     let Some(client) = client else { return std::future::pending().await };
     client.stopping().await;
     sleep(delay).await;
 }
 
-/// Hands the input to the session, until it ends or is refused.
+/// Feeds input to the session until the connection ends or the session returns an error.
 async fn read(
     mut reader: impl AsyncRead + Unpin,
     session: &mut Session,
     client: Option<&Accepted>,
 ) -> Result<(), Refusal> {
-    let (mut buffer, mut room, is_route) = (BytesMut::new(), READ.0, session.is_route());
+    let mut buffer = BytesMut::new();
+    let mut room = SMALL_READ;
+    let is_route = session.is_route();
     let mut login = pin!(sleep(session.login_limit().unwrap_or_default()));
     let mut pings = interval(session.ping_interval());
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -104,7 +110,7 @@ async fn read(
             None => session.ping()?,
             Some(Err(_) | Ok(0)) => return Ok(()),
             Some(Ok(len)) => {
-                room = if len < READ.0 { READ.0 } else { READ.1 };
+                room = if len < SMALL_READ { SMALL_READ } else { LARGE_READ };
                 let done = session.on_bytes(&buffer)?;
                 buffer.advance(done);
                 if let Some(client) = client.filter(|_| done > 0) {
@@ -112,24 +118,24 @@ async fn read(
                 }
             }
         }
-        // A message that is still arriving counts, with its copy when the buffer grows.
-        if !is_route && let Err(error) = memory.resize(buffer.len() / READ.1 * READ.1 * 2) {
-            tracing::warn!(%error, "a client of NATS is cut off");
+        // Reserve memory for a partly received message, doubled because growing copies the buffer.
+        if !is_route && let Err(error) = memory.resize(buffer.len() / LARGE_READ * LARGE_READ * 2) {
+            tracing::warn!(%error, "disconnecting a NATS client: no memory for its message");
             return Err(Refusal::NoMemory);
         }
         if buffer.is_empty() && buffer.try_reclaim(KEPT) {
             buffer = BytesMut::new();
         }
-        // A route carries the messages of all clients, so it waits for none.
+        // A route carries many clients' messages, so it never waits for one congested receiver.
         if let Some(receiver) = session.congested.take().filter(|_| !is_route) {
             let is_broker = matches!(receiver.kind, Kind::Internal | Kind::Private);
-            let patience = if is_broker { STALL.1 } else { STALL.0 };
-            let _ = timeout(patience, receiver.outbox.relieved()).await;
+            let max_stall = if is_broker { MAX_BROKER_STALL } else { MAX_STALL };
+            let _ = timeout(max_stall, receiver.outbox.relieved()).await;
         }
     }
 }
 
-/// Writes an outbox until it is closed. Fails with `TimedOut` if the other side doesn't keep up.
+/// Writes out an outbox until it is closed. Fails with `TimedOut` if the peer reads too slowly.
 async fn write(mut writer: impl AsyncWrite + Unpin, outbox: &Outbox) -> io::Result<()> {
     let mut buffer = Vec::new();
     loop {

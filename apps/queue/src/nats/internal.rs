@@ -1,4 +1,4 @@
-//! A part of the door that subscribes and publishes as a client does.
+//! Internal clients: components of the server that subscribe and publish through the router.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::{
     router::{Audience, Connection, Delivery, Kind, Router},
 };
 
-/// Dropping it ends its subscriptions.
+/// An internal client. Dropping it removes its subscriptions.
 #[derive(Debug)]
 pub(super) struct Internal {
     pub(super) router: Arc<Router>,
@@ -21,7 +21,7 @@ impl Internal {
         Self { connection, router }
     }
 
-    /// Whether it serves a reader of a closed mesh.
+    /// Whether this client serves a reader node in a closed mesh.
     pub(super) const fn is_read_only(&self) -> bool {
         matches!(self.connection.kind, Kind::ReadOnly(_))
     }
@@ -30,12 +30,14 @@ impl Internal {
         self.subscribe_as(self.connection.kind, sid, pattern, queue);
     }
 
-    /// Subscribes for the senders that may reach a part of this kind.
+    /// Subscribes as a connection of the given kind, which decides who can reach the subscription.
     pub(super) fn subscribe_as(&self, kind: Kind, sid: &str, pattern: &str, queue: Option<&str>) {
         let connection = Connection { kind, ..self.connection.clone() };
-        let interest = (pattern.as_bytes(), queue.map(str::as_bytes));
-        if let Err(refusal) = self.router.subscribe(&connection, sid.as_bytes(), interest) {
-            tracing::warn!(pattern, %refusal, "the NATS door can't serve a subject");
+        let queue = queue.map(str::as_bytes);
+        let subscribed =
+            self.router.subscribe(&connection, sid.as_bytes(), pattern.as_bytes(), queue);
+        if let Err(refusal) = subscribed {
+            tracing::warn!(pattern, %refusal, "the NATS listener failed to subscribe to a subject");
         }
     }
 
@@ -43,18 +45,18 @@ impl Internal {
         self.router.unsubscribe(&self.connection, sid.as_bytes(), 0);
     }
 
-    /// Whether a client would get its message on a subject.
+    /// Whether any client would receive a message that is sent on `subject`.
     pub(super) fn has_interest(&self, subject: &[u8]) -> bool {
         self.router.has_interest(&self.connection, subject)
     }
 
-    /// Whether such a client subscribes to just this subject, in this queue group.
+    /// Whether a reachable client subscribes to exactly `subject` in the given queue group.
     pub(super) fn is_bound(&self, subject: &str, queue: Option<&str>) -> bool {
         let group = queue.unwrap_or_default().as_bytes();
         self.router.is_bound(&self.connection, subject.as_bytes(), group)
     }
 
-    /// Whether a key falls to this door, of those that serve its broker.
+    /// Whether rendezvous hashing assigns `key` to this server, among the servers of its broker.
     pub(super) fn is_chosen(&self, key: u64) -> bool {
         self.router.is_chosen(&self.connection, key)
     }
@@ -67,13 +69,13 @@ impl Internal {
         self.send(&Message { subject, payload, ..Message::default() });
     }
 
-    /// Sends a status, such as `404 No Messages`, which header lines may follow.
+    /// Sends a status, such as `404 No Messages`, optionally followed by header lines.
     pub(super) fn status(&self, subject: &[u8], status: &str) {
         let headers = format!("NATS/1.0 {status}\r\n\r\n");
         self.send(&Message { subject, headers: headers.as_bytes(), ..Message::default() });
     }
 
-    /// Waits for messages, which [`messages`] reads. Cancel safe.
+    /// Waits for a batch of encoded messages, to be parsed with [`messages`]. Cancel safe.
     pub(super) async fn receive(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.connection.outbox.take(&mut bytes).await;
@@ -81,7 +83,7 @@ impl Internal {
     }
 }
 
-/// Iterates over what was received: each message with the sid that it is for.
+/// Parses a received batch into messages, each with the sid of its subscription.
 pub(super) fn messages(mut bytes: &[u8]) -> impl Iterator<Item = (&str, Message<'_>)> {
     std::iter::from_fn(move || {
         let (Op::Publish { message, groups }, len) = parse(bytes, true).ok()?? else { return None };

@@ -1,12 +1,14 @@
-//! JetStream, as a view of the broker.
+//! The JetStream API, implemented on top of the broker.
 //!
-//! Each door that has the broker subscribes to JetStream's subjects and to those of all streams, in
-//! queue groups. So one door gets each request: the client's own if it can. The route of a closed
-//! mesh's reader gets an instance of its own, which only reads, and answers on that route alone.
+//! Each server that has the broker subscribes to the JetStream subjects and to the subjects of all
+//! streams, in queue groups. Each request thus reaches one server, preferably the client's own. In
+//! a closed mesh, the route to a reader node gets its own read-only instance, which replies only on
+//! that route.
 //!
-//! `writes` turns publications and acknowledgements into operations. `streams` and `consumers`
-//! answer the calls under `$JS.API`, with `json` and `error`. A `feed` serves one consumer's
-//! `pull`s or pushes its messages. `catalog` keeps the subscriptions up to date.
+//! `writes` turns published messages and acknowledgements into broker operations. `streams` and
+//! `consumers` handle the requests under `$JS.API`, with the help of `json` and `error`. A `feed`
+//! delivers one consumer's messages, by push or in answer to a `pull`. `catalog` keeps the
+//! subscriptions up to date.
 
 mod catalog;
 mod consumers;
@@ -36,16 +38,17 @@ use super::{
     protocol::Message,
     router::{BROKER_GROUP, Kind, Router},
 };
-use crate::{Broker, BrokerSlot};
+use crate::broker::{Broker, BrokerSlot};
 
-/// The maximum writes in flight, where each counts once for each 2 KiB. Publishers wait then.
+/// The maximum number of writes in flight, after which publishers wait. A write counts once more
+/// for each 2 KiB of its size.
 const MAX_WRITES: usize = 8192;
-/// The maximum calls in flight, each of which counts likewise.
+/// The maximum number of API requests in flight, weighted by size like writes.
 const MAX_CALLS: usize = 4096;
-/// The same for a reader's route. One call counts at most this much.
+/// [`MAX_CALLS`] for the route to a reader node. Also the maximum weight of one request.
 const MAX_READER_CALLS: usize = 512;
-/// The calls that a reader may make begin with one of these. It creates and deletes only consumers
-/// that write nothing.
+/// Prefixes of the API requests that a reader node may make. It may create and delete only
+/// consumers that store nothing in the broker.
 const READS: [&str; 10] = [
     "INFO",
     "STREAM.INFO.",
@@ -72,8 +75,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Serves whichever broker is in a slot, as an [internal](Kind::Internal) or a
-/// [read-only](Kind::ReadOnly) part of the door.
+/// Serves the broker that is currently in `slot`, as an [internal](Kind::Internal) or
+/// [read-only](Kind::ReadOnly) client of the router.
 pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot, kind: Kind) -> Infallible {
     let mut brokers = slot.0.subscribe();
     loop {
@@ -98,44 +101,45 @@ pub(super) async fn run(router: Arc<Router>, slot: BrokerSlot, kind: Kind) -> In
     }
 }
 
-/// Serves until the member stops.
+/// Serves until this node's broker member stops.
 async fn serve(router: Arc<Router>, broker: Broker, kind: Kind) {
-    // While this member copies the state, another door does better.
+    // While this member is still copying the broker's state, leave requests to other servers.
     let _ = broker.wait_for(|status| !status.membership.voters.is_empty()).await;
     let flow = format!("$JS.FC.{}.*.*", router.rank);
     let client = Internal::connect(router, kind);
     let is_read_only = client.is_read_only();
     let (feeds, started) = Feeds::new(is_read_only);
-    let (clock, catalog) = (Clock::start(), Mutex::default());
-    let door = Arc::new(JetStream { client, broker, clock, catalog, feeds });
+    let clock = Clock::start();
+    let catalog = Mutex::default();
+    let server = Arc::new(JetStream { client, broker, clock, catalog, feeds });
     if !is_read_only {
-        if door.update_catalog().is_err() {
+        if server.update_catalog().is_err() {
             return;
         }
-        door.client.subscribe("/ack", "$JS.ACK.>", Some(BROKER_GROUP));
-        door.client.subscribe_as(Kind::Private, "/task", TASKS, Some(BROKER_GROUP));
+        server.client.subscribe("/ack", "$JS.ACK.>", Some(BROKER_GROUP));
+        server.client.subscribe_as(Kind::Private, "/task", TASKS, Some(BROKER_GROUP));
     }
-    door.client.subscribe("/flow", &flow, None);
-    door.client.subscribe("/api", "$JS.API.>", Some(BROKER_GROUP));
+    server.client.subscribe("/flow", &flow, None);
+    server.client.subscribe("/api", "$JS.API.>", Some(BROKER_GROUP));
     let room = Semaphore::new(MAX_WRITES);
     let (writes, mut written) = mpsc::channel::<(Write, SemaphorePermit<'_>)>(MAX_WRITES);
     let answer = async {
         while let Some((write, _permit)) = written.recv().await {
-            door.answer(write).await;
+            server.answer(write).await;
         }
     };
     tokio::select! {
-        () = door.receive(&room, writes) => {}
+        () = server.receive(&room, writes) => {}
         () = answer => {}
-        () = feed::run_all(&door, started) => {}
-        _ = door.follow_catalog(), if !is_read_only => {}
-        _ = door.advise(), if !is_read_only => {}
-        () = door.follow_gateway(), if !is_read_only => {}
+        () = feed::run_all(&server, started) => {}
+        _ = server.follow_catalog(), if !is_read_only => {}
+        _ = server.advise(), if !is_read_only => {}
+        () = server.follow_gateway(), if !is_read_only => {}
     }
 }
 
 impl JetStream {
-    /// Takes tasks from the other doors' clients for as long as this member serves the gateway.
+    /// Accepts tasks from the clients of other servers while this member serves the gateway.
     async fn follow_gateway(&self) {
         let mut gateways = self.broker.0.gateways.subscribe();
         while gateways.wait_for(|count| *count > 0).await.is_ok() {
@@ -145,7 +149,7 @@ impl JetStream {
         }
     }
 
-    /// Hands out the messages for the door's subscriptions, in their order.
+    /// Dispatches the messages of JetStream's subscriptions, in order of arrival.
     async fn receive<'a>(
         self: &Arc<Self>,
         room: &'a Semaphore,
@@ -169,17 +173,24 @@ impl JetStream {
                         }
                         let weight = weight.min(MAX_READER_CALLS as u32);
                         let permit = Arc::clone(&call_room).acquire_many_owned(weight);
-                        let (permit, door) = (permit.await, Arc::clone(self));
-                        let (call, reply, body) =
-                            (call.into(), reply.into(), message.payload.into());
-                        calls.spawn(async move { (door.call(call, reply, body).await, permit).0 });
+                        let permit = permit.await;
+                        let server = Arc::clone(self);
+                        let call = call.into();
+                        let reply = reply.into();
+                        let body = message.payload.into();
+                        calls
+                            .spawn(async move { (server.call(call, reply, body).await, permit).0 });
                     }
                     ("/api", ..) => {}
                     _ => {
-                        // Waiting only when it must keeps what came together in one command.
+                        // Avoid yielding, so that writes that arrived together are batched into one
+                        // Raft command.
                         let permit = match room.try_acquire_many(weight) {
                             Ok(permit) => permit,
-                            Err(_) => room.acquire_many(weight).await.expect("it is never closed"),
+                            Err(_) => room
+                                .acquire_many(weight)
+                                .await
+                                .expect("the semaphore is never closed"),
                         };
                         if let Some(write) = self.write(sid, subject, message) {
                             let _ = writes.try_send((write, permit));
@@ -195,7 +206,8 @@ impl JetStream {
             return self.direct_get(rest, &reply, &body).await;
         }
         let plain = ["INFO", "STREAM.DELETE.", "CONSUMER.INFO.", "CONSUMER.DELETE."];
-        let body = if plain.iter().any(|it| call.starts_with(it)) { &[][..] } else { &body };
+        let body =
+            if plain.iter().any(|prefix| call.starts_with(prefix)) { &[][..] } else { &body };
         let (kind, result) = match Fields::parse(body) {
             Ok(request) => self.dispatch(&call, request).await,
             Err(error) => ("system", Err(error)),
@@ -215,32 +227,46 @@ impl JetStream {
         let tokens: Vec<&str> = call.splitn(5, '.').collect();
         match tokens[..] {
             ["INFO"] => ("account_info", self.account().await),
-            ["STREAM", "CREATE", it] => ("stream_create", self.put_stream(it, body, Create).await),
-            ["STREAM", "UPDATE", it] => ("stream_update", self.put_stream(it, body, Update).await),
-            ["STREAM", "INFO", it] => ("stream_info", self.stream_info(it, body).await),
-            ["STREAM", "DELETE", it] => ("stream_delete", self.delete_stream(it).await),
-            ["STREAM", "PURGE", it] => ("stream_purge", self.purge(it, body).await),
+            ["STREAM", "CREATE", stream] => {
+                ("stream_create", self.put_stream(stream, body, Create).await)
+            }
+            ["STREAM", "UPDATE", stream] => {
+                ("stream_update", self.put_stream(stream, body, Update).await)
+            }
+            ["STREAM", "INFO", stream] => ("stream_info", self.stream_info(stream, body).await),
+            ["STREAM", "DELETE", stream] => ("stream_delete", self.delete_stream(stream).await),
+            ["STREAM", "PURGE", stream] => ("stream_purge", self.purge(stream, body).await),
             ["STREAM", "NAMES"] => ("stream_names", self.list_streams(body, false).await),
             ["STREAM", "LIST"] => ("stream_list", self.list_streams(body, true).await),
-            ["STREAM", "MSG", "GET", it] => ("stream_msg_get", self.get(it, body).await),
-            ["STREAM", "MSG", "DELETE", it] => ("stream_msg_delete", self.remove(it, body).await),
+            ["STREAM", "MSG", "GET", stream] => ("stream_msg_get", self.get(stream, body).await),
+            ["STREAM", "MSG", "DELETE", stream] => {
+                ("stream_msg_delete", self.remove(stream, body).await)
+            }
             ["STREAM", "LEADER", "STEPDOWN", stream] => {
                 ("stream_leader_stepdown", self.step_down(stream, None, body).await)
             }
             ["CONSUMER", "LEADER", "STEPDOWN", stream, name] => {
                 ("consumer_leader_stepdown", self.step_down(stream, Some(name), body).await)
             }
-            ["CONSUMER", "CREATE", it, ref rest @ ..]
-            | ["CONSUMER", "DURABLE", "CREATE", it, ref rest @ ..] => {
-                ("consumer_create", self.put_consumer(it, rest, body).await)
+            ["CONSUMER", "CREATE", stream, ref rest @ ..]
+            | ["CONSUMER", "DURABLE", "CREATE", stream, ref rest @ ..] => {
+                ("consumer_create", self.put_consumer(stream, rest, body).await)
             }
-            ["CONSUMER", "INFO", it, name] => ("consumer_info", self.consumer_info(it, name).await),
-            ["CONSUMER", "DELETE", it, name] => {
-                ("consumer_delete", self.delete_consumer(it, name).await)
+            ["CONSUMER", "INFO", stream, name] => {
+                ("consumer_info", self.consumer_info(stream, name).await)
             }
-            ["CONSUMER", "PAUSE", it, name] => ("consumer_pause", self.pause(it, name, body).await),
-            ["CONSUMER", "NAMES", it] => ("consumer_names", self.consumers(it, body, false).await),
-            ["CONSUMER", "LIST", it] => ("consumer_list", self.consumers(it, body, true).await),
+            ["CONSUMER", "DELETE", stream, name] => {
+                ("consumer_delete", self.delete_consumer(stream, name).await)
+            }
+            ["CONSUMER", "PAUSE", stream, name] => {
+                ("consumer_pause", self.pause(stream, name, body).await)
+            }
+            ["CONSUMER", "NAMES", stream] => {
+                ("consumer_names", self.consumers(stream, body, false).await)
+            }
+            ["CONSUMER", "LIST", stream] => {
+                ("consumer_list", self.consumers(stream, body, true).await)
+            }
             _ => ("system", Err(ApiError::not_offered(&format!("$JS.API.{call}")))),
         }
     }

@@ -1,4 +1,4 @@
-//! The door's metrics, registered alongside the node's own as `aether_nats_<what>`.
+//! The NATS server's metrics, registered in the node's registry as `aether_nats_<name>`.
 
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
@@ -15,11 +15,16 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let (new, own) = (Self::default(), registry.sub_registry_with_prefix("aether_nats"));
-        own.register("clients", "Clients that are connected", new.clients.clone());
-        own.register("routes", "Other doors that are connected", new.routes.clone());
-        own.register("published", "Messages of this door's clients", new.published.clone());
-        let help = "Clients and routes that were cut off, and lost messages, as they didn't read";
+        let new = Self::default();
+        let own = registry.sub_registry_with_prefix("aether_nats");
+        own.register("clients", "Connected NATS clients", new.clients.clone());
+        own.register("routes", "Open routes to other nodes' NATS listeners", new.routes.clone());
+        own.register(
+            "published",
+            "Messages published by this node's NATS clients",
+            new.published.clone(),
+        );
+        let help = "Clients and routes that read too slowly, were disconnected and lost messages";
         own.register("slow_consumers", help, new.slow_consumers.clone());
         new
     }

@@ -1,24 +1,24 @@
-//! The bytes that wait to be written to one connection.
+//! The outgoing buffer of one connection.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aether_mesh::memory::Reservation;
 use tokio::sync::{Notify, watch};
 
-/// The bytes at which a connection is cut off, as in nats-server.
+/// The backlog in bytes above which a connection is dropped, as in nats-server.
 const MAX_PENDING: usize = 64 << 20;
-/// The bytes at which publishers are slowed down.
+/// The backlog in bytes above which publishers are slowed down.
 const CONGESTED: usize = 4 << 20;
-/// The steps in which memory is reserved. Less than one isn't counted.
+/// The granularity of memory reservations. Sizes are rounded down to it.
 const STEP: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum State {
     #[default]
     Open,
-    /// It takes nothing more, and what it has is still to be written.
+    /// Accepts no more data. Buffered data is still written.
     Closed,
-    /// It was full, and has dropped what it had.
+    /// The buffer overflowed and was discarded.
     Overflowed,
 }
 
@@ -26,16 +26,17 @@ pub(super) enum State {
 struct Pending {
     bytes: Vec<u8>,
     state: State,
-    /// The memory of `bytes`, and of those that were taken last.
+    /// The memory reserved for `bytes`.
     memory: Reservation,
+    /// The memory reserved for the bytes that the writer took last.
     taken: Reservation,
-    /// Whether it stays open when the node is short of memory.
+    /// Whether the outbox stays open when the node is low on memory.
     is_spared: bool,
 }
 
 impl Pending {
-    /// Reserves memory for the bytes, and for their copy when the buffer grows. The node refuses
-    /// the largest reservations first, so the slowest consumer is the first to fail.
+    /// Reserves twice the buffered size, because growing copies the buffer. The node rejects the
+    /// largest reservations first, so the slowest consumer is the first to fail.
     fn has_memory(&mut self) -> bool {
         let needed = self.bytes.len() / STEP * STEP * 2;
         self.memory.resize(needed).is_ok()
@@ -47,7 +48,7 @@ pub(super) struct Outbox {
     pending: Mutex<Pending>,
     filled: Notify,
     emptied: Notify,
-    /// The pings that were added, and those that were answered.
+    /// The number of pings sent, and the number answered.
     pings: watch::Sender<(u64, u64)>,
 }
 
@@ -56,7 +57,8 @@ impl Outbox {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends whole operations. Returns whether the connection is congested, unless it is lost.
+    /// Appends complete operations. Returns whether the connection is congested, or `None` if the
+    /// outbox is closed or has overflowed.
     pub(super) fn push(&self, write: impl FnOnce(&mut Vec<u8>)) -> Option<bool> {
         let mut pending = Some(self.lock()).filter(|pending| pending.state == State::Open)?;
         if pending.bytes.is_empty() {
@@ -64,24 +66,31 @@ impl Outbox {
         }
         write(&mut pending.bytes);
         if pending.bytes.len() > MAX_PENDING || !(pending.has_memory() || pending.is_spared) {
-            (pending.bytes, pending.state) = (Vec::new(), State::Overflowed);
+            pending.bytes = Vec::new();
+            pending.state = State::Overflowed;
             pending.memory.shrink_to(0);
             return None;
         }
         Some(pending.bytes.len() > CONGESTED)
     }
 
-    /// Keeps it open without memory. Its senders must heed [`Self::is_nearly_full`].
+    /// Keeps the outbox open when the node is low on memory. Senders must then check
+    /// [`Self::is_nearly_full`].
     pub(super) fn spare(&self) {
         self.lock().is_spared = true;
     }
 
-    /// Adds a ping. The future waits for its answer, which shows that all before it was done.
+    /// Queues a `PING`. The future resolves on its `PONG`, which proves that the peer has processed
+    /// all earlier operations.
     pub(super) fn ping(&self) -> impl Future<Output = ()> + use<> {
-        let (mut number, mut pings) = (0, self.pings.subscribe());
+        let mut number = 0;
+        let mut pings = self.pings.subscribe();
         self.push(|out| {
             out.extend_from_slice(b"PING\r\n");
-            self.pings.send_modify(|(sent, _)| (*sent, number) = (*sent + 1, *sent + 1));
+            self.pings.send_modify(|(sent, _)| {
+                *sent += 1;
+                number = *sent;
+            });
         });
         async move { drop(pings.wait_for(|(_, answered)| *answered >= number).await) }
     }
@@ -94,7 +103,7 @@ impl Outbox {
         self.lock().bytes.len() > CONGESTED
     }
 
-    /// Whether another message could make it overflow.
+    /// Whether another message could overflow the outbox.
     pub(super) fn is_nearly_full(&self) -> bool {
         let mut pending = self.lock();
         pending.bytes.len() > MAX_PENDING / 4 * 3 || !pending.has_memory()
@@ -111,7 +120,7 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Waits until there are bytes or no more will come, and swaps them with an empty buffer.
+    /// Waits for data or for the outbox to close, then swaps the data into the empty `buffer`.
     pub(super) async fn take(&self, buffer: &mut Vec<u8>) -> State {
         loop {
             {
@@ -143,8 +152,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_outbox_slows_publishers_and_then_gives_up() {
-        let (outbox, mut taken) = (Outbox::default(), Vec::new());
+    async fn outbox_reports_congestion_and_then_overflows() {
+        let outbox = Outbox::default();
+        let mut taken = Vec::new();
         let push = |len: usize| outbox.push(|out| out.resize(out.len() + len, 0));
         assert_eq!([CONGESTED, 1].map(push), [Some(false), Some(true)]);
         assert_eq!((outbox.take(&mut taken).await, taken.len()), (State::Open, CONGESTED + 1));

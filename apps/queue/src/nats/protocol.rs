@@ -1,25 +1,25 @@
-//! The text protocol of NATS: what a door reads, and what it writes.
+//! Parser and encoder for the NATS text protocol.
 //!
-//! Routes speak it too, in both directions: `SUB` and `UNSUB` for what a door's clients want,
-//! `CONNECT` for the door's address and for its broker, `PING` and `PONG`.
+//! Routes use the same protocol in both directions: `SUB` and `UNSUB` announce a server's
+//! subscriptions, `CONNECT` announces its address and broker, and `PING` and `PONG` work as usual.
 //!
-//! Messages on a route have a verb of their own: `RPUB subject [reply] groups headers total`. It is
-//! `HPUB` with `groups` more bytes before the headers: the queue groups that are to get the
-//! message, in ascending order, each followed by a space. The empty name stands for plain
-//! subscribers. `APUB subject alias reply groups headers total` is a delivery from a stream.
+//! Messages on a route use their own verb: `RPUB subject [reply] groups headers total`. It is
+//! `HPUB` with `groups` extra bytes before the headers. These list the queue groups to deliver to,
+//! in ascending order, each followed by a space. The empty name stands for plain subscribers.
+//! `APUB subject alias reply groups headers total` is a delivery from a stream.
 
 use std::io::Write as _;
 
-use crate::MAX_PAYLOAD;
+use crate::limits::MAX_PAYLOAD;
 
-/// The maximum size of a message on a route. A door's own replies may exceed a client's limit.
+/// The maximum size of a message on a route. Server replies may exceed the limit for clients.
 const MAX_ROUTED: usize = 8 << 20;
 /// The maximum length of a client's control line.
 const MAX_LINE: usize = 4096;
 /// The maximum size of a list of queue groups.
 const MAX_GROUPS: u64 = 32 << 20;
 
-/// A reason to refuse. Clients compare the texts, and some give up for good on one that is new.
+/// A protocol error. Clients match on these texts, and some stop reconnecting on an unknown one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("Unknown Protocol Operation")]
@@ -34,7 +34,7 @@ pub(super) enum Refusal {
     LateCredentials,
     #[error("Stale Connection")]
     Stale,
-    /// nats-server has no text for this. After that for a full server, clients try another.
+    /// nats-server has no out-of-memory error. This text makes clients try another server.
     #[error("maximum connections exceeded")]
     NoMemory,
     #[error("Invalid Subject")]
@@ -48,7 +48,7 @@ pub(super) enum Refusal {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Message<'a> {
     pub(super) subject: &'a [u8],
-    /// The subject that clients are shown, if it is another. Such a message has a reply subject.
+    /// The subject shown to clients, if different. A message with an alias always has a `reply`.
     pub(super) alias: Option<&'a [u8]>,
     pub(super) reply: Option<&'a [u8]>,
     pub(super) headers: &'a [u8],
@@ -65,7 +65,7 @@ pub(super) enum Op<'a> {
     Publish { message: Message<'a>, groups: &'a [u8] },
 }
 
-/// An operation and the number of bytes that it takes, or `None` if it is incomplete.
+/// An operation and its length in bytes, or `None` if the input is incomplete.
 type Parsed<'a> = Result<Option<(Op<'a>, usize)>, Refusal>;
 
 fn number(digits: &[u8]) -> Result<u64, Refusal> {
@@ -78,32 +78,34 @@ fn number(digits: &[u8]) -> Result<u64, Refusal> {
 
 /// Parses the first operation.
 pub(super) fn parse(bytes: &[u8], is_route: bool) -> Parsed<'_> {
-    // A route's line may have longer numbers than the client's had.
+    // Forwarding adds fields to a client's control line, so routes get a higher limit.
     let max_line = if is_route { 2 * MAX_LINE } else { MAX_LINE };
     let Some(end) = bytes.iter().take(max_line + 2).position(|byte| *byte == b'\n') else {
         return if bytes.len() < max_line + 2 { Ok(None) } else { Err(Refusal::LongLine) };
     };
-    let (line, rest) = (bytes[..end].trim_ascii(), &bytes[end + 1..]);
+    let line = bytes[..end].trim_ascii();
+    let rest = &bytes[end + 1..];
     let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
     let verb = words.next().unwrap_or_default();
     let is = |name: &str| verb.eq_ignore_ascii_case(name.as_bytes());
-    let rest = (rest, end + 1, if is_route { MAX_ROUTED } else { MAX_PAYLOAD });
+    let max_total = if is_route { MAX_ROUTED } else { MAX_PAYLOAD };
+    let parse_body = |head, sizes: [&[u8]; 3]| publication(head, sizes, rest, end + 1, max_total);
     let head = |subject, reply| Message { subject, reply, ..Message::default() };
     let op = match [(); 7].map(|()| words.next()) {
         [Some(subject), Some(a), b, None, ..] if is("PUB") => {
             let (reply, total) = b.map_or((None, a), |total| (Some(a), total));
-            return publication(head(subject, reply), [b"0", b"0", total], rest);
+            return parse_body(head(subject, reply), [b"0", b"0", total]);
         }
         [Some(subject), Some(a), Some(b), c, None, ..] if is("HPUB") => {
             let (reply, headers, total) = c.map_or((None, a, b), |total| (Some(a), b, total));
-            return publication(head(subject, reply), [b"0", headers, total], rest);
+            return parse_body(head(subject, reply), [b"0", headers, total]);
         }
         [Some(subject), Some(a), Some(b), Some(c), d, None, _] if is("RPUB") && is_route => {
             let (reply, sizes) = d.map_or((None, [a, b, c]), |total| (Some(a), [b, c, total]));
-            return publication(head(subject, reply), sizes, rest);
+            return parse_body(head(subject, reply), sizes);
         }
         [Some(to), alias, reply, Some(a), Some(b), Some(c), None] if is("APUB") && is_route => {
-            return publication(Message { alias, ..head(to, reply) }, [a, b, c], rest);
+            return parse_body(Message { alias, ..head(to, reply) }, [a, b, c]);
         }
         [Some(pattern), Some(a), b, None, ..] if is("SUB") => {
             let (queue, sid) = b.map_or((None, a), |sid| (Some(a), sid));
@@ -122,13 +124,17 @@ pub(super) fn parse(bytes: &[u8], is_route: bool) -> Parsed<'_> {
     Ok(Some((op, end + 1)))
 }
 
-/// Parses what follows the control line of a message.
+/// Parses the message body in `rest`, which follows a control line of `line_len` bytes.
 fn publication<'a>(
     head: Message<'a>,
     [groups, headers, total]: [&[u8]; 3],
-    (rest, line_len, max_total): (&'a [u8], usize, usize),
+    rest: &'a [u8],
+    line_len: usize,
+    max_total: usize,
 ) -> Parsed<'a> {
-    let (groups, headers, total) = (number(groups)?, number(headers)?, number(total)?);
+    let groups = number(groups)?;
+    let headers = number(headers)?;
+    let total = number(total)?;
     if total > max_total as u64 || groups > MAX_GROUPS {
         return Err(Refusal::LargePayload);
     } else if headers > total {
@@ -166,7 +172,8 @@ pub(super) fn write_line(out: &mut Vec<u8>, words: &[&[u8]], numbers: &[usize]) 
 impl Message<'_> {
     /// Appends the message for a client's subscription.
     pub(super) fn write_to_client(&self, out: &mut Vec<u8>, sid: &[u8], takes_headers: bool) {
-        let (reply, len) = (self.reply.unwrap_or_default(), self.payload.len());
+        let reply = self.reply.unwrap_or_default();
+        let len = self.payload.len();
         let subject = self.alias.unwrap_or(self.subject);
         if takes_headers && !self.headers.is_empty() {
             let sizes = [self.headers.len(), self.headers.len() + len];
@@ -179,7 +186,7 @@ impl Message<'_> {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// Appends the message for some groups of another door.
+    /// Appends the message for the given queue groups on another server.
     pub(super) fn write_to_route(&self, out: &mut Vec<u8>, groups: &[u8]) {
         let Self { subject, alias, reply, headers, payload } = *self;
         let sizes = [groups.len(), headers.len(), headers.len() + payload.len()];
@@ -196,14 +203,14 @@ mod tests {
     use super::*;
 
     fn whole(text: &str) -> Result<Op<'_>, Refusal> {
-        let (op, len) = parse(text.as_bytes(), false)?.expect("it is complete");
+        let (op, len) = parse(text.as_bytes(), false)?.expect("the operation is complete");
         assert_eq!(len, text.len(), "{text}");
         assert!((0..len).all(|cut| parse(&text.as_bytes()[..cut], false) == Ok(None)), "{text}");
         Ok(op)
     }
 
     #[test]
-    fn lines_are_read_as_clients_write_them() {
+    fn parses_client_operations() {
         let empty = Message { subject: b"a", ..Message::default() };
         let publish = |message| Op::Publish { message, groups: b"" };
         let request = Message { reply: Some(b"r"), payload: b"\r\n", ..empty };
@@ -224,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_refused_before_more_is_read() {
+    fn rejects_malformed_input_without_waiting_for_more() {
         for (text, refusal) in [
             ("GET / HTTP/1.1\r\n", Refusal::Unknown),
             ("PUB a -1\r\n", Refusal::Unknown),
@@ -241,7 +248,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_is_published_crosses_a_route_unchanged(
+        fn messages_round_trip_through_the_route_format(
             text in "([AHR]?PUB|SUB|UNSUB)([ \t\r]{1,2}[0-3a\u{b}\u{e9}]){0,6}\r?\n[a\r\n]{0,8}",
         ) {
             let parsed = parse(text.as_bytes(), true);

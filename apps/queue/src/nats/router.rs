@@ -1,4 +1,4 @@
-//! Who gets which messages: this door's clients, its own parts, and the other doors.
+//! Routes messages to this server's clients, its internal clients, and the other servers.
 
 mod table;
 
@@ -24,37 +24,37 @@ use super::{
 };
 use crate::subjects::is_pattern;
 
-const FLUSH: Duration = Duration::from_millis(500);
-/// What the queue groups of the doors' own subscriptions to the broker begin with.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+/// The prefix of the queue groups in which the servers subscribe on behalf of the broker.
 pub(super) const BROKER_GROUP: &str = "$JS";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Client,
-    /// Another door, with its [rank].
+    /// A route to another server, with that server's [rank].
     Route(u64),
-    /// The door of a closed mesh's reader. It gets copies of messages, and what it sends reaches
-    /// only its [`ReadOnly`](Self::ReadOnly) part.
+    /// A route to a node that has the reader role in a closed mesh. It receives copies of messages,
+    /// but its own messages reach only its [`ReadOnly`](Self::ReadOnly) internal client.
     ReaderRoute,
-    /// A part of this door that serves the clients of all doors.
+    /// An internal client that serves the clients of all servers.
     Internal,
-    /// A part of this door that serves only its own clients.
+    /// An internal client that serves only this server's clients.
     Private,
-    /// A part of this door that serves only the reader's route with this id.
+    /// An internal client that serves only the [`ReaderRoute`](Self::ReaderRoute) with this id.
     ReadOnly(u64),
 }
 
-/// Whether a queue group is one of the broker's.
+/// Whether a queue group name is reserved for the broker.
 pub(super) fn is_broker_group(name: &[u8]) -> bool {
     name.strip_prefix(BROKER_GROUP.as_bytes()).is_some_and(|rest| matches!(rest, [] | [b'.', ..]))
 }
 
-/// Derives a door's rank from its peer id.
+/// Derives a server's rank, its id in rendezvous hashing, from its peer id.
 pub(super) fn rank(peer: PeerId) -> u64 {
     peer.to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// Returns a door's weight for a key, in rendezvous hashing.
+/// Returns a server's rendezvous hashing weight for a key.
 const fn affinity(rank: u64, key: u64) -> u64 {
     (rank ^ key.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
@@ -66,7 +66,7 @@ pub(super) struct Connection {
     pub(super) outbox: Arc<Outbox>,
     pub(super) kind: Kind,
     pub(super) takes_headers: bool,
-    /// Whether it gets its own messages.
+    /// Whether the connection receives the messages that it publishes itself.
     pub(super) has_echo: bool,
 }
 
@@ -87,21 +87,22 @@ impl Connection {
 /// The subscriptions that a message may go to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Audience<'a> {
-    /// All of the mesh, with one member of each queue group.
+    /// All subscriptions in the mesh, but only one member of each queue group.
     All,
-    /// Those of this door's clients in these sorted groups, where the empty name stands for none.
+    /// Local subscriptions in these queue groups, which must be sorted. The empty name selects
+    /// subscriptions without a group.
     Groups(&'a [&'a [u8]]),
-    /// Those of the sender.
+    /// Only the sender's own subscriptions.
     Sender,
 }
 
-/// What became of a message.
+/// The result of publishing a message.
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
     pub(super) has_receiver: bool,
-    /// A receiver that the sender should wait for.
+    /// A congested receiver that the sender should wait for.
     pub(super) congested: Option<Connection>,
-    /// The subscriptions that have had their last message.
+    /// The subscriptions that reached their auto-unsubscribe limit.
     spent: Vec<Arc<Subscription>>,
 }
 
@@ -110,17 +111,17 @@ pub(super) struct Router {
     table: RwLock<Table>,
     numbers: AtomicU64,
     dice: RandomState,
-    /// Notified of new subscriptions, by the hash of their pattern.
+    /// Notifications of new subscriptions, indexed by the hash of the subject pattern.
     subscribed: [Notify; 256],
     node: Node,
     pub(super) rank: u64,
-    /// The addresses that doors advertise, by the id of their route, or 0 for this one.
+    /// The client addresses that servers advertise, by route id. Key 0 is this server.
     pub(super) urls: watch::Sender<BTreeMap<u64, String>>,
     pub(super) metrics: Arc<Metrics>,
 }
 
 impl Delivery {
-    /// Writes to a connection. Returns whether it is still there.
+    /// Writes to a connection's outbox. Returns `false` if the outbox is closed or has overflowed.
     fn push(&mut self, to: &Connection, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         let Some(is_congested) = to.outbox.push(write) else { return false };
         if is_congested {
@@ -130,15 +131,18 @@ impl Delivery {
         true
     }
 
-    /// Gives a client's subscription a message, unless it has had its last. Returns whether it did.
+    /// Delivers a message to a local subscription, unless it has reached its auto-unsubscribe
+    /// limit. Returns whether the message was delivered.
     fn give(&mut self, to: &Arc<Subscription>, message: &Message<'_>) -> bool {
         if to.connection.kind != Kind::Client {
-            // It is read as a route is, with the sid for the groups, and is never cut off.
+            // Internal clients use the route format, with the sid in place of the groups. They are
+            // never disconnected, so drop the message if the outbox is nearly full.
             return message.alias.is_none()
                 && !to.connection.outbox.is_nearly_full()
                 && self.push(&to.connection, |out| message.write_to_route(out, &to.sid));
         }
-        let (count, limit) = (to.delivered.fetch_add(1, Relaxed) + 1, to.limit.load(Relaxed));
+        let count = to.delivered.fetch_add(1, Relaxed) + 1;
+        let limit = to.limit.load(Relaxed);
         if count >= limit {
             self.spent.push(Arc::clone(to));
         }
@@ -151,14 +155,17 @@ impl Delivery {
 impl Router {
     pub(super) fn new(node: &Node, url: Option<String>) -> Self {
         let metrics = node.metrics().shared(Metrics::register);
-        let (table, numbers, dice) = (RwLock::default(), 1.into(), RandomState::new());
+        let table = RwLock::default();
+        let numbers = 1.into();
+        let dice = RandomState::new();
         let subscribed = std::array::from_fn(|_| Notify::new());
         let urls = watch::Sender::new(url.into_iter().map(|url| (0, url)).collect());
         let rank = rank(node.id());
         Self { table, numbers, dice, subscribed, node: node.clone(), rank, urls, metrics }
     }
 
-    /// Whether this node is a reader of a closed mesh, whose messages the other doors drop.
+    /// Whether this node has the reader role in a closed mesh. Other servers then drop its
+    /// messages.
     pub(super) fn is_reader(&self) -> bool {
         !self.node.may_write(&self.node.id())
     }
@@ -183,12 +190,12 @@ impl Router {
         self.numbers.fetch_add(1, Relaxed)
     }
 
-    /// Draws a number below a bound, which isn't 0.
+    /// Returns a random number below `bound`, which must not be 0.
     fn draw(&self, bound: usize) -> usize {
         self.dice.hash_one(self.next_number()) as usize % bound
     }
 
-    /// Adds a connection. A route is told what this door's clients want, now and from now on.
+    /// Adds a connection. A route is sent the current local subscriptions, and all later changes.
     pub(super) fn connect(&self, kind: Kind) -> Connection {
         let id = self.next_number();
         let connection =
@@ -205,7 +212,8 @@ impl Router {
         self.count(connection.kind, -1);
     }
 
-    /// Changes what is known of the doors' brokers. The others are told if this door's has changed.
+    /// Updates the record of which broker each server uses. If this server's broker changes,
+    /// announces that on all routes.
     pub(super) fn with_brokers<T>(&self, change: impl FnOnce(&mut Brokers) -> T) -> T {
         self.write().with_brokers(change)
     }
@@ -215,7 +223,8 @@ impl Router {
         &self,
         connection: &Connection,
         sid: &[u8],
-        (pattern, queue): (&[u8], Option<&[u8]>),
+        pattern: &[u8],
+        queue: Option<&[u8]>,
     ) -> Result<(), Refusal> {
         if !is_pattern(pattern) {
             return Err(Refusal::InvalidSubject);
@@ -233,7 +242,7 @@ impl Router {
         Ok(())
     }
 
-    /// Ends a subscription once it has had this many messages in all.
+    /// Removes a subscription once it has received `after` messages in total.
     pub(super) fn unsubscribe(&self, connection: &Connection, sid: &[u8], after: u64) {
         let mut table = self.write();
         let Some(subscription) = table.find(connection.id, sid) else { return };
@@ -243,19 +252,22 @@ impl Router {
         }
     }
 
-    /// Waits until the other doors know this one's subscriptions, but not long for a silent one.
+    /// Waits until the other servers have processed this server's subscriptions, for at most
+    /// [`FLUSH_TIMEOUT`].
     pub(super) async fn flush_routes(&self) {
         let pings: Vec<_> = self.read().routes().map(|route| route.ping()).collect();
-        let _ = tokio::time::timeout(FLUSH, futures::future::join_all(pings)).await;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, futures::future::join_all(pings)).await;
     }
 
-    /// Returns what is notified of each subscription to a subject, and of some others.
+    /// Returns a [`Notify`] that fires on each new subscription to `subject`. It is shared with
+    /// other subjects, so expect spurious wakeups.
     pub(super) fn subscribed(&self, subject: &[u8]) -> &Notify {
         &self.subscribed[self.dice.hash_one(subject) as usize % self.subscribed.len()]
     }
 
-    /// Whether a sender has a client for a subject, with a subscription that meets a condition.
-    /// A reader's clients only listen in, and count only for the part that serves them.
+    /// Whether `sender` can reach a client subscription to `subject` that satisfies `is`. Clients
+    /// of reader nodes only get copies, so they count only if `sender` is their read-only internal
+    /// client.
     fn any(&self, sender: &Connection, subject: &[u8], is: impl Fn(&Subscription) -> bool) -> bool {
         let mut is_found = false;
         self.read().visit(sender, subject, |subscription| {
@@ -268,17 +280,19 @@ impl Router {
         is_found
     }
 
-    /// Whether a client would get a sender's message on a subject.
+    /// Whether any client would receive a message from `sender` on `subject`.
     pub(super) fn has_interest(&self, sender: &Connection, subject: &[u8]) -> bool {
         self.any(sender, subject, |_| true)
     }
 
-    /// Whether such a client subscribes to just this subject, in this queue group or in none.
+    /// Whether a client that `sender` can reach subscribes to exactly `subject` in the queue group
+    /// `group` (empty for no group).
     pub(super) fn is_bound(&self, sender: &Connection, subject: &[u8], group: &[u8]) -> bool {
         self.any(sender, subject, |found| *found.pattern == *subject && *found.group == *group)
     }
 
-    /// Whether this is the one that a key falls to, of the doors that serve the sender's broker.
+    /// Whether rendezvous hashing assigns `key` to this server, among the servers of the sender's
+    /// broker.
     pub(super) fn is_chosen(&self, sender: &Connection, key: u64) -> bool {
         !self.any(sender, b"$JS.API.INFO", |found| {
             *found.group == *BROKER_GROUP.as_bytes()
@@ -293,8 +307,9 @@ impl Router {
         message: &Message<'_>,
         audience: Audience<'_>,
     ) -> Delivery {
-        let (mut delivery, mut members) = (Delivery::default(), Vec::new());
-        // The routes that get it, each with its list of groups.
+        let mut delivery = Delivery::default();
+        let mut members = Vec::new();
+        // The routes to forward the message to, each with its list of queue groups.
         let mut routes = BTreeMap::<u64, (&Connection, Vec<u8>)>::new();
         let table = self.read();
         table.visit(sender, message.subject, |subscription| {
@@ -328,8 +343,8 @@ impl Router {
         delivery
     }
 
-    /// Gives a message to one member of a queue group at this door, or returns the one at another
-    /// door that is to get it. The members at this door come first in `group`.
+    /// Delivers a message to one local member of a queue group, or returns the remote member to
+    /// forward it to. Local members must come first in `group`.
     fn share<'a>(
         &self,
         sender: &Connection,
@@ -338,7 +353,8 @@ impl Router {
     ) -> Option<&'a Subscription> {
         let (near, far) = group.split_at(group.partition_point(|one| !one.connection.is_route()));
         let is_for_broker = is_broker_group(&group[0].group);
-        // A publisher's own door is preferred. A stream is at all doors alike.
+        // Prefer members on the publisher's own server. A stream is on every server, so its
+        // deliveries are spread over all members.
         let is_spread = near.is_empty() || (sender.kind == Kind::Internal && !is_for_broker);
         let drawn = self.draw(if is_spread { group.len() } else { near.len() });
         let mut order = near.iter().cycle().skip(drawn).take(near.len());
@@ -346,7 +362,7 @@ impl Router {
             return None;
         }
         let member = match is_for_broker {
-            // A client's calls to the broker keep their order by going through one door.
+            // Send all of a client's broker requests through one server, to keep their order.
             true => far.iter().max_by_key(|member| member.connection.affinity(sender.id))?,
             false => &far[self.draw(far.len())],
         };

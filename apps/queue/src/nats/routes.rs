@@ -1,4 +1,4 @@
-//! Routes: one stream between each two doors, which the one with the lower id opens.
+//! Routes: one stream between each pair of servers, opened by the one with the lower peer id.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -13,17 +13,17 @@ use super::{
     router::{Kind, Router, rank},
     session::Session,
 };
-use crate::BrokerSlot;
+use crate::broker::BrokerSlot;
 
-/// The name of the streams.
+/// The protocol name of route streams.
 const STREAM: &str = "nats/1";
-/// The service by which doors find each other. It has no endpoints.
+/// The mesh service through which servers discover each other. It has no endpoints.
 const SERVICE: &str = "aether.nats";
 /// The maximum number of routes.
 const MAX_ROUTES: usize = 256;
-/// The interval at which the known doors are compared with the routes, and their roles too.
+/// The interval between checks for servers without a route, and for changed roles.
 const ROUND: Duration = Duration::from_millis(200);
-/// The delay before a door that couldn't be reached is tried again.
+/// The delay before redialing an unreachable server.
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct Routes {
@@ -32,7 +32,7 @@ pub(super) struct Routes {
     _announcement: ServiceHandle,
 }
 
-/// What each route needs.
+/// State shared by all routes.
 #[derive(Clone)]
 struct Shared {
     node: Node,
@@ -50,15 +50,18 @@ impl Routes {
     pub(super) async fn run(mut self, router: Arc<Router>, broker: BrokerSlot) -> Infallible {
         let shared = Shared { node: self.node.clone(), router, broker };
         let clock = Clock::start();
-        let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<PeerId, AbortHandle>::new());
-        let (me, doors, mut rounds) = (self.node.id(), self.node.client(SERVICE), interval(ROUND));
+        let mut tasks = JoinSet::new();
+        let mut open = BTreeMap::<PeerId, AbortHandle>::new();
+        let me = self.node.id();
+        let servers = self.node.client(SERVICE);
+        let mut rounds = interval(ROUND);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             tokio::select! {
                 Some(_) = tasks.join_next() => open.retain(|_, task| !task.is_finished()),
                 Some(stream) = self.incoming.next() => {
                     let peer = stream.peer();
-                    // The peer has given up on its earlier route, though this end may not know.
+                    // The peer has dropped its previous route, even if this side hasn't noticed.
                     open.remove(&peer).inspect(AbortHandle::abort);
                     if open.len() < MAX_ROUTES {
                         open.insert(peer, tasks.spawn(shared.clone().serve(stream)));
@@ -66,7 +69,8 @@ impl Routes {
                 }
                 _ = rounds.tick() => {
                     shared.router.with_brokers(|brokers| brokers.on_tick(clock.now()));
-                    for peer in doors.instances().await.into_iter().flatten().map(|it| it.peer) {
+                    let instances = servers.instances().await;
+                    for peer in instances.into_iter().flatten().map(|server| server.peer) {
                         if peer > me && !open.contains_key(&peer) && open.len() < MAX_ROUTES {
                             open.insert(peer, tasks.spawn(shared.clone().dial(peer)));
                         }
@@ -82,13 +86,14 @@ impl Shared {
         match Box::pin(self.node.open_stream(peer, STREAM)).await {
             Ok(stream) => self.serve(stream).await,
             Err(error) => {
-                tracing::debug!(%peer, %error, "another NATS door can't be reached");
+                tracing::debug!(%peer, %error, "failed to open a NATS route to another node");
                 sleep(RETRY).await;
             }
         }
     }
 
-    /// Serves a route with the rights of its peer. If those change, it ends, and is opened anew.
+    /// Serves a route with the permissions of its peer. If the peer's role changes, the route is
+    /// closed so that it is reopened with the new permissions.
     async fn serve(self, stream: Stream) {
         let peer = stream.peer();
         let may_write = self.node.may_write(&peer);
@@ -101,7 +106,7 @@ impl Shared {
             }
         };
         tokio::select! {
-            // The part that answers a reader subscribes before the first call is read.
+            // Polled first, so that JetStream subscribes before a reader's first request is read.
             biased;
             _ = Box::pin(reads), if !may_write => {}
             () = role_changed => {}

@@ -1,7 +1,7 @@
-//! The mesh's services, shown to this door's clients as NATS services are (ADR-32 of NATS).
+//! Exposes the mesh's services to this server's clients as NATS services (NATS ADR-32).
 //!
-//! A request on `SERVICE.ENDPOINT` with JSON calls one instance. The door answers `$SRV` once for
-//! each service, with its own counts, since it is the door that balances the calls.
+//! A JSON request on `SERVICE.ENDPOINT` calls one instance. The server does the load balancing, so
+//! it answers `$SRV` requests once per service, with its own statistics.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,13 +18,13 @@ use super::{
     protocol::Message,
     router::{Kind, Router},
 };
-use crate::{MAX_PAYLOAD, door::format_time};
+use crate::{door::format_time, limits::MAX_PAYLOAD};
 
-/// The interval at which the mesh's services are listed.
+/// The interval at which the list of mesh services is refreshed.
 const ROUND: Duration = Duration::from_millis(500);
-/// The maximum calls in flight.
+/// The maximum number of calls in flight.
 const MAX_CALLS: usize = 1024;
-/// The queue group that the NATS clients' services have by default.
+/// The default queue group of services in the NATS client libraries.
 const GROUP: &str = "q";
 const VERBS: [&str; 3] = ["PING", "INFO", "STATS"];
 
@@ -43,8 +43,12 @@ struct Service {
     endpoints: BTreeMap<String, Counts>,
 }
 
-/// A call that has ended: its subject, its time, and its error if any.
-type Ended = (String, Duration, Option<String>);
+/// A finished call.
+struct Ended {
+    subject: String,
+    time: Duration,
+    error: Option<String>,
+}
 
 struct Bridge {
     client: Arc<Internal>,
@@ -57,9 +61,9 @@ fn is_name(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
-/// Whether a service is a program's own, and has a name that NATS allows.
-fn is_shown(it: &Announced) -> bool {
-    is_name(&it.service) && !["aether", "pmap-"].iter().any(|own| it.service.starts_with(own))
+/// Whether a service belongs to an application, not to Aether, and has a name that NATS allows.
+fn is_shown(Announced { service, .. }: &Announced) -> bool {
+    is_name(service) && !["aether", "pmap-"].iter().any(|prefix| service.starts_with(prefix))
 }
 
 pub(super) async fn run(router: Arc<Router>, node: Node) -> Infallible {
@@ -74,7 +78,7 @@ pub(super) async fn run(router: Arc<Router>, node: Node) -> Infallible {
                 bridge.update(all.into_iter().filter(is_shown));
             }
             Some(ended) = bridge.calls.join_next() => {
-                ended.into_iter().for_each(|it| bridge.count(it));
+                ended.into_iter().for_each(|call| bridge.count(call));
             }
             bytes = bridge.client.receive() => {
                 messages(&bytes).for_each(|(sid, message)| bridge.on_message(sid, message));
@@ -84,12 +88,13 @@ pub(super) async fn run(router: Arc<Router>, node: Node) -> Infallible {
 }
 
 impl Bridge {
-    /// Returns the sid, pattern and group of each subscription that a service needs.
+    /// Returns the subject and queue group of each subscription that a service needs.
     fn subscriptions(&self, name: &str, service: &Service) -> Vec<(String, Option<&'static str>)> {
-        let endpoints = service.endpoints.keys().map(|it| (format!("{name}.{it}"), Some(GROUP)));
+        let endpoints =
+            service.endpoints.keys().map(|endpoint| (format!("{name}.{endpoint}"), Some(GROUP)));
         let scopes = [String::new(), format!(".{name}"), format!(".{name}.{}", self.node.id())];
         let verbs =
-            VERBS.iter().flat_map(|it| scopes.iter().map(move |to| format!("$SRV.{it}{to}")));
+            VERBS.iter().flat_map(|verb| scopes.iter().map(move |to| format!("$SRV.{verb}{to}")));
         endpoints.chain(verbs.map(|subject| (subject, None))).collect()
     }
 
@@ -98,9 +103,9 @@ impl Bridge {
         for Announced { service, version, endpoints, .. } in instances {
             let new =
                 Service { version, started: Clock::wall_millis(), endpoints: BTreeMap::new() };
-            let endpoints = endpoints.into_iter().filter(|it| is_name(it));
+            let endpoints = endpoints.into_iter().filter(|name| is_name(name));
             let own = &mut found.entry(service).or_insert(new).endpoints;
-            own.extend(endpoints.map(|it| (it, Counts::default())));
+            own.extend(endpoints.map(|name| (name, Counts::default())));
         }
         let mut known = BTreeMap::new();
         for (name, old) in std::mem::take(&mut self.services) {
@@ -126,41 +131,55 @@ impl Bridge {
     }
 
     fn on_message(&mut self, sid: &str, message: Message<'_>) {
-        let (Some((name, subject)), Some(reply)) = (sid.split_once('/'), message.reply) else {
-            return;
-        };
+        let Some((name, subject)) = sid.split_once('/') else { return };
+        let Some(reply) = message.reply else { return };
         let (first, rest) = subject.split_once('.').unwrap_or_default();
         if first == "$SRV" {
-            let described = self.services.get(name).map(|it| self.describe(name, it, rest));
-            return described.iter().for_each(|it| self.client.reply(reply, it.as_bytes()));
+            let described =
+                self.services.get(name).map(|service| self.describe(name, service, rest));
+            return described.iter().for_each(|json| self.client.reply(reply, json.as_bytes()));
         } else if self.calls.len() >= MAX_CALLS {
-            return refuse(&self.client, reply, 503, "too many calls are under way at this door");
+            return refuse(
+                &self.client,
+                reply,
+                503,
+                "too many service calls in flight: retry later",
+            );
         }
         let arguments = match serde_json::from_slice(message.payload) {
             _ if message.payload.is_empty() => Value::Null,
             Ok(arguments) => arguments,
-            Err(error) => return refuse(&self.client, reply, 400, &format!("no JSON: {error}")),
+            Err(error) => {
+                return refuse(&self.client, reply, 400, &format!("invalid JSON: {error}"));
+            }
         };
         let call = self.node.client(name).call::<Cbor>(rest, &arguments);
-        let (client, reply, subject) = (Arc::clone(&self.client), reply.to_vec(), subject.into());
+        let client = Arc::clone(&self.client);
+        let reply = reply.to_vec();
+        let subject = subject.into();
         self.calls.spawn(async move {
             let clock = Clock::start();
-            let (started, result) = (clock.now(), call.await.map_err(failure).and_then(to_json));
+            let started = clock.now();
+            let result = call.await.map_err(failure).and_then(to_json);
             match &result {
                 Ok(json) => client.reply(&reply, json),
                 Err((code, text)) => refuse(&client, &reply, *code, text),
             }
-            (subject, clock.now().since(started), result.err().map(|(_, text)| text))
+            let time = clock.now().since(started);
+            Ended { subject, time, error: result.err().map(|(_, text)| text) }
         });
     }
 
-    fn count(&mut self, (subject, time, error): Ended) {
+    fn count(&mut self, Ended { subject, time, error }: Ended) {
         let (name, endpoint) = subject.split_once('.').unwrap_or_default();
-        let counts = self.services.get_mut(name).and_then(|it| it.endpoints.get_mut(endpoint));
+        let counts =
+            self.services.get_mut(name).and_then(|service| service.endpoints.get_mut(endpoint));
         let Some(counts) = counts else { return };
-        (counts.requests, counts.time) = (counts.requests + 1, counts.time + time);
+        counts.requests += 1;
+        counts.time += time;
         if let Some(error) = error {
-            (counts.errors, counts.last_error) = (counts.errors + 1, error);
+            counts.errors += 1;
+            counts.last_error = error;
         }
     }
 
@@ -175,8 +194,8 @@ impl Bridge {
             let mut all = json!({"name": endpoint, "subject": subject, "queue_group": GROUP});
             if verb == "stats" {
                 let nanos = counts.time.as_nanos() as u64;
-                (all["num_requests"], all["num_errors"]) =
-                    (counts.requests.into(), counts.errors.into());
+                all["num_requests"] = counts.requests.into();
+                all["num_errors"] = counts.errors.into();
                 all["last_error"] = counts.last_error.clone().into();
                 all["processing_time"] = nanos.into();
                 all["average_processing_time"] = (nanos / counts.requests.max(1)).into();
@@ -184,7 +203,7 @@ impl Bridge {
             all
         });
         match &*verb {
-            "info" => reply["description"] = "a service of the mesh".into(),
+            "info" => reply["description"] = "an Aether mesh service".into(),
             "stats" => reply["started"] = format_time(service.started).into(),
             _ => return reply.to_string(),
         }
@@ -196,15 +215,17 @@ impl Bridge {
 fn to_json(reply: Cbor) -> Result<Vec<u8>, (u32, String)> {
     match serde_json::to_vec(&reply) {
         Ok(json) if json.len() <= MAX_PAYLOAD => Ok(json),
-        Ok(_) => Err((502, "the reply exceeds 1 MiB".to_owned())),
-        Err(error) => Err((502, format!("JSON can't express the reply: {error}"))),
+        Ok(_) => Err((502, "reply too large: the limit is 1 MiB".to_owned())),
+        Err(error) => Err((502, format!("failed to encode the reply as JSON: {error}"))),
     }
 }
 
 fn failure(error: CallFailed) -> (u32, String) {
     match error {
-        CallFailed::Service(it) => (if it.code == 0 { 500 } else { it.code }, it.message),
-        CallFailed::Refused(it) if it.code.is_unstarted() => (400, it.to_string()),
+        CallFailed::Service(failure) => {
+            (if failure.code == 0 { 500 } else { failure.code }, failure.message)
+        }
+        CallFailed::Refused(refusal) if refusal.code.is_unstarted() => (400, refusal.to_string()),
         CallFailed::DeadlineExceeded => (504, error.to_string()),
         _ => (503, error.to_string()),
     }

@@ -1,4 +1,4 @@
-//! One connection's state, and what its operations do.
+//! The state of one connection, and the handling of its operations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,17 +21,20 @@ use super::{
 use crate::subjects::is_literal;
 
 const SECRET: Domain = Domain::new("aether 2026-12 nats secret v1");
-/// The interval at which a client is pinged, and a route. Any input counts as an answer, and the
-/// other's pings are input even while one's own wait behind a backlog.
-const PING: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(2));
-/// The pings that may go unanswered.
+/// The ping interval for clients.
+const CLIENT_PING_INTERVAL: Duration = Duration::from_secs(120);
+/// The ping interval for routes. Any input counts as an answer, so the peer's own pings keep a
+/// route alive even while ours are stuck behind a backlog.
+const ROUTE_PING_INTERVAL: Duration = Duration::from_secs(2);
+/// The number of unanswered pings after which a connection is stale.
 const MAX_PINGS: u8 = 2;
-/// The maximum groups that one message is read for: more than a door's clients can be in.
+/// The maximum number of queue groups read from one routed message. It is more than the clients of
+/// one server can subscribe to.
 const MAX_GROUPS: usize = 1 << 20;
 /// The time within which a client must present its credentials.
-const LOGIN: Duration = Duration::from_secs(2);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a client must present.
+/// The credentials that a client must present.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Credentials {
@@ -52,7 +55,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// The fields of `CONNECT` that matter here. Some clients send `null` for what they leave open.
+/// The fields of `CONNECT` that this server uses. Some clients send `null` for unset fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Connect {
@@ -67,16 +70,17 @@ struct Connect {
     protocol: Option<u64>,
 }
 
-/// The fields of a route's `CONNECT`, which may come again with others.
+/// The fields of a route's `CONNECT`. A route may send several, each with different fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct RouteConnect {
-    /// The address that the other door has for clients.
+    /// The address at which the other server accepts clients.
     advertise: Option<String>,
     broker: Option<Claim>,
 }
 
-/// Whether a reader of a closed mesh may send to a subject. JetStream decides on each such call.
+/// Whether a reader node in a closed mesh may publish to a subject. JetStream then authorizes each
+/// request itself.
 fn is_open_to_readers(subject: &[u8]) -> bool {
     subject.starts_with(b"$JS.API.") || subject.starts_with(b"$JS.FC.")
 }
@@ -90,9 +94,9 @@ pub fn is_address(text: &str) -> bool {
 
 impl Credentials {
     fn admit(&self, connect: &Connect) -> bool {
-        // Hashes are compared, so that the time taken tells nothing of a secret.
+        // Compare hashes, so that timing reveals nothing about the secret.
         let is = |secret: &str, given: &Option<String>| {
-            given.as_ref().map(|it| SECRET.hash(it.as_bytes()))
+            given.as_ref().map(|given| SECRET.hash(given.as_bytes()))
                 == Some(SECRET.hash(secret.as_bytes()))
         };
         match self {
@@ -102,24 +106,27 @@ impl Credentials {
     }
 }
 
-/// A client or a route. Dropping it ends its subscriptions.
+/// The session of a client or a route. Dropping it removes its subscriptions.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) router: Arc<Router>,
     pub(super) connection: Connection,
-    /// The credentials that it has yet to present.
+    /// The required credentials, until the client has presented them.
     awaited: Option<Credentials>,
     is_verbose: bool,
     is_pedantic: bool,
-    /// Whether it is told of a request that nobody wants.
+    /// Whether the client wants a "no responders" status for requests without a subscriber.
     wants_503: bool,
     unanswered_pings: u8,
     has_warned: bool,
-    /// What a client is told of the door; and whether it takes that again, and has had a `PONG`.
+    /// The `INFO` object sent to the client.
     info: Value,
-    takes_info: (bool, bool),
+    /// Whether the client's protocol version supports `INFO` updates.
+    supports_info_updates: bool,
+    /// Whether the client has been sent its first `PONG`.
+    has_had_pong: bool,
     pub(super) urls: watch::Receiver<BTreeMap<u64, String>>,
-    /// A receiver of its messages that it should wait for.
+    /// A congested receiver that this session should wait for before it reads more.
     pub(super) congested: Option<Connection>,
 }
 
@@ -147,7 +154,8 @@ impl Session {
             connection: router.connect(kind),
             urls: router.urls.subscribe(),
             info: Value::Null,
-            takes_info: (false, false),
+            supports_info_updates: false,
+            has_had_pong: false,
             router,
             awaited,
             is_verbose: kind == Kind::Client,
@@ -159,18 +167,20 @@ impl Session {
         }
     }
 
-    /// Returns the line that describes the door, and names those that a client may reconnect to.
+    /// Returns the `INFO` line, with the addresses that the client may reconnect to.
     pub(super) fn info(&mut self) -> String {
-        let (mut info, urls) = (self.info.clone(), self.urls.borrow_and_update());
+        let mut info = self.info.clone();
+        let urls = self.urls.borrow_and_update();
         if urls.contains_key(&0) {
             info["connect_urls"] = json!(urls.values().collect::<BTreeSet<_>>());
         }
         format!("INFO {info}\r\n")
     }
 
-    /// Whether it is told when the doors change. Before its first `PONG`, that would confuse it.
+    /// Whether to send the client a new `INFO` when the set of servers changes. An update before
+    /// its first `PONG` would confuse its handshake.
     pub(super) fn takes_info(&self) -> bool {
-        self.takes_info == (true, true) && self.urls.borrow().contains_key(&0)
+        self.supports_info_updates && self.has_had_pong && self.urls.borrow().contains_key(&0)
     }
 
     pub(super) fn send_info(&mut self) {
@@ -186,26 +196,30 @@ impl Session {
         self.connection.outbox.push(|out| out.extend_from_slice(line));
     }
 
-    /// Tells a client why something is refused. For a route, the first reason is logged.
+    /// Sends an error to a client. For a route, logs the first error instead.
     pub(super) fn refuse(&mut self, refusal: Refusal) {
         match self.is_route() {
             true if std::mem::replace(&mut self.has_warned, true) => {}
-            true => tracing::warn!(%refusal, "another NATS door misses messages"),
+            true => {
+                tracing::warn!(%refusal, "error on a NATS route: the other node will miss messages")
+            }
             false => _ = self.connection.outbox.push(|out| _ = write!(out, "-ERR '{refusal}'\r\n")),
         }
     }
 
-    /// Tells a client that it may not do something, in the words of nats-server. It stays
-    /// connected. A route isn't told, since its own door has done that.
+    /// Sends a client nats-server's permissions error, without disconnecting it. For a route, only
+    /// logs the first violation: the remote server has already told its client.
     fn forbid(&mut self, action: fmt::Arguments<'_>) {
         match self.is_route() {
             true if std::mem::replace(&mut self.has_warned, true) => {}
-            true => tracing::warn!("ignoring the NATS door of a reader: {action} needs a writer"),
+            true => tracing::warn!(
+                "ignoring a NATS operation from a node with the reader role: {action}"
+            ),
             false => self.send(format!("-ERR 'Permissions Violation for {action}'\r\n").as_bytes()),
         }
     }
 
-    /// Whether it acts for a reader of a closed mesh.
+    /// Whether the session has only the permissions of a reader node in a closed mesh.
     fn is_reader(&self) -> bool {
         match self.connection.kind {
             Kind::Client => self.router.is_reader(),
@@ -213,13 +227,13 @@ impl Session {
         }
     }
 
-    /// Returns the time limit for logging in, unless that is done.
+    /// Returns the authentication timeout, or `None` if no authentication is pending.
     pub(super) fn login_limit(&self) -> Option<Duration> {
-        self.awaited.as_ref().map(|_| LOGIN)
+        self.awaited.as_ref().map(|_| LOGIN_TIMEOUT)
     }
 
     pub(super) const fn ping_interval(&self) -> Duration {
-        if self.is_route() { PING.1 } else { PING.0 }
+        if self.is_route() { ROUTE_PING_INTERVAL } else { CLIENT_PING_INTERVAL }
     }
 
     pub(super) fn ping(&mut self) -> Result<(), Refusal> {
@@ -231,8 +245,8 @@ impl Session {
         Ok(())
     }
 
-    /// Does the complete operations in some bytes, and returns how many bytes they took. After an
-    /// error the connection must end.
+    /// Executes the complete operations in `bytes` and returns the number of bytes consumed. After
+    /// an error, the connection must be closed.
     pub(super) fn on_bytes(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
         let mut done = 0;
         self.unanswered_pings = 0;
@@ -249,11 +263,11 @@ impl Session {
             Op::Connect { json } => self.on_connect(json)?,
             _ if self.awaited.is_some() => return Err(Refusal::Unauthorized),
             Op::Ping => {
-                self.takes_info.1 = true;
+                self.has_had_pong = true;
                 self.send(b"PONG\r\n");
             }
             Op::Pong => self.connection.outbox.on_pong(),
-            // A member of a group takes messages away from the others.
+            // A queue group member takes messages away from the others, so joining is a write.
             Op::Subscribe { pattern, queue: Some(queue), .. }
                 if self.is_reader() || (is_broker_group(queue) && !self.is_route()) =>
             {
@@ -261,7 +275,7 @@ impl Session {
                 self.forbid(format_args!("Subscription to {pattern:?} using queue {queue:?}"));
             }
             Op::Subscribe { pattern, queue, sid } => {
-                match self.router.subscribe(&self.connection, sid, (pattern, queue)) {
+                match self.router.subscribe(&self.connection, sid, pattern, queue) {
                     Ok(()) => self.acknowledge(),
                     Err(refusal) => self.refuse(refusal),
                 }
@@ -296,7 +310,8 @@ impl Session {
     fn on_route_connect(&self, json: &[u8]) -> Result<(), Refusal> {
         let connect: RouteConnect = serde_json::from_slice(json).map_err(|_| Refusal::Unknown)?;
         let route = self.connection.id;
-        // Clients would take their credentials to a reader's address, and calls to its broker.
+        // Ignore a reader node's address and broker: clients would send their credentials to that
+        // address, and their requests to that broker.
         if self.is_reader() {
             return Ok(());
         }
@@ -313,8 +328,8 @@ impl Session {
         });
         if is_new_rival {
             tracing::warn!(
-                "the mesh has more than one broker, and NATS clients see only the streams of their \
-                 own node's: compare `aether queue status` on the nodes, and leave all but one"
+                "the mesh has more than one broker, so NATS clients see only the streams of their \
+                 own node's broker: compare `aether queue status` across nodes and keep only one"
             );
         }
         Ok(())
@@ -325,7 +340,7 @@ impl Session {
         if self.awaited.take().is_some_and(|credentials| !credentials.admit(&connect)) {
             return Err(Refusal::Unauthorized);
         }
-        self.takes_info.0 = connect.protocol >= Some(1);
+        self.supports_info_updates = connect.protocol >= Some(1);
         self.is_verbose = connect.verbose.unwrap_or(true);
         self.is_pedantic = connect.pedantic.unwrap_or(true);
         self.connection.has_echo = connect.echo.unwrap_or(true);
@@ -349,7 +364,7 @@ impl Session {
         }
     }
 
-    /// Returns whether anybody wanted the message.
+    /// Publishes a message and returns whether it had a receiver.
     fn deliver(&mut self, message: &Message<'_>, audience: Audience<'_>) -> bool {
         let delivery = self.router.publish(&self.connection, message, audience);
         self.congested = delivery.congested.or(self.congested.take());

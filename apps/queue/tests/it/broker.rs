@@ -24,7 +24,8 @@ const LONG: Duration = Duration::from_secs(50);
 pub(crate) async fn members<const N: usize>() -> [(Node, Broker); N] {
     let node = Node::spawn(Preset::Local).await.unwrap();
     let first = Broker::create(&node, "test", N as u8, Options::default()).await.unwrap();
-    let (ticket, mut all) = (first.ticket(&node).await.unwrap(), vec![(node, first)]);
+    let ticket = first.ticket(&node).await.unwrap();
+    let mut all = vec![(node, first)];
     while all.len() < N {
         let node = Node::spawn(Preset::Local).await.unwrap();
         all.push((node.clone(), Broker::join(&node, &ticket, Options::default()).await.unwrap()));
@@ -35,7 +36,7 @@ pub(crate) async fn members<const N: usize>() -> [(Node, Broker); N] {
     all.try_into().unwrap()
 }
 
-/// Returns a node that knows another, and is in no broker.
+/// Returns a node that is connected to `other` but is not a broker member.
 pub(crate) async fn beside(other: &Node) -> Node {
     let node = Node::spawn(Preset::Local).await.unwrap();
     node.dial(other.addresses().await.unwrap().remove(0)).await.unwrap();
@@ -56,7 +57,7 @@ where
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deliveries_leases_and_schedules_outlast_the_leader() {
+async fn deliveries_leases_and_schedules_survive_leader_failure() {
     let [(node, leader), (_, one), (_, other)] = members().await;
     let stream = leader.create_stream("s", StreamConfig::new(["s"])).await.unwrap();
     let mut config = ConsumerConfig::default();
@@ -85,9 +86,11 @@ async fn deliveries_leases_and_schedules_outlast_the_leader() {
 
 // One thread, so that a handler which ran on the caller's runtime would stop the renewals.
 #[tokio::test]
-async fn a_handler_that_blocks_keeps_its_lease_and_one_that_panics_has_failed() {
-    let ([(_node, broker)], mut config) = (members().await, QueueConfig::default());
-    (config.lease, config.backoff) = (Duration::from_secs(3), Duration::ZERO);
+async fn blocking_handler_keeps_its_lease_and_panicking_handler_fails() {
+    let [(_node, broker)] = members().await;
+    let mut config = QueueConfig::default();
+    config.lease = Duration::from_secs(3);
+    config.backoff = Duration::ZERO;
     broker.configure("q", config).await.unwrap();
     let id = broker.tasks().push(TaskSpec::new("q", "")).await.unwrap().id;
     let handler = |task: Task| async move {
@@ -101,9 +104,11 @@ async fn a_handler_that_blocks_keeps_its_lease_and_one_that_panics_has_failed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_stops_gives_back_what_outlasts_its_grace() {
-    let ([(_node, broker)], started) = (members().await, Arc::new(Notify::new()));
-    let (tasks, told) = (broker.tasks(), Arc::clone(&started));
+async fn stopping_worker_releases_tasks_after_the_grace_period() {
+    let [(_node, broker)] = members().await;
+    let started = Arc::new(Notify::new());
+    let tasks = broker.tasks();
+    let told = Arc::clone(&started);
     let id = tasks.push(TaskSpec::new("q", "")).await.unwrap().id;
     let handler = move |_| {
         told.notify_one();
@@ -117,10 +122,12 @@ async fn a_worker_that_stops_gives_back_what_outlasts_its_grace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_outside_works_through_the_gateway() {
+async fn non_member_works_through_the_gateway() {
     let [(node, broker)] = members().await;
-    let (_gateway, outsider) = (broker.serve_gateway(&node).await.unwrap(), beside(&node).await);
-    let (tasks, large) = (Tasks::connect(&outsider, "test"), vec![7; aether_queue::MAX_PAYLOAD]);
+    let _gateway = broker.serve_gateway(&node).await.unwrap();
+    let outsider = beside(&node).await;
+    let tasks = Tasks::connect(&outsider, "test");
+    let large = vec![7; aether_queue::MAX_PAYLOAD];
     let id = tasks.push(TaskSpec::new("q", large.clone())).await.unwrap().id;
     let task = work(&tasks, id, |task| async move { Ok(task.spec.payload) }).await;
     assert!(task.result == Some(large));
@@ -137,8 +144,10 @@ async fn a_node_outside_works_through_the_gateway() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_of_many_waiting_workers_gets_one_task() {
-    let ([(_node, broker)], count) = (members().await, AtomicU32::new(0));
-    let (tasks, queues) = (broker.tasks(), ["q".to_owned()]);
+    let [(_node, broker)] = members().await;
+    let count = AtomicU32::new(0);
+    let tasks = broker.tasks();
+    let queues = ["q".to_owned()];
     let lease = async |_| {
         let leased = tasks.lease("w", &queues, 1, LONG).await?;
         Ok::<_, Error>(count.fetch_add(leased.len() as u32, SeqCst))

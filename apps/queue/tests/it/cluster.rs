@@ -1,4 +1,4 @@
-//! The doors of a mesh.
+//! Core NATS across the servers of a mesh.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -20,7 +20,7 @@ async fn three() -> Vec<Server> {
     servers
 }
 
-/// Waits until another door knows all that a client has done so far.
+/// Waits until the server `to` has processed everything that the client `from` has sent.
 async fn sync(from: &mut Client, to: &Server) {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let subject = format!("sync.{}", CALLS.fetch_add(1, Relaxed));
@@ -40,7 +40,8 @@ async fn sync(from: &mut Client, to: &Server) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_cross_the_mesh_once_and_in_order() {
     let servers = three().await;
-    let (mut publisher, mut subscribers) = (servers[0].client("").await, Vec::new());
+    let mut publisher = servers[0].client("").await;
+    let mut subscribers = Vec::new();
     for server in &servers[1..] {
         let mut client = server.client("SUB n.* 1\nSUB n.> 2\nSUB n.* q 3\nSUB end 4\n").await;
         sync(&mut client, &servers[0]).await;
@@ -66,8 +67,8 @@ async fn messages_cross_the_mesh_once_and_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_goes_to_the_nearest_member_and_its_reply_to_a_new_inbox() {
     let servers = three().await;
-    let (mut asker, mut far) =
-        (servers[0].client("").await, servers[1].client("SUB w q 1\n").await);
+    let mut asker = servers[0].client("").await;
+    let mut far = servers[1].client("SUB w q 1\n").await;
     sync(&mut far, &servers[0]).await;
     for n in 0..50 {
         asker.send(&format!("SUB in.{n} {n}\nUNSUB {n} 1\nPUB w in.{n} 0\n\n")).await;
@@ -84,7 +85,7 @@ async fn a_request_goes_to_the_nearest_member_and_its_reply_to_a_new_inbox() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_group_is_shared_by_its_members_and_not_by_their_doors() {
+async fn queue_group_balances_per_member_not_per_server() {
     let servers = three().await;
     let many: String = (0..19).map(|sid| format!("SUB w q {sid}\n")).collect();
     let mut crowd = servers[1].client(&many).await;
@@ -92,19 +93,19 @@ async fn a_queue_group_is_shared_by_its_members_and_not_by_their_doors() {
     sync(&mut crowd, &servers[0]).await;
     sync(&mut single, &servers[0]).await;
     servers[0].client(&("PUB w 0\n\n".repeat(2000) + "PUB end 0\n\n")).await;
-    // A twentieth is 100, and these bounds are nine standard deviations away.
+    // The expected share is 100 (1 in 20). These bounds are nine standard deviations away.
     let share = single.until("MSG end 2 0\n").await.matches("MSG w").count();
     assert!((10..300).contains(&share), "{share}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_door_that_ends_is_forgotten_and_learns_all_when_it_returns() {
+async fn stopped_server_is_forgotten_and_resyncs_on_restart() {
     let mut servers = three().await;
     let mut stayer = servers[0].client("SUB kept 1\nSUB r 2\n").await;
     for index in [1, 2] {
         let mut leaver = servers[index].client("SUB gone 1\n").await;
         sync(&mut leaver, &servers[0]).await;
-        servers[index].door.shutdown().await;
+        servers[index].task.shutdown().await;
         soon(servers[0].until_metric("routes 1")).await;
         assert!(stayer.flush("PUB gone r 0\n\n").await.contains("NATS/1.0 503"));
 
@@ -133,7 +134,8 @@ async fn a_large_message_for_many_groups_crosses_a_route_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_routes_together_have_a_budget_for_subscriptions() {
     let server = Server::start(Options::default()).await;
-    let (deep, mut peers) = (["a"; 255].join("."), Vec::new());
+    let deep = ["a"; 255].join(".");
+    let mut peers = Vec::new();
     for name in ["first", "second"] {
         let peer = Node::builder(Preset::Local).seeds(server.node.addresses().await.unwrap());
         let peer = peer.spawn().await.unwrap();
@@ -146,7 +148,7 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
             }
         })
         .await;
-        // More than half of the budget, and then one with a name to look for.
+        // Use more than half of the budget, then add one subscription that can be probed by name.
         let all: String = (0..4000).map(|sid| format!("SUB {deep} {sid}\r\n")).collect();
         let last = format!("SUB {name}{} x\r\nPING\r\n", &deep[1..]);
         route.write_all((all + &last).as_bytes()).await.unwrap();
@@ -157,7 +159,8 @@ async fn all_routes_together_have_a_budget_for_subscriptions() {
         let heard = client.flush(&format!("PUB {name}{} r 0\n\n", &deep[1..])).await;
         assert_eq!(heard.contains("NATS/1.0 503"), name == "second");
         // Its pings keep the route open.
-        let (mut route, mut pings) = (lines.into_inner(), tokio::task::JoinSet::new());
+        let mut route = lines.into_inner();
+        let mut pings = tokio::task::JoinSet::new();
         pings.spawn(async move {
             while route.write_all(b"PING\r\n").await.is_ok() && route.flush().await.is_ok() {
                 tokio::time::sleep(std::time::Duration::from_millis(200)).await;

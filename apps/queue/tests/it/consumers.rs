@@ -4,20 +4,20 @@ use aether_queue::streams::{NewMessage, StreamConfig};
 use futures::future::try_join_all;
 use serde_json::Value;
 
-use crate::{Client, Server, broker::members, eventually, jetstream::door, soon};
+use crate::{Client, Server, broker::members, eventually, jetstream::start_server, soon};
 
-/// Returns a door with the stream `s`, which has some messages, and a client of it.
+/// Returns a server whose stream `s` holds `count` messages, and a client of that server.
 async fn with_messages(count: usize) -> (Server, Client) {
     let [(node, broker)] = members().await;
     let stream = broker.create_stream("s", StreamConfig::new(["s"])).await.unwrap();
     try_join_all((0..count).map(|_| stream.publish(NewMessage::new("s", "m")))).await.unwrap();
-    let server = door((node, broker)).await;
+    let server = start_server((node, broker)).await;
     let client = server.client("SUB inbox 1\n").await;
     (server, client)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_is_not_said_to_be_done_before_its_messages_are_sent() {
+async fn watch_reports_pending_messages_until_they_are_sent() {
     let (_server, mut client) = with_messages(500).await;
     client.flush("SUB out 2\n").await;
     client.call("INFO", "").await;
@@ -43,10 +43,10 @@ async fn a_watch_is_not_said_to_be_done_before_its_messages_are_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_workers_of_a_push_consumer_share_its_messages_across_doors() {
+async fn push_consumer_balances_workers_across_servers() {
     let [one, other] = members().await;
     let stream = one.1.create_stream("s", StreamConfig::new(["s"])).await.unwrap();
-    let servers = [door(one).await, door(other).await];
+    let servers = [start_server(one).await, start_server(other).await];
     let mut near = servers[0].client("SUB out q 1\nSUB near 2\n").await;
     let mut far = servers[1].client("SUB out q 1\nSUB far 2\n").await;
     for (server, subject) in servers.iter().zip(["far", "near"]) {
@@ -75,7 +75,7 @@ async fn a_push_consumer_with_a_subscriber_is_not_taken_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_push_consumer_without_a_subscriber_ends_though_a_message_is_unacknowledged() {
+async fn inactive_push_consumer_is_deleted_despite_unacked_messages() {
     let (server, mut client) = with_messages(1).await;
     let mut subscriber = server.client("SUB out 1\n").await;
     let times = r#""ack_wait":3600000000000,"inactive_threshold":1000000000"#;
@@ -87,7 +87,7 @@ async fn a_push_consumer_without_a_subscriber_ends_though_a_message_is_unacknowl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lower_max_deliver_holds_for_messages_that_wait_for_their_next_delivery() {
+async fn lowering_max_deliver_applies_to_pending_redeliveries() {
     let (server, mut client) = with_messages(1).await;
     let mut listener = server.client("SUB $JS.EVENT.> 1\n").await;
     let settings = r#""durable_name":"c","ack_policy":"explicit""#;
@@ -100,9 +100,10 @@ async fn a_lower_max_deliver_holds_for_messages_that_wait_for_their_next_deliver
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn times_and_names_are_taken_as_the_go_client_sends_them() {
+async fn accepts_times_and_names_from_the_go_client() {
     let (_server, mut client) = with_messages(1).await;
-    let (zero, exact) = ("0001-01-01T00:00:00Z", "2999-01-01T00:00:00.123456789Z");
+    let zero = "0001-01-01T00:00:00Z";
+    let exact = "2999-01-01T00:00:00.123456789Z";
     let start = format!(r#""deliver_policy":"by_start_time","opt_start_time":"{zero}""#);
     let settings = format!(r#""durable_name":"c","name":"other",{start}"#);
     let info = client.put_consumer(&settings).await;

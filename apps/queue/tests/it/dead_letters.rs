@@ -8,14 +8,14 @@ use aether_queue::{
     tasks::TaskSpec,
 };
 
-use crate::{broker::members, eventually, jetstream::door};
+use crate::{broker::members, eventually, jetstream::start_server};
 
 async fn max_bytes(broker: &Broker) -> Option<u64> {
     broker.stream(DEAD_LETTERS).status().await.unwrap().config.max_bytes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_keep_to_a_share_of_the_quota() {
+async fn dead_letters_are_limited_to_a_share_of_the_quota() {
     let [(_node, broker)] = members().await;
     broker.set_quota(400_000).await.unwrap();
     let mut config = StreamConfig::new(["s"]);
@@ -62,7 +62,7 @@ async fn the_limits_of_dead_letters_can_be_changed_but_not_lifted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_message_that_an_advisory_names_can_be_read_and_deleted() {
     let [member] = members().await;
-    let server = door(member).await;
+    let server = start_server(member).await;
     let mut client = server.client("SUB inbox 1\n").await;
     client.call("STREAM.CREATE.s", r#"{"name":"s","retention":"workqueue"}"#).await;
     client.put_consumer(r#""durable_name":"c","ack_policy":"explicit","max_deliver":1"#).await;
@@ -90,7 +90,7 @@ async fn the_message_that_an_advisory_names_can_be_read_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_broker_names_what_fills_it() {
+async fn full_broker_error_lists_the_largest_streams_and_queues() {
     let [(node, broker)] = members().await;
     for (name, len) in [("small", 10), ("large", 1000)] {
         let stream = broker.create_stream(name, StreamConfig::new([name])).await.unwrap();
@@ -98,7 +98,7 @@ async fn a_full_broker_names_what_fills_it() {
     }
     broker.tasks().push(TaskSpec::new("mail", "")).await.unwrap();
     broker.set_quota(1).await.unwrap();
-    let server = door((node, broker)).await;
+    let server = start_server((node, broker)).await;
     let refusal = server.client("SUB inbox 1\n").await.request("small", "more").await.1;
     let named = "streams: large (1035 bytes), small (45 bytes); longest queues: mail (1 tasks)";
     assert!(refusal.contains(named), "{refusal}");

@@ -1,4 +1,4 @@
-//! One door.
+//! Core NATS on a single server.
 
 use aether_queue::nats::{Credentials, MAX_PAYLOAD, Options};
 
@@ -17,9 +17,10 @@ async fn each_matching_subscription_gets_a_copy_until_it_ends() {
 }
 
 #[tokio::test]
-async fn a_client_gets_what_it_has_asked_for_in_connect() {
+async fn connect_options_are_honored() {
     let server = Server::start(Options::default()).await;
-    let (mut usual, mut telnet) = (server.client("SUB h 1\nSUB r 2\n").await, server.raw().await);
+    let mut usual = server.client("SUB h 1\nSUB r 2\n").await;
+    let mut telnet = server.raw().await;
     assert_eq!(telnet.flush("sub h 7\n").await, "+OK\n");
     let with_headers = "HPUB h 12 14\nNATS/1.0\n\nhi\n";
     assert_eq!(usual.flush(with_headers).await, "HMSG h 1 12 14\nNATS/1.0\n\nhi\n");
@@ -45,7 +46,7 @@ async fn each_queue_group_gets_one_copy_and_all_members_work() {
 }
 
 #[tokio::test]
-async fn a_violation_is_named_before_the_connection_ends() {
+async fn protocol_errors_are_reported_before_disconnecting() {
     let server = Server::start(Options::default()).await;
     let large = format!("PUB a {}\n{}\n", MAX_PAYLOAD + 1, "x".repeat(MAX_PAYLOAD + 1));
     for (sent, error) in [
@@ -59,7 +60,7 @@ async fn a_violation_is_named_before_the_connection_ends() {
 }
 
 #[tokio::test]
-async fn subscriptions_are_limited_by_the_memory_that_they_may_take() {
+async fn subscriptions_have_a_memory_budget() {
     let server = Server::start(Options::default()).await;
     let deep = ["a"; 255].join(".");
     let all: String = (0..1000).map(|sid| format!("SUB {deep} {sid}\n")).collect();
@@ -69,7 +70,7 @@ async fn subscriptions_are_limited_by_the_memory_that_they_may_take() {
 }
 
 #[tokio::test]
-async fn only_the_right_credentials_open_the_door() {
+async fn wrong_or_missing_credentials_are_rejected() {
     let user = Credentials::User { name: "u".into(), password: "p".into() };
     for (credentials, right) in [
         (Credentials::Token("p".into()), r#""auth_token":"p""#),
@@ -88,9 +89,10 @@ async fn only_the_right_credentials_open_the_door() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_does_not_read_is_cut_off_and_others_go_on() {
+async fn slow_consumer_is_disconnected_without_affecting_others() {
     let server = Server::start(Options::default()).await;
-    let (_deaf, mut publisher) = (server.client("SUB a 1\n").await, server.client("").await);
+    let _deaf = server.client("SUB a 1\n").await;
+    let mut publisher = server.client("").await;
     let large = format!("PUB a {MAX_PAYLOAD}\n{}\n", "x".repeat(MAX_PAYLOAD));
     for _ in 0..16 {
         assert_eq!(publisher.flush(&large).await, "");

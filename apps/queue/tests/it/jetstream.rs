@@ -1,4 +1,5 @@
-//! What only a mesh has of JetStream and of NATS services. The judges compare the rest with NATS.
+//! Mesh-specific behavior of JetStream and NATS services. The scripts in `judges` compare
+//! everything else with nats-server.
 
 use aether_mesh::{Call, Failure, Node, Preset, Service};
 use aether_queue::{Broker, nats::Options};
@@ -10,7 +11,7 @@ use crate::{
     eventually, soon,
 };
 
-pub(crate) async fn door((node, broker): (Node, Broker)) -> Server {
+pub(crate) async fn start_server((node, broker): (Node, Broker)) -> Server {
     let mut options = Options::default();
     options.broker = broker.into();
     Server::on(node, options).await
@@ -27,7 +28,7 @@ impl Client {
         (line, String::from_utf8(content).unwrap())
     }
 
-    /// Repeats a request while nobody wants it. The client must subscribe to `inbox`.
+    /// Retries a request until it has a responder. The client must be subscribed to `inbox`.
     pub(crate) async fn request(&mut self, subject: &str, body: &str) -> (String, String) {
         let ask = async {
             loop {
@@ -43,28 +44,28 @@ impl Client {
         soon(ask).await
     }
 
-    /// Makes a call under `$JS.API`, and returns its answer.
+    /// Makes a request under `$JS.API`, and returns the response.
     pub(crate) async fn call(&mut self, call: &str, body: &str) -> Value {
         serde_json::from_str(&self.request(&format!("$JS.API.{call}"), body).await.1).unwrap()
     }
 
-    /// Creates or updates the consumer `c` of the stream `s`, with some fields of its settings.
+    /// Creates or updates the consumer `c` of the stream `s`, with the given JSON config fields.
     pub(crate) async fn put_consumer(&mut self, fields: &str) -> Value {
         let body = format!(r#"{{"stream_name":"s","config":{{{fields}}}}}"#);
         self.call("CONSUMER.CREATE.s.c", &body).await
     }
 
-    /// Whether somebody is known to want a request.
+    /// Whether the server knows of a subscriber for `subject`.
     pub(crate) async fn has_responder(&mut self, subject: &str) -> bool {
         !self.flush(&format!("PUB {subject} inbox 0\n\n")).await.contains("NATS/1.0 503")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_door_without_the_broker_passes_calls_on() {
+async fn server_without_a_broker_forwards_requests() {
     let [member] = members().await;
     let outside = Server::on(beside(&member.0).await, Options::default()).await;
-    let _inside = door(member).await;
+    let _inside = start_server(member).await;
     let mut client = outside.client("SUB inbox 1\nSUB pushed 2\n").await;
     client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s","subjects":["s.*"]}"#).await;
     assert_eq!(client.request("s.a", "kept").await.1.trim(), r#"{"stream":"s","seq":1}"#);
@@ -78,18 +79,18 @@ async fn a_door_without_the_broker_passes_calls_on() {
 
     let refusal =
         client.request("$JS.API.STREAM.CREATE.m", r#"{"name":"m","mirror":{"name":"s"}}"#).await.1;
-    assert!(refusal.contains("mirror is not offered"), "{refusal}");
+    assert!(refusal.contains("mirror is not supported"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_from_a_door_without_the_broker_need_the_gateway() {
+async fn tasks_from_a_server_without_a_broker_need_the_gateway() {
     let [(node, broker)] = members().await;
     let outside = Server::on(beside(&node).await, Options::default()).await;
-    let inside = door((node.clone(), broker.clone())).await;
+    let inside = start_server((node.clone(), broker.clone())).await;
     let mut client = outside.client("SUB inbox 1\n").await;
     client.call("INFO", "").await;
     assert!(!client.has_responder("$TASKS.PUSH.mail").await);
-    // Nor is the broker's answer to another call taken for a task.
+    // The broker's response to another request is not treated as a task either.
     client.send("PUB $JS.API.INFO $TASKS.PUSH.mail 0\n\n").await;
     client.call("INFO", "").await;
     let mut own = inside.client("SUB own 1\n").await;
@@ -108,7 +109,8 @@ async fn two_brokers_in_a_mesh_keep_their_streams_and_consumers_apart() {
     let [first] = members().await;
     let node = beside(&first.0).await;
     let broker = Broker::create(&node, "test", 1, aether_queue::Options::default()).await.unwrap();
-    let (one, other) = (door(first).await, door((node, broker)).await);
+    let one = start_server(first).await;
+    let other = start_server((node, broker)).await;
     let mut stranger = other.client("SUB inbox 1\n").await;
     stranger.call("STREAM.CREATE.t", r#"{"name":"t"}"#).await;
     stranger.flush("UNSUB 1\nSUB last 2\n").await;
@@ -132,7 +134,7 @@ async fn two_brokers_in_a_mesh_keep_their_streams_and_consumers_apart() {
 async fn a_step_down_hands_the_leadership_to_another_voter() {
     let [one, _other] = members().await;
     let broker = one.1.clone();
-    let server = door(one).await;
+    let server = start_server(one).await;
     let mut client = server.client("SUB inbox 1\n").await;
     assert_eq!(client.call("STREAM.LEADER.STEPDOWN.s", "").await["error"]["err_code"], 10059);
     client.call("STREAM.CREATE.s", r#"{"name":"s"}"#).await;
@@ -144,7 +146,7 @@ async fn a_step_down_hands_the_leadership_to_another_voter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_and_clients_cannot_answer_in_place_of_the_broker() {
     let [member] = members().await;
-    let server = door(member).await;
+    let server = start_server(member).await;
     let mut client = server.client("SUB inbox 1\n").await;
     for subject in ["$JS.API.STREAM.>", "$JS.ACK.>", "$TASKS.>", "*.*.*"] {
         let config = format!(r#"{{"name":"s","subjects":["{subject}"]}}"#);
@@ -156,9 +158,10 @@ async fn streams_and_clients_cannot_answer_in_place_of_the_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_push_consumer_and_an_advisory_are_sent_by_one_of_the_doors() {
+async fn only_one_server_sends_push_deliveries_and_advisories() {
     let [one, other] = members().await;
-    let (one, other) = (door(one).await, door(other).await);
+    let one = start_server(one).await;
+    let other = start_server(other).await;
     soon(one.until_metric("routes 1")).await;
     let mut client = other.client("SUB inbox 1\n").await;
     client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
@@ -183,7 +186,7 @@ async fn a_push_consumer_and_an_advisory_are_sent_by_one_of_the_doors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pulls_that_wait_together_get_the_messages_in_order() {
     let [member] = members().await;
-    let server = door(member).await;
+    let server = start_server(member).await;
     let mut client = server.client("SUB inbox 1\n").await;
     client.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
     client
@@ -193,7 +196,7 @@ async fn pulls_that_wait_together_get_the_messages_in_order() {
         )
         .await;
     client.send("PUB $JS.API.CONSUMER.MSG.NEXT.s.c nobody 0\n\n").await;
-    let publishes: String = (0..9).map(|it| format!("PUB s 1\n{it}\n")).collect();
+    let publishes: String = (0..9).map(|number| format!("PUB s 1\n{number}\n")).collect();
     client.send(&("PUB $JS.API.CONSUMER.MSG.NEXT.s.c inbox 1\n3\n".repeat(3) + &publishes)).await;
     for number in 0..9 {
         assert_eq!(client.message().await.1.trim(), number.to_string());
@@ -203,9 +206,9 @@ async fn pulls_that_wait_together_get_the_messages_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_is_told_when_its_consumer_or_reader_is_deleted() {
     let [member] = members().await;
-    let server = door(member).await;
-    let (mut admin, mut client) =
-        (server.client("SUB inbox 1\n").await, server.client("SUB pulled 1\n").await);
+    let server = start_server(member).await;
+    let mut admin = server.client("SUB inbox 1\n").await;
+    let mut client = server.client("SUB pulled 1\n").await;
     admin.request("$JS.API.STREAM.CREATE.s", r#"{"name":"s"}"#).await;
     admin.request("s", "first").await;
     for config in [r#"{"durable_name":"c"}"#, r#"{"mem_storage":true}"#] {
@@ -235,7 +238,7 @@ async fn a_client_finds_and_calls_a_service_of_the_mesh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_are_told_of_the_doors_that_come_and_go() {
+async fn info_updates_list_servers_that_join_and_leave() {
     let at = |address: &str| {
         let mut options = Options::default();
         options.advertise = Some(address.to_owned());

@@ -1,4 +1,4 @@
-//! The doors for Faktory and beanstalkd, and how their jobs meet other tasks.
+//! The Faktory and beanstalkd listeners, and how their jobs interact with other tasks.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -14,16 +14,17 @@ use tokio::{
 
 use crate::{Client, broker::members};
 
-/// Serves a door, and returns two connections to it.
+/// Starts a server, and returns two connections to it.
 async fn open<F>(run: impl FnOnce(TcpListener) -> F) -> (JoinSet<Infallible>, Client, Client)
 where
     F: Future<Output = Infallible> + Send + 'static,
 {
-    let (listener, mut door) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut task = JoinSet::new();
     let address = listener.local_addr().unwrap();
-    door.spawn(run(listener));
+    task.spawn(run(listener));
     let connect = async || Client(BufReader::new(TcpStream::connect(address).await.unwrap()));
-    (door, connect().await, connect().await)
+    (task, connect().await, connect().await)
 }
 
 impl Client {
@@ -36,9 +37,10 @@ impl Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
+async fn faktory_accepts_fail_only_from_the_holder_and_ack_from_anyone() {
     let [(_node, broker)] = members().await;
-    let (_door, mut one, mut other) = open(|it| faktory::Door::new(broker.clone()).run(it)).await;
+    let (_server, mut one, mut other) =
+        open(|listener| faktory::Door::new(broker.clone()).run(listener)).await;
     for (client, name) in [(&mut one, "one"), (&mut other, "other")] {
         assert_eq!(client.line().await, "+HI {\"v\":2}\n");
         assert_eq!(client.ask(&format!(r#"HELLO {{"wid":"{name}","v":2}}"#)).await, "+OK");
@@ -49,7 +51,7 @@ async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
     };
     assert_eq!([one.ask(&job("a")).await, one.ask(&job("a")).await], ["+OK"; 2]);
     assert!(one.ask(&job("b")).await.starts_with("-NOTUNIQUE"));
-    assert!(one.ask("PUSH {").await.starts_with("-ERR that is no job"));
+    assert!(one.ask("PUSH {").await.starts_with("-ERR invalid job"));
     assert!(one.ask("FETCH default").await.contains("[3.9746691147960798]"));
     assert_eq!(other.ask(r#"FAIL {"jid":"a"}"#).await, "+OK");
     assert_eq!(broker.tasks().get(1).await.unwrap().state, TaskState::Leased);
@@ -67,7 +69,7 @@ async fn only_the_holder_fails_a_job_of_faktory_and_anyone_acknowledges_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn beanstalkd_drains_until_its_node_is_in_a_broker() {
     let slot = aether_queue::BrokerSlot::default();
-    let (_door, mut producer, mut worker) =
+    let (_server, mut producer, mut worker) =
         open(|listener| beanstalkd::Door::new(slot.clone()).run(listener)).await;
     assert_eq!(worker.ask("watch mail").await, "WATCHING 2");
     assert_eq!(worker.ask("reserve-with-timeout 0").await, "TIMED_OUT");
@@ -85,8 +87,8 @@ async fn beanstalkd_drains_until_its_node_is_in_a_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn faktory_asks_for_its_password_first() {
     let [(_node, broker)] = members().await;
-    let (_door, mut one, mut other) =
-        open(|it| faktory::Door::new(broker).password("p").run(it)).await;
+    let (_server, mut one, mut other) =
+        open(|listener| faktory::Door::new(broker).password("p").run(listener)).await;
     for (client, greeting) in [(&mut one, r#"HELLO {"pwdhash":"00"}"#), (&mut other, "FLUSH")] {
         client.line().await;
         assert!(client.ask(greeting).await.starts_with("-ERR"));
@@ -95,10 +97,10 @@ async fn faktory_asks_for_its_password_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_of_beanstalkd_is_freed_when_its_holder_hangs_up() {
+async fn beanstalkd_releases_a_job_when_its_holder_disconnects() {
     let [(_node, broker)] = members().await;
-    let (_door, mut one, mut other) =
-        open(|it| beanstalkd::Door::new(broker.clone()).run(it)).await;
+    let (_server, mut one, mut other) =
+        open(|listener| beanstalkd::Door::new(broker.clone()).run(listener)).await;
     let large = format!("put 0 0 0 2000000\n{}", "x".repeat(2_000_000));
     assert_eq!(
         [one.ask(&large).await, one.ask(&"y".repeat(999)).await],

@@ -1,6 +1,6 @@
-//! Brokers and doors on real nodes, with clients that write the protocol by hand.
+//! Tests of brokers and listeners on real nodes, with clients that speak the raw protocols.
 
-#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod broker;
 mod cluster;
@@ -22,7 +22,7 @@ use tokio::{
 };
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), future).await.expect("it took a minute")
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("timed out after 60 seconds")
 }
 
 /// Waits until a condition holds.
@@ -35,11 +35,11 @@ async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
     soon(poll).await;
 }
 
-/// A node with a door, which runs until dropped.
+/// A node with a NATS listener, which runs until dropped.
 struct Server {
     node: Node,
     address: SocketAddr,
-    door: JoinSet<Infallible>,
+    task: JoinSet<Infallible>,
 }
 
 impl Server {
@@ -49,9 +49,10 @@ impl Server {
 
     async fn on(node: Node, options: Options) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, mut door) = (listener.local_addr().unwrap(), JoinSet::new());
-        door.spawn(Door::open(&node, options).await.unwrap().run(listener));
-        Self { node, address, door }
+        let address = listener.local_addr().unwrap();
+        let mut task = JoinSet::new();
+        task.spawn(Door::open(&node, options).await.unwrap().run(listener));
+        Self { node, address, task }
     }
 
     async fn until_metric(&self, line: &str) {
@@ -60,14 +61,14 @@ impl Server {
         }
     }
 
-    /// Returns a client that has said nothing yet.
+    /// Returns a client that has received `INFO` but not sent anything.
     async fn raw(&self) -> Client {
         let mut client = Client(BufReader::new(TcpStream::connect(self.address).await.unwrap()));
         assert!(client.line().await.starts_with("INFO {"));
         client
     }
 
-    /// Returns a client with the usual settings, which has done some operations.
+    /// Returns a client that has sent a typical `CONNECT`, followed by `operations`.
     async fn client(&self, operations: &str) -> Client {
         let mut client = self.raw().await;
         let connect = r#"{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}"#;
@@ -84,14 +85,14 @@ impl Client {
         self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
     }
 
-    /// Returns the next line, or nothing at the end.
+    /// Returns the next line, or an empty string at the end of the stream.
     async fn line(&mut self) -> String {
         let mut line = String::new();
         soon(self.0.read_line(&mut line)).await.unwrap();
         line.replace("\r\n", "\n")
     }
 
-    /// Returns the lines before one, or before the end.
+    /// Returns all lines before `last`, or up to the end of the stream.
     async fn until(&mut self, last: &str) -> String {
         let mut heard = String::new();
         loop {
@@ -102,7 +103,7 @@ impl Client {
         }
     }
 
-    /// Sends some operations and a ping, and returns what comes before its answer.
+    /// Sends `operations` and a `PING`, and returns everything received before the `PONG`.
     async fn flush(&mut self, operations: &str) -> String {
         self.send(&format!("{operations}PING\n")).await;
         self.until("PONG\n").await

@@ -1,4 +1,4 @@
-//! Closed meshes: what the other nodes let a reader do, whatever its own node sends.
+//! Closed meshes: other nodes enforce the reader role, whatever the reader's node sends.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use aether_queue::{
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
-use crate::{Server, eventually, jetstream::door, soon};
+use crate::{Server, eventually, jetstream::start_server, soon};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -56,7 +56,7 @@ impl Mesh {
         eventually(async || known() == Some(role)).await;
     }
 
-    async fn door(&self) -> Server {
+    async fn start_server(&self) -> Server {
         let mut options = Options::default();
         options.broker = self.broker.clone().into();
         options.advertise = Some("first:1".to_owned());
@@ -66,7 +66,7 @@ impl Mesh {
     }
 }
 
-/// A door that holds its clients to no role, as that of an earlier release.
+/// A raw route that enforces no roles, like a NATS listener of an earlier release.
 struct Route(BufReader<Stream>);
 
 impl Route {
@@ -86,7 +86,7 @@ impl Route {
         self.send(&format!("RPUB {subject} {reply} {sizes}\n{group} {body}\n")).await;
     }
 
-    /// Returns the first line that has a text, or nothing at the end.
+    /// Returns the first line that contains `text`, or an empty string at the end of the stream.
     async fn find(&mut self, text: &str) -> String {
         let mut line = String::new();
         let search = async {
@@ -103,10 +103,11 @@ impl Route {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_door_of_a_reader_changes_nothing_whatever_it_sends() {
+async fn route_from_a_reader_cannot_write() {
     let mesh = Mesh::found().await;
     let _gateway = mesh.broker.serve_gateway(&mesh.node).await.unwrap();
-    let (server, reader) = (mesh.door().await, mesh.member(Role::Reader).await);
+    let server = mesh.start_server().await;
+    let reader = mesh.member(Role::Reader).await;
     let mut client = server.client("SUB inbox 1\nSUB news 2\n").await;
     client.put_consumer(r#""durable_name":"c","ack_policy":"none""#).await;
     let mut route = Route::open(&reader, &mesh.node).await;
@@ -114,7 +115,7 @@ async fn the_door_of_a_reader_changes_nothing_whatever_it_sends() {
     route.publish("news", "", "", "from a reader").await;
     route.publish("s", "in", "$JS.STREAMS", "from a reader").await;
     route.publish("$TASKS.PUSH.deploy", "in", "$JS", "from a reader").await;
-    // An answer goes back on the route, and nowhere else.
+    // Responses go back only on the route, whatever the reply subject.
     for reply in ["s", "news", "$TASKS.PUSH.deploy"] {
         route.publish("$JS.API.INFO", reply, "$JS", "").await;
     }
@@ -146,7 +147,7 @@ async fn the_door_of_a_reader_changes_nothing_whatever_it_sends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_at_a_reader_does_not_drain_a_push_consumer() {
     let mesh = Mesh::found().await;
-    let server = door((mesh.node.clone(), mesh.broker.clone())).await;
+    let server = start_server((mesh.node.clone(), mesh.broker.clone())).await;
     let outside = Server::on(mesh.member(Role::Reader).await, Options::default()).await;
     let _listener = outside.client("SUB out 1\n").await;
     let mut client = server.client("SUB inbox 1\n").await;
@@ -158,7 +159,8 @@ async fn a_subscription_at_a_reader_does_not_drain_a_push_consumer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_route_follows_the_role_of_its_peer() {
     let mesh = Mesh::found().await;
-    let (server, member) = (mesh.door().await, mesh.member(Role::Writer).await);
+    let server = mesh.start_server().await;
+    let member = mesh.member(Role::Writer).await;
     let mut client = server.client("SUB news 1\n").await;
     let mut route = Route::open(&member, &mesh.node).await;
     route.publish("news", "", "", "as a writer").await;
@@ -193,7 +195,7 @@ async fn the_gateway_lets_a_reader_only_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ticket_gives_a_reader_no_say() {
+async fn reader_cannot_join_or_write_even_with_a_ticket() {
     let mesh = Mesh::found().await;
     let ticket = mesh.broker.ticket(&mesh.node).await.unwrap();
     let member = mesh.member(Role::Reader).await;

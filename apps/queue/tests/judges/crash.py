@@ -27,7 +27,7 @@ NAMES = ["py", "js", "faktory", "beanstalkd"]
 NATS_ERRORS = (nats.errors.Error, TimeoutError)
 LOST = (OSError, greenstalk.InternalError, FaktroyWorkProtocolError)
 LOG = Path("steady.log")
-# By step and name, the ids that have got that far.
+# The ids that have reached each step, by step and name.
 steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 enough = threading.Event()
 
@@ -104,7 +104,7 @@ def beanstalkd(port: int) -> greenstalk.Client:
 def push(run: Callable, queue: str, number: int) -> None:
     names = {"jid": f"{queue}-{number:08}", "jobtype": "note", "queue": queue}
     job = pyfaktory.Job(**names, args=[number], reserve_for=60)
-    # The client's least reservation would be a long wait for a job whose worker was cut off.
+    # The client's minimum reservation would delay a job too long after its worker is killed.
     job.reserve_for = 2
     run(lambda client: pyfaktory.Producer(client).push(job))
 

@@ -1,4 +1,4 @@
-"""Judges the NATS door of the program named by the argument. See run.sh."""
+"""Judges the NATS listener of the program named by the argument. See run.sh."""
 
 import asyncio
 import contextlib
@@ -64,7 +64,7 @@ async def launch(stack, name, command, pattern, **env):
 
 
 async def node(stack, name, *flags, **env):
-    """Starts a node, and returns its process, its door's URL and its address in the mesh."""
+    """Starts a node, and returns its process, its NATS URL and its address in the mesh."""
     command = [sys.argv[1], "--data", name, "run", "--preset", "local", "--api", "127.0.0.1:0"]
     command += ["--nats", "127.0.0.1:0", *flags]
     process, banner = await launch(stack, name, command, r"(?s)\nnats +(.*)\ninterface", **env)

@@ -51,7 +51,7 @@ class Node:
         return command + [f"--{door}=127.0.0.1:{port}" for door, port in self.ports.items()]
 
     def start(self, **ports: int) -> "Node":
-        """Starts it, with doors at these ports, which may be 0."""
+        """Starts the node, with listeners on these ports, which may be 0."""
         self.ports |= ports
         self.process = spawn(self.command(), self.log, self.env)
         return self

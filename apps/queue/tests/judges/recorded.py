@@ -1,4 +1,4 @@
-"""Sends the same requests to a door and to the server that it imitates, and compares answers."""
+"""Sends the same requests to Aether and to the server that it imitates, and compares replies."""
 
 import json
 import re
@@ -8,12 +8,12 @@ from pathlib import Path
 from nodes import Node, spawn, wait_for
 
 CONNECT = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB _INBOX.* 1\r\n'
-# Times, and what tells of the servers and their way to store.
+# Fields to ignore: times, and details of the servers and their storage.
 ASIDE = {"created", "ts", "time", "first_ts", "last_ts", "last_active", "cluster", "num_replicas"}
 ASIDE |= {"did_create"}
-# The errors whose texts clients read. Of the others, only the numbers count.
+# The errors whose texts clients match on. For other errors, only the codes are compared.
 READ = {10014, 10037, 10058, 10059, 10070, 10071, 10077}
-# The wait for an answer that must come, and for one that may.
+# The timeouts for a required response and for an optional one.
 PATIENCE, PAUSE = 10, 0.4
 
 

@@ -68,7 +68,7 @@ if command -v shellcheck >/dev/null; then shellcheck --external-sources "$here"/
 judge_core() {
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=door \
         -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out certificate.pem 2>/dev/null
-    timeout 300 python "$here/judge.py" "$JUDGED" || fail "the NATS door has failed"
+    timeout 300 python "$here/judge.py" "$JUDGED" || fail "the core NATS checks failed"
 }
 
 # Each judge has a folder and nodes of its own. Its failure doesn't end the script.

@@ -96,11 +96,11 @@ pub fn run_basic_server() -> Server {
     run_server("")
 }
 
-/// With JetStream, each server is three nodes already.
+/// With JetStream, each stand-in server already consists of three nodes.
 pub fn run_cluster(config: &str) -> Server {
     run_server(config)
 }
 
 pub fn set_lame_duck_mode(_: &Server) {
-    panic!("lame duck mode is not offered");
+    panic!("lame duck mode is not supported");
 }

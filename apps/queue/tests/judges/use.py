@@ -94,7 +94,7 @@ def beanstalkd(nodes: list[Node]) -> None:
     two.delete(late)
     assert producer.kick(5) == 1
     assert two.reserve(10).id == urgent
-    # What a client holds when it hangs up is ready again.
+    # A job becomes ready again when the client that holds it disconnects.
     two.close()
     one.delete(one.reserve(10))
     with raises(greenstalk.TimedOutError):

@@ -1,4 +1,4 @@
-//! Following the broker: its streams' subjects, its push consumers, and its dead letters.
+//! Watches the broker for changes to stream subjects, new push consumers and dead letters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::{JetStream, consumers, lock, streams};
 use crate::{
-    Error,
     door::{format_time, random_name},
+    error::Error,
     machine::{
         consumers::ConsumerRow,
         rows::{Key, Rows},
@@ -22,24 +22,25 @@ use crate::{
     streams::{DEAD_LETTERS, Message, Start},
 };
 
-/// What follows the stream's name in the sid of a subject whose publishers get no answer.
+/// Marks the sid of a `no_ack` stream's subscription, after the stream name. Publishers to such a
+/// stream get no reply.
 pub(super) const SILENT: &str = "silent/";
 
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
-    /// The number of the last change that is known.
+    /// The number of the last catalog change that was applied.
     seen: Option<u64>,
-    /// For each stream, the sid and pattern of its subscriptions, and its newest consumer's id.
+    /// For each stream, the sids and patterns of its subscriptions, and its newest consumer's id.
     streams: BTreeMap<String, (BTreeSet<(String, String)>, u64)>,
 }
 
 impl JetStream {
-    /// Brings the subscriptions up to date, and returns the index of the state that they fit.
+    /// Updates the subscriptions, and returns the log index of the broker state that they reflect.
     pub(super) fn update_catalog(&self) -> Result<u64, Error> {
         let mut catalog = lock(&self.catalog);
         let update = |rows: &dyn Rows| {
             let names = catalog.seen.and_then(|seen| changed(rows, seen)).unwrap_or_else(|| {
-                let all = rows.all::<StreamRow>(b's').map(|it| it.name);
+                let all = rows.all::<StreamRow>(b's').map(|stream| stream.name);
                 all.chain(catalog.streams.keys().cloned()).collect()
             });
             for name in names.into_iter().collect::<BTreeSet<_>>() {
@@ -56,15 +57,23 @@ impl JetStream {
             return old.iter().for_each(|(sid, _)| self.client.unsubscribe(sid));
         };
         let mode = if streams::Notes::of(&row.config).no_ack { SILENT } else { "answered/" };
-        let sids = row.config.subjects.iter().map(|it| (format!("{name}/{mode}{it}"), it.clone()));
-        let (new, group) = (sids.collect::<BTreeSet<_>>(), format!("{BROKER_GROUP}.STREAMS"));
-        // While both are there, the group makes a message go to one.
-        new.difference(&old).for_each(|(sid, it)| self.client.subscribe(sid, it, Some(&group)));
+        let sids = row
+            .config
+            .subjects
+            .iter()
+            .map(|subject| (format!("{name}/{mode}{subject}"), subject.clone()));
+        let new = sids.collect::<BTreeSet<_>>();
+        let group = format!("{BROKER_GROUP}.STREAMS");
+        // Subscribe first. While old and new overlap, the queue group prevents duplicates.
+        new.difference(&old)
+            .for_each(|(sid, subject)| self.client.subscribe(sid, subject, Some(&group)));
         old.difference(&new).for_each(|(sid, _)| self.client.unsubscribe(sid));
         let ids = || row.consumers.values().map(|(id, _)| *id);
-        for it in ids().filter(|id| *id > newest).filter_map(|id| rows.load::<ConsumerRow>(&id)) {
-            if consumers::Notes::of(&it.name, &it.config).deliver_subject.is_some() {
-                self.feeds.start(&self.broker.stream(&name).consumer(&it.name));
+        for consumer in
+            ids().filter(|id| *id > newest).filter_map(|id| rows.load::<ConsumerRow>(&id))
+        {
+            if consumers::Notes::of(&consumer.name, &consumer.config).deliver_subject.is_some() {
+                self.feeds.start(&self.broker.stream(&name).consumer(&consumer.name));
             }
         }
         catalog.streams.insert(name, (new, ids().fold(newest, u64::max)));
@@ -79,7 +88,8 @@ impl JetStream {
 
     /// Sends JetStream's advisory for each new dead letter, at most once.
     pub(super) async fn advise(&self) -> Result<Infallible, Error> {
-        let (name, mut start) = (DEAD_LETTERS.to_owned(), Start::Time(Clock::wall_millis()));
+        let name = DEAD_LETTERS.to_owned();
+        let mut start = Start::Time(Clock::wall_millis());
         let exists = |rows: &dyn Rows| match rows.load::<StreamRow>(&name) {
             Some(_) => ControlFlow::Break(()),
             None => ControlFlow::Continue(vec![Key(CATALOG.to_vec())]),
@@ -91,8 +101,10 @@ impl JetStream {
                 continue;
             };
             while let Ok(letters) = reader.next().await {
+                // Every server reads the dead letters, but only one sends the advisories.
                 let own = letters.iter().filter(|_| self.client.is_chosen(0));
-                own.filter_map(advisory).for_each(|(to, it)| self.client.reply(to.as_bytes(), &it));
+                own.filter_map(advisory)
+                    .for_each(|(to, json)| self.client.reply(to.as_bytes(), &json));
             }
             start = Start::All;
         }

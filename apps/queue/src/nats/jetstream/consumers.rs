@@ -1,4 +1,4 @@
-//! The calls on consumers.
+//! The `$JS.API.CONSUMER` requests.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,8 +13,8 @@ use super::{
     streams::{self, ConsumerLimits},
 };
 use crate::{
-    Error, Kind,
     door::{format_time, parse_time, random_name},
+    error::{Error, Kind},
     machine::op::Mode,
     streams::{AckPolicy, ConsumerConfig, ConsumerStatus, Retention, Start, check_name, passes},
     subjects::{is_literal, is_storable},
@@ -32,10 +32,11 @@ const STARTS: [(&str, Start); 6] = [
 ];
 const ACTIONS: [(&str, Mode); 3] =
     [("", Mode::Either), ("create", Mode::Create), ("update", Mode::Update)];
-/// The pulls that may wait at a door, unless a consumer says otherwise.
+/// The default for `max_waiting`: the number of pull requests that may wait on one server.
 const MAX_WAITING: usize = 512;
 
-/// The settings that the broker keeps for the door. Times are in nanoseconds.
+/// JetStream-only consumer settings, which the broker stores as opaque notes. Durations are in
+/// nanoseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Notes {
@@ -53,15 +54,15 @@ pub(super) struct Notes {
     pub(super) max_bytes: Option<u64>,
     num_replicas: u8,
     mem_storage: bool,
-    /// These two as they were given, since clients compare them to the nanosecond.
+    /// This time and the next are kept as text, since clients compare them to the nanosecond.
     opt_start_time: Option<String>,
     pause_until: Option<String>,
-    /// Whether its filters were given as a list.
+    /// Whether the filters were given as `filter_subjects` instead of `filter_subject`.
     has_filter_subjects: bool,
 }
 
 impl Notes {
-    /// Reads a consumer's notes. One that was made without the door has none, and is durable.
+    /// Reads a consumer's notes. A consumer not created through NATS has none, and is durable.
     pub(super) fn of(name: &str, config: &ConsumerConfig) -> Self {
         let plain = |_| Self { durable_name: name.to_owned(), ..Self::default() };
         serde_json::from_str(&config.notes).unwrap_or_else(plain)
@@ -88,14 +89,14 @@ impl Notes {
         check(is_storable(subject), 10112, "invalid push consumer deliver subject")?;
         check(is_literal(subject.as_bytes()), 10079, "consumer deliver subject has wildcards")?;
         check(self.max_waiting.is_none(), 10080, "consumer in push mode can not set max waiting")?;
-        let is_slow = self.idle_heartbeat.is_none_or(|it| it >= 100_000_000);
+        let is_slow = self.idle_heartbeat.is_none_or(|nanos| nanos >= 100_000_000);
         check(is_slow, 10103, "consumer idle heartbeat needs to be >= 100ms")?;
         let has_beat = !self.flow_control || self.idle_heartbeat.is_some();
         check(has_beat, 10108, "consumer with flow control also needs heartbeats")
     }
 }
 
-/// Rewrites a time in its exact form, and returns it in milliseconds.
+/// Normalizes `text` to UTC with full precision, and returns the time in Unix milliseconds.
 fn read_time(text: &mut Option<String>) -> Result<Option<u64>, ApiError> {
     *text = text.as_deref().map(exact_time).transpose()?;
     text.as_deref().map(parse_time).transpose().map_err(ApiError::bad)
@@ -103,13 +104,17 @@ fn read_time(text: &mut Option<String>) -> Result<Option<u64>, ApiError> {
 
 fn read_start(fields: &mut Fields, notes: &mut Notes) -> Result<Start, ApiError> {
     let start = fields.word("deliver_policy", &STARTS)?;
-    // Go's zero time is a time to start from, and otherwise stands for none.
+    // Go's zero time means "unset", except with `by_start_time`, where it is a valid start.
     notes.opt_start_time.take_if(|time| time == ZERO_TIME && start != Start::Time(0));
     match (start, fields.take("opt_start_seq")?, read_time(&mut notes.opt_start_time)?) {
         (Start::Sequence(_), Some(sequence), None) => Ok(Start::Sequence(sequence)),
         (Start::Time(_), None, Some(time)) => Ok(Start::Time(time)),
         (Start::All | Start::New | Start::Last | Start::LastPerSubject, None, None) => Ok(start),
-        _ => Err(ApiError::new(400, 10094, "deliver_policy and its start don't go together")),
+        _ => Err(ApiError::new(
+            400,
+            10094,
+            "deliver_policy does not match opt_start_seq or opt_start_time",
+        )),
     }
 }
 
@@ -117,11 +122,12 @@ fn read_config(
     mut fields: Fields,
     limits: ConsumerLimits,
 ) -> Result<(ConsumerConfig, Notes), ApiError> {
-    let (mut notes, usual) = (fields.split::<Notes>()?, ConsumerConfig::default());
+    let mut notes = fields.split::<Notes>()?;
+    let usual = ConsumerConfig::default();
     notes.check()?;
-    notes.max_waiting = notes.max_waiting.filter(|it| *it != MAX_WAITING);
-    let (one, mut filters): (Option<String>, Vec<String>) =
-        (fields.take("filter_subject")?, fields.take("filter_subjects")?);
+    notes.max_waiting = notes.max_waiting.filter(|max| *max != MAX_WAITING);
+    let one: Option<String> = fields.take("filter_subject")?;
+    let mut filters: Vec<String> = fields.take("filter_subjects")?;
     let text = "consumer cannot have both FilterSubject and FilterSubjects specified";
     check(one.is_none() || filters.is_empty(), 10136, text)?;
     check(
@@ -129,13 +135,14 @@ fn read_config(
         10139,
         "consumer filter in FilterSubjects cannot be empty",
     )?;
-    let is_apart = filters.len() > 256 || !crate::subjects::any_overlap(&filters);
-    check(is_apart, 10138, "consumer subject filters cannot overlap")?;
+    let is_disjoint = filters.len() > 256 || !crate::subjects::any_overlap(&filters);
+    check(is_disjoint, 10138, "consumer subject filters cannot overlap")?;
     notes.has_filter_subjects = !filters.is_empty();
     filters.extend(one);
     fields.word("replay_policy", &[("instant", ())])?;
     let backoff = fields.take::<Vec<u64>>("backoff")?.into_iter().map(Duration::from_nanos);
-    let (backoff, ack_wait): (Vec<_>, _) = (backoff.collect(), fields.duration("ack_wait")?);
+    let backoff: Vec<_> = backoff.collect();
+    let ack_wait = fields.duration("ack_wait")?;
     let most = fields.take::<Option<i64>>("max_ack_pending")?.or(limits.max_ack_pending);
     let text = "consumer max ack pending exceeds the stream's limit";
     check(limits.max_ack_pending.is_none_or(|max| most <= Some(max)), 10121, text)?;
@@ -151,7 +158,8 @@ fn read_config(
         ack_wait: backoff.first().copied().or(ack_wait).unwrap_or(usual.ack_wait),
         backoff,
         max_deliver: fields.limit("max_deliver")?,
-        max_ack_pending: most.map_or(usual.max_ack_pending, |it| it.try_into().unwrap_or(u64::MAX)),
+        max_ack_pending: most
+            .map_or(usual.max_ack_pending, |max| max.try_into().unwrap_or(u64::MAX)),
         inactive_threshold: inactive
             .or(notes.durable_name.is_empty().then_some(Duration::from_secs(5))),
         paused_until: read_time(&mut notes.pause_until)?,
@@ -173,14 +181,14 @@ fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
         "ack_policy": word(&ACKS, &config.ack), "max_deliver": limit(config.max_deliver),
         "replay_policy": "instant", "num_replicas": 0,
     });
-    let (has_acks, is_list) =
-        (config.ack != AckPolicy::None, notes.has_filter_subjects || config.filters.len() > 1);
+    let has_acks = config.ack != AckPolicy::None;
+    let is_list = notes.has_filter_subjects || config.filters.len() > 1;
     let pause = config.paused_until.map(|time| time_as_given(time, notes.pause_until.as_deref()));
     let more = json!({
         "opt_start_seq": sequence, "opt_start_time": time,
         "ack_wait": nanos(has_acks.then_some(config.ack_wait)),
         "max_ack_pending": has_acks.then(|| limit(Some(config.max_ack_pending))),
-        "backoff": config.backoff.iter().map(|it| nanos(Some(*it))).collect::<Vec<_>>(),
+        "backoff": config.backoff.iter().map(|delay| nanos(Some(*delay))).collect::<Vec<_>>(),
         "filter_subject": config.filters.first().filter(|_| !is_list),
         "filter_subjects": is_list.then_some(&config.filters),
         "inactive_threshold": nanos(config.inactive_threshold),
@@ -191,7 +199,8 @@ fn write_config(name: &str, config: &ConsumerConfig, notes: &Notes) -> Value {
     with(with(always, shown), more)
 }
 
-/// Returns a consumer's name: that in the subject, else the durable name, else the one given.
+/// Picks a consumer's name: the one in the subject, else the durable name, else `given`, else a
+/// random one.
 fn choose_name(
     in_subject: Option<&str>,
     notes: &Notes,
@@ -209,22 +218,22 @@ fn pause_state(until: Option<u64>) -> Value {
 }
 
 impl JetStream {
-    fn describe(&self, stream: &str, it: &ConsumerStatus, cluster: &Value) -> Value {
-        let notes = Notes::of(&it.name, &it.config);
+    fn describe(&self, stream: &str, status: &ConsumerStatus, cluster: &Value) -> Value {
+        let notes = Notes::of(&status.name, &status.config);
         let place = |(number, sequence): (u64, u64)| {
-            let active = json!({"last_active": (number > 0).then(|| format_time(it.active))});
+            let active = json!({"last_active": (number > 0).then(|| format_time(status.active))});
             with(json!({"consumer_seq": number, "stream_seq": sequence}), active)
         };
         let info = json!({
-            "stream_name": stream, "name": it.name, "created": format_time(it.created),
-            "config": write_config(&it.name, &it.config, &notes),
-            "delivered": place(it.delivered), "ack_floor": place(it.ack_floor),
-            "num_ack_pending": it.unacked, "num_redelivered": it.redelivered,
-            "num_waiting": self.feeds.waiting(stream, &it.name), "num_pending": it.pending,
+            "stream_name": stream, "name": status.name, "created": format_time(status.created),
+            "config": write_config(&status.name, &status.config, &notes),
+            "delivered": place(status.delivered), "ack_floor": place(status.ack_floor),
+            "num_ack_pending": status.unacked, "num_redelivered": status.redelivered,
+            "num_waiting": self.feeds.waiting(stream, &status.name), "num_pending": status.pending,
             "cluster": cluster, "ts": format_time(Clock::wall_millis()),
         });
         let bound = json!({"push_bound": self.is_bound(&notes)});
-        with(with(info, bound), pause_state(it.config.paused_until))
+        with(with(info, bound), pause_state(status.config.paused_until))
     }
 
     /// Whether a push consumer has a subscriber.
@@ -233,17 +242,22 @@ impl JetStream {
         notes.deliver_subject.iter().any(|subject| self.client.is_bound(subject, group))
     }
 
-    /// Refuses an update that would leave the consumer's clients without messages.
+    /// Rejects an update that would leave the consumer's current clients without messages.
     fn check_update(&self, old: &Notes, new: &Notes) -> Result<(), ApiError> {
         if old.deliver_subject.is_some() != new.deliver_subject.is_some() {
-            return Err(ApiError::new(500, 10012, "a consumer can't change between push and pull"));
+            return Err(ApiError::new(
+                500,
+                10012,
+                "cannot change a consumer between push and pull",
+            ));
         }
         let is_moved =
             old.deliver_subject != new.deliver_subject || old.deliver_group != new.deliver_group;
         check(!(is_moved && self.is_bound(old)), 10013, "consumer name already in use")
     }
 
-    /// Creates or updates a consumer. `rest` is what the subject says of its name and filter.
+    /// Creates or updates a consumer. `rest` holds the optional name and filter from the request's
+    /// subject.
     pub(super) async fn put_consumer(
         &self,
         stream: &str,
@@ -252,26 +266,33 @@ impl JetStream {
     ) -> Result<Value, ApiError> {
         let is_named = body.take::<String>("stream_name")? == stream;
         check(is_named, 10056, "stream name in subject does not match request")?;
-        let (mode, mut fields) = (body.word("action", &ACTIONS)?, body.object("config")?);
-        let (given, stream) = (fields.take::<Option<String>>("name")?, self.broker.stream(stream));
+        let mode = body.word("action", &ACTIONS)?;
+        let mut fields = body.object("config")?;
+        let given = fields.take::<Option<String>>("name")?;
+        let stream = self.broker.stream(stream);
         let of = stream.status().await?;
         let limits = streams::Notes::of(&of.config).consumer_limits.unwrap_or_default();
         let (mut config, mut notes) =
-            read_config(fields, limits).map_err(|it| it.in_settings(10012))?;
+            read_config(fields, limits).map_err(|error| error.in_settings(10012))?;
         let name = choose_name(rest.first().copied(), &notes, given)?;
         let text = "consumer create request did not match filtered subject from create subject";
-        check(rest.get(1).is_none_or(|it| config.filters == [*it]), 10131, text)?;
-        let is_cycle = notes.deliver_subject.iter().any(|it| passes(&of.config.subjects, it));
+        check(rest.get(1).is_none_or(|filter| config.filters == [*filter]), 10131, text)?;
+        let is_cycle =
+            notes.deliver_subject.iter().any(|subject| passes(&of.config.subjects, subject));
         check(!is_cycle, 10081, "consumer deliver subject forms a cycle")?;
-        // An ordered consumer or a watch, which its client makes anew when it is lost.
+        // Detect an ordered consumer or a watch. Clients recreate these when they are lost, so they
+        // don't need to be stored in the broker.
         let is_ordered = notes.durable_name.is_empty()
             && (config.ack, config.paused_until) == (AckPolicy::None, None)
             && (notes.mem_storage || notes.num_replicas == 1)
             && (of.config.retention, &notes.deliver_group) == (Retention::Limits, &None);
-        let (consumer, exists) = (stream.consumer(&name), of.consumers.contains(&name));
+        let consumer = stream.consumer(&name);
+        let exists = of.consumers.contains(&name);
         let is_local = is_ordered && !exists && mode != Mode::Update;
         if self.client.is_read_only() && !is_local {
-            return Err(ApiError::needs_writer("a consumer other than an ordered one or a watch"));
+            return Err(ApiError::needs_writer(
+                "creating a consumer that is not an ordered consumer or a watch",
+            ));
         }
         let old = self.broker.local(|rows| consumer.status_in(rows).ok())?;
         if let Some(old) = old {
@@ -294,7 +315,7 @@ impl JetStream {
             self.broker.local(|rows| consumer.status_in(rows))?
         };
         match put.await {
-            Ok(status) => Ok(self.describe(&stream.name, &status, &self.cluster()?.1)),
+            Ok(status) => Ok(self.describe(&stream.name, &status, &self.cluster()?.info)),
             Err(Error::NotFound(Kind::Consumer, _)) => {
                 Err(ApiError::new(400, 10149, "consumer does not exist"))
             }
@@ -307,7 +328,7 @@ impl JetStream {
             Some(status) => status,
             None => self.broker.stream(stream).consumer(name).status().await?,
         };
-        Ok(self.describe(stream, &status, &self.cluster()?.1))
+        Ok(self.describe(stream, &status, &self.cluster()?.info))
     }
 
     pub(super) async fn delete_consumer(
@@ -351,15 +372,16 @@ impl JetStream {
         mut body: Fields,
         is_detailed: bool,
     ) -> Result<Value, ApiError> {
-        let (offset, cluster) = (body.take::<usize>("offset")?, self.cluster()?.1);
+        let offset = body.take::<usize>("offset")?;
+        let cluster = self.cluster()?.info;
         let mut all = self.broker.stream(stream).consumers().await?;
         all.extend(self.feeds.readers(stream));
         all.sort_by(|one, other| one.name.cmp(&other.name));
-        let item = |it: &ConsumerStatus| match is_detailed {
-            true => self.describe(stream, it, &cluster),
-            false => it.name.clone().into(),
+        let item = |status: &ConsumerStatus| match is_detailed {
+            true => self.describe(stream, status, &cluster),
+            false => status.name.clone().into(),
         };
         let limit = if is_detailed { 256 } else { 1024 };
-        Ok(page("consumers", (all.len(), offset, limit), all.iter().skip(offset).map(item)))
+        Ok(page("consumers", all.len(), offset, limit, all.iter().skip(offset).map(item)))
     }
 }

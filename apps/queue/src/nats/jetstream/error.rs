@@ -1,8 +1,8 @@
-//! JetStream's errors. Clients compare their numbers, and some of their texts.
+//! JetStream API errors. Clients match on the error codes, and on some of the descriptions.
 
 use serde::Serialize;
 
-use crate::{Error, Kind, Rule};
+use crate::error::{Error, Kind, Rule};
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct ApiError {
@@ -23,26 +23,28 @@ impl ApiError {
     }
 
     pub(super) fn not_offered(what: &str) -> Self {
-        Self::bad(format!("{what} is not offered by this server"))
+        Self::bad(format!("{what} is not supported by this server"))
     }
 
     pub(super) fn needs_writer(what: &str) -> Self {
-        let text = format!("{what} needs the role writer, and the client's node is a reader");
+        let text =
+            format!("{what} needs the role writer, but the client's node has the role reader");
         Self::new(403, Self::BAD_REQUEST, text)
     }
 
-    /// Replaces its description.
+    /// Replaces the description.
     pub(super) fn described(self, description: String) -> Self {
         Self { description, ..self }
     }
 
-    /// Gives a bad request the number for wrong settings of a stream or consumer.
+    /// Turns a generic bad request into `err_code`, the code for an invalid stream or consumer
+    /// configuration. Other errors are unchanged.
     pub(super) fn in_settings(self, err_code: u16) -> Self {
         if self.err_code == Self::BAD_REQUEST { Self { code: 500, err_code, ..self } } else { self }
     }
 }
 
-/// Fails with a status of 400 unless a condition holds.
+/// Fails with status 400 unless `holds` is true.
 pub(super) fn check(holds: bool, err_code: u16, description: &str) -> Result<(), ApiError> {
     if holds { Ok(()) } else { Err(ApiError::new(400, err_code, description)) }
 }

@@ -1,7 +1,8 @@
-//! Feeds: each hands one consumer's messages to the clients that wait for them at this door.
+//! A feed delivers one consumer's messages to the clients that wait for them on this server.
 //!
-//! Pulls are served by the door that gets them, and a push consumer by the door that its id falls
-//! to. A *reader* is a consumer that only this door knows, and that costs the broker nothing.
+//! A pull request is served by the server that receives it. A push consumer is served by the server
+//! that rendezvous hashing picks for its id. A *reader* is a consumer that exists only on this
+//! server and stores nothing in the broker.
 
 mod inactivity;
 mod registry;
@@ -16,9 +17,8 @@ use self::registry::Feed;
 pub(super) use self::registry::{Feeds, run_all};
 use super::{JetStream, consumers::Notes, lock, pull::Pull};
 use crate::{
-    Error, Kind,
     broker::max_fetches,
-    error::missing,
+    error::{Error, Kind, missing},
     machine::{
         consumers::{ConsumerRow, Progress},
         deliveries::Batch,
@@ -29,45 +29,61 @@ use crate::{
     streams::{ConsumerConfig, Delivery},
 };
 
-/// The maximum messages and bytes of one fetch. Any one message fits.
-const MAX_FETCH: (u64, u64) = (4096, 2 << 20);
-/// The bytes that a client with flow control may be behind. It is asked at half of them.
+/// The maximum number of messages in one fetch.
+const MAX_FETCH_MESSAGES: u64 = 4096;
+/// The maximum size of one fetch. Any single message fits.
+const MAX_FETCH_BYTES: u64 = 2 << 20;
+/// The flow control window: the maximum bytes sent but not confirmed. A flow control request is
+/// sent when half of it is used.
 const WINDOW: u64 = 4 << 20;
-/// The time for which the feed of a pull consumer stays without pulls.
+/// How long the feed of a pull consumer keeps running without pull requests.
 const LINGER: Duration = Duration::from_secs(30);
-/// The pause after a failure, and while a client is congested.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(5));
+/// The delay before retrying after a broker error.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The interval for checking on a congested client, and the minimum between activity reports.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A consumer at one moment.
+/// A snapshot of a consumer's progress.
 struct View {
-    /// The row whose change may let it deliver more.
+    /// The key of the row to watch: when it changes, more messages may be available.
     key: Key,
-    /// The messages that it may deliver now, roughly, or 0.
+    /// An estimate of the number of messages that can be delivered now. 0 means none.
     available: u64,
     delivered: (u64, u64),
 }
 
-/// The task of a feed.
+/// The state of the task that runs a feed.
 struct Driver<'a> {
-    door: &'a JetStream,
+    server: &'a JetStream,
     feed: &'a Feed,
-    /// The consumer's id, once that is known, unless it is a reader.
+    /// The consumer's id in the broker. `None` until it is resolved, and always for a reader.
     id: Option<u64>,
     config: ConsumerConfig,
     notes: Notes,
     pulls: VecDeque<Pull>,
-    /// The times at which it last had a pull, and last told the broker so.
+    /// When the feed last had a pull request.
     used: Time,
+    /// When the feed last reported the consumer's activity to the broker.
     touched: Time,
-    /// The time since which its push consumer has fallen to this door, and had no subscriber.
+    /// Since when the push consumer has been assigned to this server without a subscriber.
     unbound_since: Option<Time>,
-    /// The bytes that are sent and not confirmed, and those of them that the client was asked for.
+    /// The bytes sent that the client has not confirmed through flow control.
     unconfirmed: u64,
+    /// How many of those bytes the outstanding flow control request covers, if there is one.
     asked: Option<u64>,
 }
 
+/// One pull request's part of a fetch.
+#[derive(Clone, Copy)]
+struct Share {
+    /// The request's position in [`Driver::pulls`].
+    index: usize,
+    max_messages: u64,
+    max_bytes: u64,
+}
+
 impl JetStream {
-    /// Takes a request for messages of `STREAM.CONSUMER`.
+    /// Handles a pull request. `names` has the form `STREAM.CONSUMER`.
     pub(super) fn pull(&self, names: &str, inbox: &[u8], body: &[u8]) {
         let (stream, name) = names.split_once('.').unwrap_or_default();
         let consumer = self.broker.stream(stream).consumer(name);
@@ -77,7 +93,7 @@ impl JetStream {
         }
     }
 
-    /// Takes a client's answer on `$JS.FC.DOOR.STREAM.CONSUMER`.
+    /// Handles a client's flow control reply on `$JS.FC.SERVER.STREAM.CONSUMER`.
     pub(super) fn on_flow(&self, subject: &str) {
         if let [_, _, _, stream, name] = subject.split('.').collect::<Vec<_>>()[..] {
             self.feeds.confirm(stream, name);
@@ -85,10 +101,10 @@ impl JetStream {
     }
 }
 
-async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
-    let now = door.clock.now();
+async fn run(server: Arc<JetStream>, feed: Arc<Feed>) {
+    let now = server.clock.now();
     let mut driver = Driver {
-        door: &door,
+        server: &server,
         feed: &feed,
         id: None,
         config: ConsumerConfig::default(),
@@ -109,25 +125,26 @@ async fn run(door: Arc<JetStream>, feed: Arc<Feed>) {
             Err(Error::NotFound(..)) => {
                 let gone =
                     driver.pulls.drain(..).filter(|_| driver.notes.deliver_subject.is_none());
-                gone.for_each(|pull| door.client.status(&pull.inbox, "409 Consumer Deleted"));
-                // Another consumer may have its name by now.
+                gone.for_each(|pull| server.client.status(&pull.inbox, "409 Consumer Deleted"));
+                // The name may already belong to a new consumer, so resolve it again.
                 driver.id = None;
                 driver.unbound_since = None;
                 resolved.is_err()
             }
             Err(_) => {
-                tokio::time::sleep(PAUSE.0).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 false
             }
         };
-        if is_idle && door.feeds.retire(&feed) {
+        if is_idle && server.feeds.retire(&feed) {
             return;
         }
     }
 }
 
 impl Driver<'_> {
-    /// Finds the consumer's id. If there is none, the pulls that came before are told so.
+    /// Looks up the consumer's id. On failure, rejects the pull requests that arrived before the
+    /// lookup began.
     async fn resolve(&mut self) -> Result<(), Error> {
         let earlier = {
             let mut state = lock(&self.feed.state);
@@ -138,15 +155,15 @@ impl Driver<'_> {
             state.arrivals.len()
         };
         let consumer = &self.feed.consumer;
-        let mut found = self.door.broker.read(|rows| consumer.find(rows)).await;
+        let mut found = self.server.broker.read(|rows| consumer.find(rows)).await;
         let mut status = "503";
-        if found.is_ok() && self.door.client.is_read_only() {
+        if found.is_ok() && self.server.client.is_read_only() {
             found = Err(missing(Kind::Consumer, &consumer.name));
             status = "403 Consuming Needs The Role Writer";
         }
         if found.is_err() {
             let pulls: Vec<_> = lock(&self.feed.state).arrivals.drain(..earlier).collect();
-            pulls.iter().for_each(|pull| self.door.client.status(&pull.inbox, status));
+            pulls.iter().for_each(|pull| self.server.client.status(&pull.inbox, status));
         }
         self.id = Some(found?);
         Ok(())
@@ -156,13 +173,12 @@ impl Driver<'_> {
         let gone = || missing(Kind::Consumer, &self.feed.consumer.name);
         let (config, view) = if let Some(id) = self.id {
             let config = rows.load::<ConsumerRow>(&id).ok_or_else(gone)?.config;
-            let it = rows.load::<Progress>(&id).ok_or_else(gone)?;
-            let available = (it.due + it.cursor.pending.min(it.room(&config))).max(1);
-            let available = if it.can_deliver(&config) { available } else { 0 };
-            (
-                config,
-                View { key: Progress::key(&id), available, delivered: (it.delivered, it.last) },
-            )
+            let progress = rows.load::<Progress>(&id).ok_or_else(gone)?;
+            let new = progress.cursor.pending.min(progress.room(&config));
+            let available = (progress.due + new).max(1);
+            let available = if progress.can_deliver(&config) { available } else { 0 };
+            let delivered = (progress.delivered, progress.last);
+            (config, View { key: Progress::key(&id), available, delivered })
         } else {
             let mut state = lock(&self.feed.state);
             let (mut reader, status) = state.reader.take().ok_or_else(gone)?;
@@ -175,28 +191,34 @@ impl Driver<'_> {
             (config, view)
         };
         if config != self.config {
-            (self.notes, self.config) = (Notes::of(&self.feed.consumer.name, &config), config);
+            self.notes = Notes::of(&self.feed.consumer.name, &config);
+            self.config = config;
         }
         Ok(view)
     }
 
-    /// Does what is due, and waits until more is. Returns whether the feed has no use any more.
+    /// Delivers available messages and handles timers, then waits for more work. Returns whether
+    /// the feed is no longer needed.
     async fn round(&mut self) -> Result<bool, Error> {
-        let (door, feed) = (self.door, self.feed);
-        let (view, index) = door.broker.look(|rows| self.view(rows))?;
-        let (view, subject) = (view?, self.notes.deliver_subject.clone());
-        let subscribed = door.client.router.subscribed(subject.as_deref().unwrap_or("").as_bytes());
+        let server = self.server;
+        let feed = self.feed;
+        let (view, index) = server.broker.look(|rows| self.view(rows))?;
+        let view = view?;
+        let subject = self.notes.deliver_subject.clone();
+        let subscribed =
+            server.client.router.subscribed(subject.as_deref().unwrap_or("").as_bytes());
         let subscribed = pin!(subscribed.notified());
         self.admit();
         let is_served = view.available > 0 && self.serve(view.available).await?;
-        if !is_served && self.pulls.iter().any(|it| it.ends_when_dry() && !it.is_synced) {
-            self.pulls.iter_mut().for_each(|it| it.is_synced = true);
-            return door.broker.snapshot().await.map(|_| false);
+        if !is_served && self.pulls.iter().any(|pull| pull.ends_when_dry() && !pull.is_synced) {
+            // This member may lag. Catch up with the leader before reporting "no messages".
+            self.pulls.iter_mut().for_each(|pull| pull.is_synced = true);
+            return server.broker.snapshot().await.map(|_| false);
         }
         let due = self.review(&view).into_iter().chain(self.end_if_inactive().await?);
         let limit = self.config.inactive_threshold.filter(|_| self.id.is_none());
-        let ends = limit.or(subject.is_none().then_some(LINGER)).map(|it| self.used + it);
-        if self.pulls.is_empty() && ends.is_some_and(|it| it <= door.clock.now()) {
+        let ends = limit.or(subject.is_none().then_some(LINGER)).map(|timeout| self.used + timeout);
+        if self.pulls.is_empty() && ends.is_some_and(|end| end <= server.clock.now()) {
             lock(&feed.state).reader = None;
             return Ok(true);
         } else if is_served {
@@ -204,19 +226,21 @@ impl Driver<'_> {
             return Ok(false);
         }
         let due = due.chain(ends.filter(|_| self.pulls.is_empty())).min();
-        let (due, keys) = (due.unwrap_or(door.clock.now() + LINGER), [view.key]);
+        let due = due.unwrap_or(server.clock.now() + LINGER);
+        let keys = [view.key];
         tokio::select! {
             () = feed.wake.notified() => {}
-            () = door.broker.changed(&keys, index) => {}
+            () = server.broker.changed(&keys, index) => {}
             () = subscribed, if subject.is_some() => {}
-            () = sleep_until(door.clock.instant(due).into()) => {}
+            () = sleep_until(server.clock.instant(due).into()) => {}
         }
         Ok(false)
     }
 
-    /// Takes in the new pulls, and drops those whose clients are gone.
+    /// Admits new pull requests, and drops those whose clients are gone.
     fn admit(&mut self) {
-        let (client, now) = (&self.door.client, self.door.clock.now());
+        let client = &self.server.client;
+        let now = self.server.clock.now();
         let (arrivals, is_confirmed) = {
             let mut state = lock(&self.feed.state);
             (std::mem::take(&mut state.arrivals), std::mem::take(&mut state.is_confirmed))
@@ -229,13 +253,15 @@ impl Driver<'_> {
         }
         if let Some(subject) = self.notes.deliver_subject.as_deref().map(str::as_bytes) {
             let is_own = self.id.is_none_or(|id| client.is_chosen(id));
-            let is_bound = is_own && self.door.is_bound(&self.notes);
+            let is_bound = is_own && self.server.is_bound(&self.notes);
             self.unbound_since = (is_own && !is_bound).then(|| self.unbound_since.unwrap_or(now));
             self.pulls.retain(|pull| is_bound && pull.inbox == subject);
             if is_bound && self.pulls.is_empty() {
                 let heartbeat = self.notes.idle_heartbeat.map(Duration::from_nanos);
                 self.pulls.push_back(Pull::endless(subject, heartbeat, now));
-                (self.unconfirmed, self.asked, self.used) = (0, None, now);
+                self.unconfirmed = 0;
+                self.asked = None;
+                self.used = now;
             }
         } else {
             self.pulls.retain(|pull| client.has_interest(&pull.inbox));
@@ -248,28 +274,33 @@ impl Driver<'_> {
         }
     }
 
-    /// Shares messages among the pulls. Returns whether any was asked for.
+    /// Divides the available messages among the pull requests. Returns whether anything was fetched
+    /// for at least one, even if the fetch came back empty.
     async fn serve(&mut self, available: u64) -> Result<bool, Error> {
-        let (is_stalled, mut left) = (self.unconfirmed >= WINDOW, available);
-        let share = available.div_ceil(self.pulls.len().max(1) as u64).min(MAX_FETCH.0);
+        let is_stalled = self.unconfirmed >= WINDOW;
+        let mut left = available;
+        let share = available.div_ceil(self.pulls.len().max(1) as u64).min(MAX_FETCH_MESSAGES);
         let mut shares = Vec::new();
-        for (at, pull) in self.pulls.iter().enumerate() {
+        for (index, pull) in self.pulls.iter().enumerate() {
             if left > 0 && shares.len() < max_fetches() && !is_stalled && !pull.is_congested() {
-                let most = pull.messages.min(share);
-                shares.push((at, most, pull.bytes.unwrap_or(u64::MAX).min(MAX_FETCH.1)));
-                left = left.saturating_sub(most);
+                let max_messages = pull.messages.min(share);
+                let max_bytes = pull.bytes.unwrap_or(u64::MAX).min(MAX_FETCH_BYTES);
+                shares.push(Share { index, max_messages, max_bytes });
+                left = left.saturating_sub(max_messages);
             }
         }
         let fetched = self.fetch(&shares).await;
-        // A reader's status is shown as before these messages or as after them, never in between.
+        // Hold the lock while sending, so that a reader's status reflects either none or all of
+        // these messages.
         let feed = self.feed;
         let state = self.id.is_none().then(|| lock(&feed.state));
-        let (mut served, mut outcome) = (Vec::new(), Ok(!shares.is_empty()));
-        for (taken, ((at, ..), fetched)) in shares.into_iter().zip(fetched).enumerate() {
-            let Some(mut pull) = self.pulls.remove(at - taken) else { continue };
+        let mut served = Vec::new();
+        let mut outcome = Ok(!shares.is_empty());
+        for (taken, (share, fetched)) in shares.into_iter().zip(fetched).enumerate() {
+            let Some(mut pull) = self.pulls.remove(share.index - taken) else { continue };
             match fetched {
                 Ok((deliveries, is_too_large)) => {
-                    let is_limited = pull.bytes.is_some_and(|it| it <= MAX_FETCH.1);
+                    let is_limited = pull.bytes.is_some_and(|bytes| bytes <= MAX_FETCH_BYTES);
                     deliveries.iter().for_each(|delivery| self.deliver(&mut pull, delivery));
                     let status = match (pull.messages, pull.bytes) {
                         (0, None | Some(0)) => continue,
@@ -278,7 +309,7 @@ impl Driver<'_> {
                         _ => "",
                     };
                     if !status.is_empty() {
-                        self.door.client.status(&pull.inbox, &pull.unfinished(status));
+                        self.server.client.status(&pull.inbox, &pull.unfinished(status));
                         continue;
                     }
                 }
@@ -287,35 +318,34 @@ impl Driver<'_> {
             served.push(pull);
         }
         state.into_iter().for_each(|mut state| state.show_progress());
+        // Served requests go to the back, so that the others get the next messages.
         self.pulls.extend(served);
         if outcome.is_err() {
-            self.pulls.retain(|it| it.expires.is_none_or(|it| it > self.door.clock.now()));
+            self.pulls
+                .retain(|pull| pull.expires.is_none_or(|expiry| expiry > self.server.clock.now()));
         }
         outcome
     }
 
-    async fn fetch(
-        &self,
-        shares: &[(usize, u64, u64)],
-    ) -> Vec<Result<(Vec<Delivery>, bool), Error>> {
+    async fn fetch(&self, shares: &[Share]) -> Vec<Result<(Vec<Delivery>, bool), Error>> {
         let consumer = &self.feed.consumer;
         if self.id.is_some() {
-            let fetch = |&(_, most, max_bytes): &(usize, u64, u64)| async move {
-                let op = ConsumerOp::Fetch { most: most as u32, max_bytes };
+            let fetch = |&Share { max_messages, max_bytes, .. }: &Share| async move {
+                let op = ConsumerOp::Fetch { most: max_messages as u32, max_bytes };
                 let Reply::Fetched(all, is_too_large) = consumer.submit(op).await? else {
-                    unreachable!("it was a fetch")
+                    unreachable!("a fetch always returns Reply::Fetched")
                 };
                 Ok((all, is_too_large))
             };
             return join_all(shares.iter().map(fetch)).await;
         }
-        let read = |&(_, most, max_bytes): &(usize, u64, u64)| {
+        let read = |&Share { max_messages, max_bytes, .. }: &Share| {
             let names = consumer.stream.name.len() + consumer.name.len();
-            let (mut batch, mut state) =
-                (Batch::new(most, max_bytes, names), lock(&self.feed.state));
+            let mut batch = Batch::new(max_messages, max_bytes, names);
+            let mut state = lock(&self.feed.state);
             let gone = || missing(Kind::Consumer, &consumer.name);
             let (reader, _) = state.reader.as_mut().ok_or_else(gone)?;
-            self.door.broker.local(|rows| reader.step(rows, &mut batch))??;
+            self.server.broker.local(|rows| reader.step(rows, &mut batch))??;
             Ok((batch.deliveries, batch.is_too_large))
         };
         shares.iter().map(read).collect()
@@ -325,61 +355,69 @@ impl Driver<'_> {
         let consumer = &self.feed.consumer;
         format!(
             "$JS.FC.{}.{}.{}",
-            self.door.client.router.rank, consumer.stream.name, consumer.name
+            self.server.client.router.rank, consumer.stream.name, consumer.name
         )
     }
 
     fn deliver(&mut self, pull: &mut Pull, delivery: &Delivery) {
-        let (stream, name) = (&self.feed.consumer.stream.name, &self.feed.consumer.name);
-        let ([a, b, c, d, e], it) = (delivery.numbers(), &delivery.message);
-        let reply = format!("$JS.ACK.{stream}.{name}.{a}.{b}.{c}.{d}.{e}");
+        let stream = &self.feed.consumer.stream.name;
+        let name = &self.feed.consumer.name;
+        let [count, sequence, number, time, pending] = delivery.numbers();
+        let message = &delivery.message;
+        let reply = format!("$JS.ACK.{stream}.{name}.{count}.{sequence}.{number}.{time}.{pending}");
         let sized = self
             .notes
             .headers_only
-            .then(|| it.headers_with(&[("Nats-Msg-Size", &it.payload.len())]));
-        let sent = self.door.client.send(&Message {
+            .then(|| message.headers_with(&[("Nats-Msg-Size", &message.payload.len())]));
+        let sent = self.server.client.send(&Message {
             subject: &pull.inbox,
-            alias: Some(it.subject.as_bytes()),
+            alias: Some(message.subject.as_bytes()),
             reply: Some(reply.as_bytes()),
-            headers: sized.as_ref().unwrap_or(&it.headers),
-            payload: if sized.is_some() { b"" } else { &it.payload },
+            headers: sized.as_ref().unwrap_or(&message.headers),
+            payload: if sized.is_some() { b"" } else { &message.payload },
         });
         let size = delivery.wire_size(stream.len() + name.len());
-        (pull.messages, pull.bytes) = (pull.messages - 1, pull.bytes.map(|it| it - size));
-        (pull.has_had_any, pull.last_sent) = (true, self.door.clock.now());
+        pull.messages -= 1;
+        pull.bytes = pull.bytes.map(|bytes| bytes - size);
+        pull.has_had_any = true;
+        pull.last_sent = self.server.clock.now();
         pull.congested = sent.congested;
         if self.notes.flow_control {
             self.unconfirmed += size;
             if self.unconfirmed >= WINDOW / 2 && self.asked.is_none() {
-                let (reply, headers) =
-                    (self.flow_subject(), b"NATS/1.0 100 FlowControl Request\r\n\r\n");
-                let (subject, reply) = (&pull.inbox, Some(reply.as_bytes()));
-                self.door.client.send(&Message { subject, reply, headers, ..Message::default() });
+                let reply = self.flow_subject();
+                let headers = b"NATS/1.0 100 FlowControl Request\r\n\r\n";
+                let subject = &pull.inbox;
+                let reply = Some(reply.as_bytes());
+                self.server.client.send(&Message { subject, reply, headers, ..Message::default() });
                 self.asked = Some(self.unconfirmed);
             }
         }
     }
 
-    /// Ends the pulls whose time is up, and sends heartbeats. Returns when that is next due.
+    /// Ends expired pull requests and sends heartbeats. Returns the time of the next timer.
     fn review(&mut self, view: &View) -> Option<Time> {
-        let (client, now, (number, sequence)) =
-            (&self.door.client, self.door.clock.now(), view.delivered);
+        let client = &self.server.client;
+        let now = self.server.clock.now();
+        let (number, sequence) = view.delivered;
         let stalled = (self.unconfirmed >= WINDOW).then(|| self.flow_subject());
         let is_push = self.notes.deliver_subject.is_some();
         self.pulls.retain_mut(|pull| {
             let is_dry = view.available == 0 && pull.ends_when_dry();
             let status = match pull.expires {
                 None if is_dry => "404 No Messages".to_owned(),
-                time if is_dry || time.is_some_and(|it| it <= now) => {
+                time if is_dry || time.is_some_and(|expiry| expiry <= now) => {
                     pull.unfinished("408 Request Timeout")
                 }
-                _ if pull.next_heartbeat().is_some_and(|it| it <= now) => {
+                _ if pull.next_heartbeat().is_some_and(|due| due <= now) => {
                     let mut beat = "100 Idle Heartbeat".to_owned();
                     beat += &format!(
                         "\r\nNats-Last-Consumer: {number}\r\nNats-Last-Stream: {sequence}"
                     );
                     beat.extend(
-                        stalled.iter().map(|it| format!("\r\nNats-Consumer-Stalled: {it}")),
+                        stalled
+                            .iter()
+                            .map(|subject| format!("\r\nNats-Consumer-Stalled: {subject}")),
                     );
                     client.status(&pull.inbox, &beat);
                     pull.last_sent = now;
@@ -392,8 +430,9 @@ impl Driver<'_> {
         });
         lock(&self.feed.state).waiting = if is_push { 0 } else { self.pulls.len() };
         let threshold = self.config.inactive_threshold.filter(|_| self.id.is_some());
-        let next_touch = |touched: Time| threshold.map(|it| touched + (it / 3).max(PAUSE.1));
-        if self.used > self.touched && next_touch(self.touched).is_some_and(|it| it <= now) {
+        let next_touch =
+            |touched: Time| threshold.map(|threshold| touched + (threshold / 3).max(POLL_INTERVAL));
+        if self.used > self.touched && next_touch(self.touched).is_some_and(|due| due <= now) {
             drop(self.feed.consumer.submit(ConsumerOp::Touch));
             self.touched = now;
         }
@@ -402,7 +441,7 @@ impl Driver<'_> {
             [
                 pull.expires,
                 pull.next_heartbeat(),
-                pull.congested.as_ref().filter(|_| view.available > 0).map(|_| now + PAUSE.1),
+                pull.congested.as_ref().filter(|_| view.available > 0).map(|_| now + POLL_INTERVAL),
             ]
         });
         times.chain([next_touch(self.touched).filter(|_| is_used)]).flatten().min()

@@ -1,5 +1,5 @@
-//! Reading JetStream's JSON. Its zero values stand for defaults, and a setting that isn't offered
-//! is refused unless it has that value.
+//! Helpers for JetStream's JSON. Zero values stand for defaults, and an unsupported setting is
+//! rejected unless it has its zero value.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::error::ApiError;
 use crate::door::{format_time, parse_time};
 
 pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
-/// The bytes after which a page of a list ends.
+/// The maximum size of one page of a list, in bytes.
 const FULL_PAGE: usize = 4 << 20;
 
-/// The fields of a request that have yet to be read.
+/// The fields of a request that have not been read yet.
 #[derive(Debug, Default)]
 pub(super) struct Fields(Map<String, Value>);
 
@@ -28,14 +28,14 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// Returns the fields of a value that aren't zero.
+/// Serializes a value to a JSON object without the fields that have zero values.
 pub(super) fn compact(value: impl Serialize) -> Map<String, Value> {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(value) else { return Map::new() };
     fields.retain(|_, value| !is_zero(value));
     fields
 }
 
-/// Returns an object with the fields of another added, except those that are zero.
+/// Adds the non-zero fields of `more` to `object`.
 pub(super) fn with(mut object: Value, more: impl Serialize) -> Value {
     compact(more).into_iter().for_each(|(name, value)| object[name] = value);
     object
@@ -46,34 +46,36 @@ pub(super) fn nanos(duration: Option<Duration>) -> u64 {
 }
 
 pub(super) fn limit(limit: Option<u64>) -> i64 {
-    limit.and_then(|it| it.try_into().ok()).unwrap_or(-1)
+    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(-1)
 }
 
 pub(super) fn time(millis: Option<u64>) -> String {
     millis.map_or_else(|| ZERO_TIME.to_owned(), format_time)
 }
 
-/// Rewrites a client's time in UTC, to the nanosecond. The broker itself counts milliseconds.
+/// Normalizes a client's time to UTC, keeping nanoseconds. The broker itself uses milliseconds.
 pub(super) fn exact_time(text: &str) -> Result<String, ApiError> {
     parse_time(text).map_err(invalid)?;
     Ok(text.parse::<jiff::Timestamp>().map_err(invalid)?.to_string())
 }
 
-/// Returns a time as its client wrote it, if that is known.
+/// Formats `millis`, using the more precise `given` text if it denotes the same millisecond.
 pub(super) fn time_as_given(millis: u64, given: Option<&str>) -> String {
     let given = given.filter(|text| parse_time(text) == Ok(millis));
     given.map_or_else(|| format_time(millis), str::to_owned)
 }
 
-/// Returns the word for a setting.
+/// Returns the JSON name of an enum value, or the first name if the value is not in `words`.
 pub(super) fn word<T: PartialEq>(words: &[(&'static str, T)], value: &T) -> &'static str {
-    words.iter().find(|(_, it)| it == value).unwrap_or(&words[0]).0
+    words.iter().find(|(_, known)| known == value).unwrap_or(&words[0]).0
 }
 
-/// Returns a page of a list, with its items under a name.
+/// Builds one page of a list response, with the items in the field `name`.
 pub(super) fn page(
     name: &str,
-    (total, offset, limit): (usize, usize, usize),
+    total: usize,
+    offset: usize,
+    limit: usize,
     items: impl Iterator<Item = Value>,
 ) -> Value {
     let mut bytes = 0;
@@ -115,9 +117,9 @@ impl Fields {
         Ok(Self(compact(self.take::<Map<_, _>>(name)?)))
     }
 
-    /// Takes a limit, where -1 stands for none.
+    /// Takes a limit, where -1 means unlimited.
     pub(super) fn limit(&mut self, name: &str) -> Result<Option<u64>, ApiError> {
-        Ok(self.take::<Option<i64>>(name)?.and_then(|it| it.try_into().ok()))
+        Ok(self.take::<Option<i64>>(name)?.and_then(|limit| limit.try_into().ok()))
     }
 
     pub(super) fn duration(&mut self, name: &str) -> Result<Option<Duration>, ApiError> {
@@ -129,14 +131,14 @@ impl Fields {
         text.map(|text| parse_time(&text)).transpose().map_err(invalid)
     }
 
-    /// Takes one of some words, of which the first is the default.
+    /// Takes an enum field whose names and values are in `words`. The first is the default.
     pub(super) fn word<T: Copy>(&mut self, name: &str, words: &[(&str, T)]) -> Result<T, ApiError> {
         let Some(given) = self.take::<Option<String>>(name)? else { return Ok(words[0].1) };
         let found = words.iter().find(|(word, _)| *word == given).map(|(_, value)| *value);
         found.ok_or_else(|| ApiError::not_offered(&format!("{name} {given:?}")))
     }
 
-    /// Takes the fields of a struct.
+    /// Takes all fields that belong to the struct `T`.
     pub(super) fn split<T: DeserializeOwned + Serialize>(&mut self) -> Result<T, ApiError> {
         let part = T::deserialize(&self.0).map_err(invalid)?;
         let names = serde_json::to_value(&part).map_err(invalid)?;
@@ -144,7 +146,7 @@ impl Fields {
         Ok(part)
     }
 
-    /// Refuses the fields that are left.
+    /// Fails if any unread field has a non-default value.
     pub(super) fn finish(self) -> Result<(), ApiError> {
         let is_default = |value: &Value| match value {
             Value::String(word) => ["none", "default", ZERO_TIME].contains(&&**word),

@@ -1,4 +1,4 @@
-//! The calls that move the leadership. All streams and consumers have the broker's leader.
+//! The leader step-down requests. The broker's Raft leader leads all streams and consumers.
 
 use std::time::Duration;
 
@@ -9,11 +9,12 @@ use tokio::time::timeout;
 
 use super::{JetStream, error::ApiError, json::Fields};
 
-/// The time that a voter gets to take over, before the next is tried.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a voter gets to take over before the next one is tried.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl JetStream {
-    /// Hands the leadership to another voter, or to the preferred one, and waits until that leads.
+    /// Transfers leadership to another voter, or to the preferred one if the request names one, and
+    /// waits until the transfer is complete.
     pub(super) async fn step_down(
         &self,
         stream: &str,
@@ -37,16 +38,19 @@ impl JetStream {
         let mut candidates: Vec<_> = others.map(|voter| voter.node).filter(is_wanted).collect();
         if candidates.is_empty() {
             let wanted = preferred.map(|name| format!(" named {name}")).unwrap_or_default();
-            return Err(ApiError::bad(format!("the broker has no other voter{wanted} to lead it")));
+            let text = format!("cannot transfer leadership: the broker has no other voter{wanted}");
+            return Err(ApiError::bad(text));
         }
-        // This node is known to be up.
+        // Try this node first, since it is known to be up.
         candidates.sort_by_key(|node| *node != status.me.node);
         for node in candidates {
             let transfer = self.broker.0.group.transfer_leadership(&node);
-            if matches!(timeout(PATIENCE, transfer).await, Ok(Ok(()))) {
+            if matches!(timeout(TRANSFER_TIMEOUT, transfer).await, Ok(Ok(()))) {
                 return Ok(json!({"success": true}));
             }
         }
-        Err(ApiError::new(503, 10008, "no other voter took over: see `aether queue status`"))
+        let text =
+            "leadership transfer failed: no other voter took over; see `aether queue status`";
+        Err(ApiError::new(503, 10008, text))
     }
 }

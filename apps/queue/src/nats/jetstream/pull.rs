@@ -1,4 +1,4 @@
-//! A client's request for messages, and the statuses that end it. Clients compare their texts.
+//! Pull requests, and the status messages that end them. Clients match on the status texts.
 
 use std::time::Duration;
 
@@ -7,26 +7,28 @@ use aether_core::Time;
 use super::{consumers::Notes, json::Fields};
 use crate::nats::router::Connection;
 
-/// The shortest interval of heartbeats.
+/// The minimum heartbeat interval.
 const MIN_HEARTBEAT: Duration = Duration::from_millis(10);
 
-/// A pull, or the subscription to a push consumer, which is one without an end.
+/// A pull request. The subscription to a push consumer is modeled as an endless pull request.
 #[derive(Debug)]
 pub(super) struct Pull {
     pub(super) inbox: Vec<u8>,
-    /// The messages and the bytes that it may still get.
+    /// The number of messages that the request may still receive.
     pub(super) messages: u64,
+    /// The number of bytes that it may still receive, if limited.
     pub(super) bytes: Option<u64>,
     pub(super) expires: Option<Time>,
     heartbeat: Option<Duration>,
-    /// The time at which it was last sent something.
+    /// When the client was last sent a message or a heartbeat.
     pub(super) last_sent: Time,
-    /// Whether it ends when nothing more is there: at once, or if it expires, after a message.
-    is_impatient: bool,
+    /// The `no_wait` flag: the request ends when no messages are available. If it also has an
+    /// expiry, it first waits for one message.
+    is_no_wait: bool,
     pub(super) has_had_any: bool,
-    /// Whether this member has caught up with the leader since it came.
+    /// Whether this member has caught up with the leader since the request arrived.
     pub(super) is_synced: bool,
-    /// The connection that has yet to take its last messages.
+    /// The client's connection, if it was congested after the last delivery.
     pub(super) congested: Option<Connection>,
 }
 
@@ -37,18 +39,19 @@ impl Pull {
             messages: u64::MAX,
             bytes: None,
             expires: None,
-            heartbeat: heartbeat.map(|it| it.max(MIN_HEARTBEAT)),
+            heartbeat: heartbeat.map(|interval| interval.max(MIN_HEARTBEAT)),
             last_sent: now,
-            is_impatient: false,
+            is_no_wait: false,
             has_had_any: false,
             is_synced: false,
             congested: None,
         }
     }
 
-    /// Parses a request: JSON, a number of messages, or nothing for one.
+    /// Parses a request body: JSON, a batch size, or empty for a single message.
     pub(super) fn parse(inbox: &[u8], body: &[u8], now: Time) -> Result<Self, &'static str> {
-        if let Some(count) = str::from_utf8(body).ok().and_then(|it| it.trim().parse::<u64>().ok())
+        if let Some(count) =
+            str::from_utf8(body).ok().and_then(|text| text.trim().parse::<u64>().ok())
         {
             return Ok(Self { messages: count.max(1), ..Self::endless(inbox, None, now) });
         }
@@ -59,11 +62,11 @@ impl Pull {
             let pull = Self {
                 messages: fields.limit("batch")?.unwrap_or(1),
                 bytes: fields.limit("max_bytes")?,
-                expires: expires.map(|it| now + it),
-                is_impatient: fields.take("no_wait")?,
+                expires: expires.map(|timeout| now + timeout),
+                is_no_wait: fields.take("no_wait")?,
                 ..Self::endless(inbox, heartbeat, now)
             };
-            fields.finish().map(|()| (pull, heartbeat.map(|it| 2 * it) > expires))
+            fields.finish().map(|()| (pull, heartbeat.map(|interval| 2 * interval) > expires))
         };
         match read() {
             Ok((pull, false)) => Ok(pull),
@@ -72,7 +75,7 @@ impl Pull {
         }
     }
 
-    /// Returns the status with which a consumer refuses it, if that does.
+    /// Returns the rejection status if the consumer's settings don't allow this request.
     pub(super) fn refusal(&self, notes: &Notes, waiting: usize) -> Option<String> {
         let longest = notes.max_expires.map(Duration::from_nanos);
         let exceeded =
@@ -88,22 +91,23 @@ impl Pull {
         }
     }
 
-    /// Returns a status with what is left, by which the client corrects its counts.
+    /// Appends the undelivered message and byte counts to a status, for the client's accounting.
     pub(super) fn unfinished(&self, status: &str) -> String {
-        let (messages, bytes) = (self.messages, self.bytes.unwrap_or(0));
+        let messages = self.messages;
+        let bytes = self.bytes.unwrap_or(0);
         format!("{status}\r\nNats-Pending-Messages: {messages}\r\nNats-Pending-Bytes: {bytes}")
     }
 
-    /// Whether it ends as soon as the consumer has nothing for it.
+    /// Whether the request ends as soon as the consumer has no messages available.
     pub(super) fn ends_when_dry(&self) -> bool {
-        self.is_impatient && (self.expires.is_none() || self.has_had_any)
+        self.is_no_wait && (self.expires.is_none() || self.has_had_any)
     }
 
     pub(super) fn next_heartbeat(&self) -> Option<Time> {
-        self.heartbeat.map(|it| self.last_sent + it)
+        self.heartbeat.map(|interval| self.last_sent + interval)
     }
 
     pub(super) fn is_congested(&self) -> bool {
-        self.congested.as_ref().is_some_and(|it| it.outbox.is_congested())
+        self.congested.as_ref().is_some_and(|connection| connection.outbox.is_congested())
     }
 }

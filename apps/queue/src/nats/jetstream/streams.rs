@@ -1,4 +1,4 @@
-//! The calls on streams and their messages.
+//! The `$JS.API` requests for streams and their messages.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,9 +12,8 @@ use super::{
     json::{Fields, compact, limit, nanos, page, time, with, word},
 };
 use crate::{
-    Error, Kind,
     door::format_time,
-    error::missing,
+    error::{Error, Kind, missing},
     machine::{
         log::Log,
         op::Mode,
@@ -33,18 +32,27 @@ const RETENTIONS: [(&str, Retention); 3] = [
     ("interest", Retention::Interest),
     ("workqueue", Retention::WorkQueue),
 ];
-/// The subjects on which the door itself answers.
+/// The subjects on which the server itself replies.
 const RESERVED: [&str; 4] = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", super::TASKS];
-/// The maximum subjects in one answer, and their bytes.
-const SUBJECTS_PAGE: (usize, usize) = (100_000, 4 << 20);
+/// The maximum number of subjects, or of deleted sequence numbers, in one response.
+const MAX_PAGE_ITEMS: usize = 100_000;
+/// The maximum total size of the subjects in one response.
+const MAX_PAGE_BYTES: usize = 4 << 20;
 
-/// The settings that the broker keeps for the door.
+/// What clients are told about the broker's Raft group.
+pub(super) struct Cluster {
+    voters: usize,
+    /// The `cluster` field of responses. Null if the group has only one member.
+    pub(super) info: Value,
+}
+
+/// JetStream-only stream settings, which the broker stores as opaque notes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Notes {
     description: String,
     metadata: BTreeMap<String, String>,
-    /// Whatever these two say, a stream is on disk, and compressed there.
+    /// This and `compression` are only echoed back: a stream is always compressed and on disk.
     storage: String,
     compression: String,
     allow_direct: bool,
@@ -77,16 +85,16 @@ impl Notes {
 fn read_config(name: &str, mut fields: Fields, voters: u8) -> Result<StreamConfig, ApiError> {
     let is_named = fields.take::<String>("name")? == name;
     check(is_named, 10056, "stream name in subject does not match request")?;
-    let too_many = format!("the broker has {voters} voters, so a stream has that many replicas");
+    let too_many = format!("num_replicas exceeds the broker's number of voters ({voters})");
     check(fields.take::<i64>("num_replicas")? <= voters.into(), 10074, &too_many)?;
     let is_memory = fields.word("storage", &[("file", false), ("memory", true)])?;
     let is_compressed = fields.word("compression", &[("none", false), ("s2", true)])?;
     let mut notes: Notes = fields.split()?;
     notes.storage = if is_memory { "memory" } else { "" }.to_owned();
     notes.compression = if is_compressed { "s2" } else { "" }.to_owned();
-    notes.consumer_limits = notes.consumer_limits.map(|it| ConsumerLimits {
-        inactive_threshold: it.inactive_threshold.filter(|it| *it > 0),
-        max_ack_pending: it.max_ack_pending.filter(|it| *it > 0),
+    notes.consumer_limits = notes.consumer_limits.map(|limits| ConsumerLimits {
+        inactive_threshold: limits.inactive_threshold.filter(|max| *max > 0),
+        max_ack_pending: limits.max_ack_pending.filter(|max| *max > 0),
     });
     let is_new = fields.word("discard", &[("old", false), ("new", true)])?;
     let discard = match (is_new, fields.take("discard_new_per_subject")?) {
@@ -95,7 +103,8 @@ fn read_config(name: &str, mut fields: Fields, voters: u8) -> Result<StreamConfi
         (true, true) => Discard::NewPerSubject,
         (false, true) => return Err(ApiError::bad("discard new per subject requires discard new")),
     };
-    let (max_age, window) = (fields.duration("max_age")?, fields.duration("duplicate_window")?);
+    let max_age = fields.duration("max_age")?;
+    let window = fields.duration("duplicate_window")?;
     let fits = max_age.is_none() || window <= max_age;
     check(fits, ApiError::BAD_REQUEST, "duplicates window can not be larger then max age")?;
     let usual = Duration::from_secs(120).min(max_age.unwrap_or(Duration::MAX));
@@ -122,18 +131,19 @@ fn read_config(name: &str, mut fields: Fields, voters: u8) -> Result<StreamConfi
     fields.finish().map(|()| config)
 }
 
-/// Returns a stream's settings and state. `readers` are the consumers that only this door knows.
-fn describe(it: &StreamStatus, readers: usize, (voters, cluster): &(usize, Value)) -> Value {
-    let StreamStatus { config, .. } = it;
+/// Returns a stream's configuration and state. `readers` is the number of consumers that exist only
+/// on this server.
+fn describe(status: &StreamStatus, readers: usize, cluster: &Cluster) -> Value {
+    let StreamStatus { config, .. } = status;
     let settings = json!({
-        "name": it.name, "subjects": config.subjects,
+        "name": status.name, "subjects": config.subjects,
         "retention": word(&RETENTIONS, &config.retention),
         "max_consumers": limit(config.max_consumers), "max_msgs": limit(config.max_messages),
         "max_bytes": limit(config.max_bytes), "max_age": nanos(config.max_age),
         "max_msgs_per_subject": limit(config.max_per_subject),
         "max_msg_size": limit(config.max_message_size),
         "discard": if config.discard == Discard::Old { "old" } else { "new" },
-        "storage": "file", "compression": "none", "num_replicas": voters,
+        "storage": "file", "compression": "none", "num_replicas": cluster.voters,
         "duplicate_window": nanos(Some(config.duplicate_window)),
         "allow_direct": false, "mirror_direct": false, "consumer_limits": {},
         "sealed": config.is_sealed, "deny_delete": config.deny_delete,
@@ -143,39 +153,45 @@ fn describe(it: &StreamStatus, readers: usize, (voters, cluster): &(usize, Value
     let per_subject = config.discard == Discard::NewPerSubject;
     let rare = json!({"discard_new_per_subject": per_subject, "first_seq": config.first_sequence});
     let state = json!({
-        "messages": it.messages, "bytes": it.bytes,
-        "first_seq": if it.last > 0 { it.first } else { 0 },
-        "first_ts": time(it.first_time), "last_seq": it.last, "last_ts": time(it.last_time),
-        "consumer_count": it.consumers.len() + readers,
+        "messages": status.messages, "bytes": status.bytes,
+        "first_seq": if status.last > 0 { status.first } else { 0 },
+        "first_ts": time(status.first_time),
+        "last_seq": status.last, "last_ts": time(status.last_time),
+        "consumer_count": status.consumers.len() + readers,
     });
-    let deleted = (it.last + 1).saturating_sub(it.first + it.messages);
+    let deleted = (status.last + 1).saturating_sub(status.first + status.messages);
     json!({
-        "config": with(with(settings, rare), Notes::of(config)), "created": format_time(it.created),
-        "state": with(state, json!({"num_subjects": it.subjects, "num_deleted": deleted})),
-        "cluster": cluster, "ts": format_time(aether_mesh::Clock::wall_millis()),
+        "config": with(with(settings, rare), Notes::of(config)),
+        "created": format_time(status.created),
+        "state": with(state, json!({"num_subjects": status.subjects, "num_deleted": deleted})),
+        "cluster": cluster.info, "ts": format_time(aether_mesh::Clock::wall_millis()),
     })
 }
 
 fn pattern(fields: &mut Fields, name: &str) -> Result<Option<String>, ApiError> {
     let pattern = fields.take::<Option<String>>(name)?;
     let is_pattern = pattern.as_deref().is_none_or(is_storable);
-    check(is_pattern, ApiError::BAD_REQUEST, &format!("{name} is no subject"))?;
+    check(is_pattern, ApiError::BAD_REQUEST, &format!("invalid subject in {name}"))?;
     Ok(pattern)
 }
 
 impl JetStream {
-    /// Returns the number of voters, and what clients are told of the group.
-    pub(super) fn cluster(&self) -> Result<(usize, Value), ApiError> {
+    /// Describes the broker's Raft group.
+    pub(super) fn cluster(&self) -> Result<Cluster, ApiError> {
         let group = self.broker.status()?.group;
-        let leader = group.leader.map(|it| aether_mesh::identity::peer_id(&it.node).to_string());
+        let leader =
+            group.leader.map(|leader| aether_mesh::identity::peer_id(&leader.node).to_string());
         let cluster = with(json!({"name": self.broker.name()}), json!({ "leader": leader }));
         let is_alone = group.membership.members().count() == 1;
-        Ok((group.membership.voters.len(), if is_alone { Value::Null } else { cluster }))
+        let info = if is_alone { Value::Null } else { cluster };
+        Ok(Cluster { voters: group.membership.voters.len(), info })
     }
 
     pub(super) async fn account(&self) -> Result<Value, ApiError> {
         let count = |rows: &dyn Rows| {
-            let add = |sum: (usize, usize), it: StreamRow| (sum.0 + 1, sum.1 + it.consumers.len());
+            let add = |(streams, consumers): (usize, usize), row: StreamRow| {
+                (streams + 1, consumers + row.consumers.len())
+            };
             Ok((rows.meta(), rows.all(b's').fold((0, 0), add)))
         };
         let (meta, (streams, consumers)) = self.broker.scan(count).await?;
@@ -190,7 +206,8 @@ impl JetStream {
         }))
     }
 
-    /// Refuses a new subject on which a stream's answers would be taken for the door's own.
+    /// Rejects a new subject on which clients could mistake the stream's publish acknowledgements
+    /// for the server's own replies.
     fn check_reserved(&self, name: &str, config: &StreamConfig) -> Result<(), ApiError> {
         if Notes::of(config).no_ack {
             return Ok(());
@@ -199,7 +216,7 @@ impl JetStream {
         let old = old.map(|row| row.config.subjects).unwrap_or_default();
         for subject in config.subjects.iter().filter(|subject| !old.contains(subject)) {
             if let Some(reserved) = RESERVED.iter().find(|reserved| overlaps(subject, reserved)) {
-                let text = format!("subject {subject} overlaps {reserved}, which requires no_ack");
+                let text = format!("subject {subject} overlaps reserved {reserved}: set no_ack");
                 return Err(ApiError::new(500, 10052, text));
             }
         }
@@ -212,24 +229,25 @@ impl JetStream {
         mut fields: Fields,
         mode: Mode,
     ) -> Result<Value, ApiError> {
-        let (stream, voters) =
-            (self.broker.stream(name), self.broker.status()?.group.membership.target);
+        let stream = self.broker.stream(name);
+        let voters = self.broker.status()?.group.membership.target;
         fields.take::<bool>("pedantic")?;
-        let config = read_config(name, fields, voters).map_err(|it| it.in_settings(10052))?;
+        let config = read_config(name, fields, voters).map_err(|error| error.in_settings(10052))?;
         if let (Some(limits), Mode::Update) = (Notes::of(&config).consumer_limits, mode)
-            && let Some(it) = stream.consumers().await?.iter().find(|it| !limits.allow(&it.config))
+            && let Some(violator) =
+                stream.consumers().await?.iter().find(|consumer| !limits.allow(&consumer.config))
         {
-            let text = format!("change to limits violates consumers: {}", it.name);
+            let text = format!("change to limits violates consumers: {}", violator.name);
             return Err(ApiError::new(500, 10069, text));
         }
         self.check_reserved(name, &config)?;
         let put = stream.put(config, mode).await;
         put.map_err(|error| ApiError::from(error).in_settings(10052))?;
         self.update_catalog()?;
-        // The client may publish at another door next, which must know where that goes.
+        // The client may publish on another server next, which must know the new subjects by then.
         self.client.router.flush_routes().await;
         let status =
-            |rows: &dyn Rows| find(rows, &stream.name).map(|it| StreamStatus::of(rows, it.0));
+            |rows: &dyn Rows| find(rows, &stream.name).map(|(row, _)| StreamStatus::of(rows, row));
         let status = self.broker.local(status)??;
         Ok(describe(&status, self.feeds.readers(name).len(), &self.cluster()?))
     }
@@ -239,15 +257,18 @@ impl JetStream {
         name: &str,
         mut body: Fields,
     ) -> Result<Value, ApiError> {
-        let (filter, offset) =
-            (pattern(&mut body, "subjects_filter")?, body.take::<usize>("offset")?);
+        let filter = pattern(&mut body, "subjects_filter")?;
+        let offset = body.take::<usize>("offset")?;
         let lists_deleted: bool = body.take("deleted_details")?;
-        let (readers, cluster) = (self.feeds.readers(name).len(), self.cluster()?);
+        let readers = self.feeds.readers(name).len();
+        let cluster = self.cluster()?;
         let info = move |rows: &dyn Rows, stream: StreamRow, log: Log| {
             let mut info = describe(&StreamStatus::of(rows, stream), readers, &cluster);
-            let (mut subjects, mut total, mut bytes) = (Map::new(), 0, 0);
-            for (subject, row) in filter.iter().flat_map(|it| log.subjects(rows, it)) {
-                if total >= offset && subjects.len() < SUBJECTS_PAGE.0 && bytes < SUBJECTS_PAGE.1 {
+            let mut subjects = Map::new();
+            let mut total = 0;
+            let mut bytes = 0;
+            for (subject, row) in filter.iter().flat_map(|filter| log.subjects(rows, filter)) {
+                if total >= offset && subjects.len() < MAX_PAGE_ITEMS && bytes < MAX_PAGE_BYTES {
                     bytes += subject.len() + 16;
                     subjects.insert(subject, row.count.into());
                 }
@@ -255,10 +276,11 @@ impl JetStream {
             }
             let is_gone = |sequence: &u64| rows.get(&log.message_key(*sequence)).is_none();
             let searched = if lists_deleted { log.first..log.last + 1 } else { 0..0 };
-            let deleted: Vec<_> = searched.filter(is_gone).take(SUBJECTS_PAGE.0).collect();
-            let limit = if filter.is_some() { SUBJECTS_PAGE.0 } else { 0 };
-            (info["total"], info["offset"], info["limit"]) =
-                (total.into(), offset.into(), limit.into());
+            let deleted: Vec<_> = searched.filter(is_gone).take(MAX_PAGE_ITEMS).collect();
+            let limit = if filter.is_some() { MAX_PAGE_ITEMS } else { 0 };
+            info["total"] = total.into();
+            info["offset"] = offset.into();
+            info["limit"] = limit.into();
             let details = json!({"subjects": subjects, "deleted": deleted});
             info["state"] = with(info["state"].take(), details);
             Ok::<Value, Error>(info)
@@ -271,19 +293,21 @@ impl JetStream {
         mut body: Fields,
         is_detailed: bool,
     ) -> Result<Value, ApiError> {
-        let (filter, offset) = (pattern(&mut body, "subject")?, body.take::<usize>("offset")?);
+        let filter = pattern(&mut body, "subject")?;
+        let offset = body.take::<usize>("offset")?;
         let cluster = self.cluster()?;
         let list = move |rows: &dyn Rows| {
             let pattern = filter.as_deref().unwrap_or(">");
             let names: std::collections::BTreeSet<String> =
                 overlapping(rows, pattern).flatten().collect();
-            let (total, rest) = (names.len(), names.into_iter().skip(offset));
+            let total = names.len();
+            let rest = names.into_iter().skip(offset);
             if !is_detailed {
-                return Ok(page("streams", (total, offset, 1024), rest.map(Value::from)));
+                return Ok(page("streams", total, offset, 1024, rest.map(Value::from)));
             }
             let rest = rest.filter_map(|name| rows.load::<StreamRow>(&name));
             let rest = rest.map(|row| describe(&StreamStatus::of(rows, row), 0, &cluster));
-            Ok(page("streams", (total, offset, 256), rest))
+            Ok(page("streams", total, offset, 256, rest))
         };
         Ok(self.broker.scan(list).await?)
     }
@@ -300,7 +324,7 @@ impl JetStream {
             (None, None) => Keep::Nothing,
             (Some(sequence), None) => Keep::From(sequence),
             (None, Some(count)) => Keep::Last(count),
-            _ => return Err(ApiError::bad("a purge has seq or keep, not both")),
+            _ => return Err(ApiError::bad("invalid purge request: set seq or keep, not both")),
         };
         body.finish()?;
         let purged = self.broker.stream(name).purge(filter.as_deref().unwrap_or(">"), keep).await?;
@@ -323,24 +347,25 @@ impl JetStream {
     }
 
     async fn find_message(&self, name: &str, mut body: Fields) -> Result<Message, ApiError> {
-        let (last, next) =
-            (body.take::<Option<String>>("last_by_subj")?, pattern(&mut body, "next_by_subj")?);
-        let (sequence, since) = (body.take::<Option<u64>>("seq")?, body.time("start_time")?);
+        let last = body.take::<Option<String>>("last_by_subj")?;
+        let next = pattern(&mut body, "next_by_subj")?;
+        let sequence = body.take::<Option<u64>>("seq")?;
+        let since = body.time("start_time")?;
         body.finish()?;
         let stream = self.broker.stream(name);
         let found = match (last, sequence, next, since) {
             (Some(pattern), None, None, None) => stream.last(&pattern).await?,
             (None, Some(sequence), None, None) => match stream.get(sequence).await? {
-                // In nats-server, a message whose deliveries are spent is still in its stream.
+                // nats-server keeps a message in its stream after it has reached `max_deliver`.
                 None => stream.get_buried(sequence).await?,
                 found => found,
             },
             (Some(_), ..) | (None, None, None, None) => return Err(ApiError::bad("bad request")),
             (None, sequence, next, since) => {
                 let first = move |rows: &dyn Rows, _, log: Log| {
-                    let from = since.map(|it| log.first_since(rows, it)).max(sequence);
+                    let from = since.map(|time| log.first_since(rows, time)).max(sequence);
                     let mut all = log.scan(rows, next.as_slice(), (from.unwrap_or(0), u64::MAX));
-                    Ok(all.find(|it| passes(next.as_slice(), &it.subject)))
+                    Ok(all.find(|message| passes(next.as_slice(), &message.subject)))
                 };
                 stream.scan(first).await?
             }
@@ -349,14 +374,15 @@ impl JetStream {
     }
 
     pub(super) async fn get(&self, name: &str, body: Fields) -> Result<Value, ApiError> {
-        let it = self.find_message(name, body).await?;
-        let head = json!({"subject": it.subject, "seq": it.sequence, "time": format_time(it.time)});
-        let content =
-            json!({"hdrs": BASE64.encode(&it.headers), "data": BASE64.encode(&it.payload)});
+        let message = self.find_message(name, body).await?;
+        let time = format_time(message.time);
+        let head = json!({"subject": message.subject, "seq": message.sequence, "time": time});
+        let headers = BASE64.encode(&message.headers);
+        let content = json!({"hdrs": headers, "data": BASE64.encode(&message.payload)});
         Ok(json!({"message": with(head, content)}))
     }
 
-    /// Answers `DIRECT.GET.` and the rest of a subject.
+    /// Handles a direct get request. `rest` is the part of the subject after `DIRECT.GET.`.
     pub(super) async fn direct_get(&self, rest: &str, reply: &[u8], body: &[u8]) {
         let (name, body) = match rest.split_once('.') {
             Some((name, subject)) => (name, json!({ "last_by_subj": subject }).to_string().into()),
@@ -370,7 +396,8 @@ impl JetStream {
         }
         let found = self.find_message(name, body).await;
         let stream = self.broker.local(|rows| rows.load::<StreamRow>(&name.to_owned()));
-        let is_allowed = stream.ok().flatten().is_some_and(|it| Notes::of(&it.config).allow_direct);
+        let is_allowed =
+            stream.ok().flatten().is_some_and(|row| Notes::of(&row.config).allow_direct);
         let message = match found.map_err(|error| error.err_code) {
             Ok(message) if is_allowed => message,
             Err(10037) if is_allowed => return self.client.status(reply, "404 Message Not Found"),
@@ -383,7 +410,8 @@ impl JetStream {
             ("Nats-Sequence", &message.sequence),
             ("Nats-Time-Stamp", &format_time(message.time)),
         ]);
-        let (subject, payload) = (reply, &message.payload);
+        let subject = reply;
+        let payload = &message.payload;
         self.client.send(&protocol::Message { subject, headers, payload, ..Default::default() });
     }
 }

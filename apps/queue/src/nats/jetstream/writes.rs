@@ -1,4 +1,5 @@
-//! Publications, acknowledgements and tasks: each becomes one operation, in the order of arrival.
+//! Turns each published message, acknowledgement or task into one broker operation, in order of
+//! arrival.
 
 use std::time::Duration;
 
@@ -10,43 +11,49 @@ use super::{
     json::Fields,
 };
 use crate::{
-    Error, Kind,
     broker::Pending,
+    error::{Error, Kind},
     machine::op::{Ack, ConsumerOp, Op, Receipt, Reply, StreamOp, TaskOp, TaskReply},
     nats::protocol::Message,
     streams::{NewMessage, Published, Rollup, headers},
     tasks::{Pushed, TaskSpec},
 };
 
-/// The headers that ask for what isn't offered begin with one of these.
+/// Prefixes of headers that request unsupported features.
 const NOT_OFFERED: [&str; 4] = ["Nats-Schedule", "Nats-Batch-", "Nats-Incr", "Nats-Required-"];
 
-/// An operation on its way.
+/// A submitted operation whose reply has not been sent yet.
 pub(super) struct Write {
     outcome: Result<Pending, ApiError>,
     reply: Option<Vec<u8>>,
-    /// The stream or queue that is named in the answer. An acknowledgement has none.
+    /// The stream or queue to name in the reply, or `None` for an acknowledgement.
     name: Option<String>,
 }
 
-/// Parses seconds, or a duration as Go writes it. `never` and 0 stand for none.
+/// Parses a number of seconds or a Go duration such as `1m30s`. Zero becomes `None`.
 fn parse_duration(name: &str, text: &str) -> Result<Option<Duration>, ApiError> {
     let written = || text.parse::<jiff::SignedDuration>().ok()?.try_into().ok();
     match text.parse().map(Duration::from_secs).ok().or_else(written) {
-        Some(duration) => Ok(Some(duration).filter(|it| !it.is_zero())),
-        None => Err(ApiError::new(400, 10165, format!("invalid {name}: write one like 90s"))),
+        Some(duration) => Ok(Some(duration).filter(|duration| !duration.is_zero())),
+        None => Err(ApiError::new(
+            400,
+            10165,
+            format!("invalid {name}: expected a duration such as 90s"),
+        )),
     }
 }
 
 fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, ApiError> {
-    text.parse().map_err(|_| ApiError::bad(format!("{name} is no number that fits")))
+    text.parse()
+        .map_err(|_| ApiError::bad(format!("invalid {name}: not a number, or out of range")))
 }
 
 fn read_message(stream: &str, subject: &str, message: Message<'_>) -> Result<NewMessage, ApiError> {
     let mut new = NewMessage::new(subject, message.payload);
-    let (mut expected, mut scope) = (None, subject);
+    let mut expected = None;
+    let mut scope = subject;
     for (name, value) in headers(message.headers).filter(|(_, value)| !value.is_empty()) {
-        // As in nats-server, a name in other letters is the publisher's own header.
+        // Case-sensitive, as in nats-server: any other spelling is an ordinary user header.
         match name {
             "Nats-Msg-Id" => new.id = Some(value.to_owned()),
             "Nats-Expected-Stream" => {
@@ -96,7 +103,8 @@ fn read_receipt(subject: &str) -> Option<(&str, &str, Receipt)> {
     let [_, _, stream, consumer, deliveries, sequence, _, nanos, _] = tokens[..] else {
         return None;
     };
-    let (deliveries, sequence) = (deliveries.parse().ok()?, sequence.parse().ok()?);
+    let deliveries = deliveries.parse().ok()?;
+    let sequence = sequence.parse().ok()?;
     let time = nanos.parse::<u64>().ok()? / 1_000_000;
     Some((stream, consumer, Receipt { sequence, deliveries, time }))
 }
@@ -116,7 +124,7 @@ fn read_ack(verb: &[u8], rest: &[u8]) -> Option<Ack> {
 }
 
 impl JetStream {
-    /// Submits what a message for one of the door's subscriptions asks for.
+    /// Submits the broker operation for a message that arrived on the subscription `sid`.
     pub(super) fn write(&self, sid: &str, subject: &str, message: Message<'_>) -> Option<Write> {
         let mut reply = message.reply.map(<[u8]>::to_vec);
         let (op, name) = match sid.split_once('/')? {
@@ -132,7 +140,7 @@ impl JetStream {
             }
             ("", _) => {
                 let queue = subject.strip_prefix("$TASKS.PUSH.")?;
-                (read_task(queue, message).map(|it| Op::Task(TaskOp::Push(it))), Some(queue))
+                (read_task(queue, message).map(|spec| Op::Task(TaskOp::Push(spec))), Some(queue))
             }
             (stream, rest) => {
                 reply = reply.filter(|_| !rest.starts_with(super::catalog::SILENT));
@@ -144,7 +152,7 @@ impl JetStream {
         Some(Write { outcome, reply, name: name.map(str::to_owned) })
     }
 
-    /// Waits for the outcome of a write, and tells its sender.
+    /// Waits for the outcome of a write and replies to its sender.
     pub(super) async fn answer(&self, Write { outcome, reply, name }: Write) {
         let outcome = match outcome {
             Ok(pending) => Ok(pending.await),
@@ -156,12 +164,12 @@ impl JetStream {
             | Ok(Ok(Reply::Task(TaskReply::Pushed(Pushed { id: number, is_duplicate })))) => {
                 (number, is_duplicate)
             }
-            // An answer that comes too late is without effect, as in JetStream.
+            // A late acknowledgement has no effect but still succeeds, as in JetStream.
             Ok(Ok(_) | Err(Error::Stale(_))) => return self.client.reply(&reply, b""),
             Ok(Err(Error::NotFound(Kind::Stream | Kind::Consumer, _))) => {
                 return self.client.status(&reply, "503");
             }
-            // Clients take any reply to an acknowledgement for its success.
+            // Clients treat any reply to an acknowledgement as success, so send "no responders".
             _ if name.is_none() => return self.client.status(&reply, "503"),
             Ok(Err(error @ Error::NoSpace)) => {
                 let description = self.broker.explain(&error);
@@ -170,7 +178,8 @@ impl JetStream {
             Ok(Err(error)) => return self.refuse(&reply, name, &error.into()),
             Err(error) => return self.refuse(&reply, name, &error),
         };
-        let (name, more) = (json!(name), if is_duplicate { r#","duplicate":true"# } else { "" });
+        let name = json!(name);
+        let more = if is_duplicate { r#","duplicate":true"# } else { "" };
         self.client
             .reply(&reply, format!(r#"{{"stream":{name},"seq":{sequence}{more}}}"#).as_bytes());
     }

@@ -1,4 +1,4 @@
-//! The subscriptions that a door knows, and what it tells the other doors of its own.
+//! The table of local and remote subscriptions. It announces local ones to the other servers.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -19,7 +19,8 @@ use crate::{
 
 /// The maximum [weight](Subscription::weight) of the subscriptions of one client.
 const CLIENT_BUDGET: usize = 128 << 20;
-/// That of all clients, of all routes, and of all readers' routes.
+/// The maximum total weights of the subscriptions of all clients, of all routes, and of all routes
+/// to reader nodes.
 const BUDGETS: [usize; 3] = [4 * CLIENT_BUDGET, 8 * CLIENT_BUDGET, 4 * CLIENT_BUDGET];
 
 #[derive(Debug)]
@@ -28,15 +29,15 @@ pub(super) struct Subscription {
     pub(super) connection: Connection,
     pub(super) sid: Box<[u8]>,
     pub(super) pattern: Box<[u8]>,
-    /// Its queue group, or nothing.
+    /// The queue group, or empty if there is none.
     pub(super) group: Box<[u8]>,
     pub(super) delivered: AtomicU64,
-    /// The number of messages after which it ends.
+    /// The number of messages after which the subscription is removed.
     pub(super) limit: AtomicU64,
 }
 
-/// A subscription on the routes. One stands for all plain subscriptions to a pattern. Each member
-/// of a queue group has its own, so that the other doors draw among members.
+/// A subscription as announced on routes. All plain subscriptions to a pattern share one. Each
+/// queue group member has its own, so that other servers pick evenly among the members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Interest {
     pattern: Box<[u8]>,
@@ -55,23 +56,23 @@ struct Subscriber {
 pub(super) struct Table {
     tree: Tree<Arc<Subscription>>,
     subscribers: BTreeMap<u64, Subscriber>,
-    /// What is spent of each of the [`BUDGETS`].
+    /// The weight in use of each of the [`BUDGETS`].
     weights: [usize; 3],
-    /// What this door's clients want: its sid on the routes, and how many want it.
+    /// The announced local subscriptions, each with its sid on the routes and a reference count.
     interests: BTreeMap<Interest, (u64, usize)>,
     routes: BTreeMap<u64, Arc<Outbox>>,
     brokers: Brokers,
 }
 
 impl Subscription {
-    /// Returns roughly the memory that it may take. Its text counts sixteenfold, so that a door's
-    /// interests always fit in the outbox of a new route.
+    /// Estimates the subscription's memory use. The pattern and group count 16 times, so that a
+    /// server's interests always fit in the outbox of a new route.
     fn weight(&self) -> usize {
         let text = self.pattern.len() + self.group.len();
         512 * tokens(&self.pattern).count() + 16 * text + self.sid.len()
     }
 
-    /// Returns the index of its budget.
+    /// Returns the subscription's index into [`BUDGETS`].
     const fn budget(&self) -> usize {
         match self.connection.kind {
             Kind::Route(_) => 1,
@@ -80,7 +81,7 @@ impl Subscription {
         }
     }
 
-    /// Returns what the other doors are told of it, if anything.
+    /// Returns the interest to announce to other servers, or `None` if it isn't announced.
     fn interest(&self) -> Option<Interest> {
         self.connection.is_announced().then(|| Interest {
             pattern: self.pattern.clone(),
@@ -196,8 +197,8 @@ impl Table {
         });
     }
 
-    /// Whether a sender may reach a subscription. This keeps readers from writing, outsiders from
-    /// this door's private parts, and brokers apart.
+    /// Whether a sender may reach a subscription. This stops reader nodes from writing, hides
+    /// private internal clients from other servers, and isolates different brokers.
     fn reaches(&self, sender: &Connection, subscription: &Subscription) -> bool {
         let to = &subscription.connection;
         match (sender.kind, to.kind) {

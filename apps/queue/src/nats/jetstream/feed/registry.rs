@@ -1,4 +1,4 @@
-//! The feeds of a door, and what others tell them.
+//! The registry of a server's feeds, and the state that they share with request handlers.
 
 use std::{
     collections::BTreeMap,
@@ -12,16 +12,16 @@ use tokio::{
 };
 
 use crate::{
-    Error, Kind, Rule,
+    error::{Error, Kind, Rule},
     nats::jetstream::{JetStream, lock, pull::Pull},
     streams::{Consumer, ConsumerConfig, ConsumerStatus, Reader},
 };
 
-/// The maximum feeds of a door.
+/// The maximum number of feeds on one server.
 const MAX_FEEDS: usize = 1 << 16;
-/// The same for the route of a closed mesh's reader.
+/// The maximum number of feeds for the route to a reader node in a closed mesh.
 const MAX_READ_ONLY_FEEDS: usize = 4096;
-/// The maximum pulls that a feed has yet to look at.
+/// The maximum number of pull requests queued for a feed to admit.
 const MAX_ARRIVALS: usize = 4096;
 
 #[derive(Debug)]
@@ -34,13 +34,13 @@ pub(in super::super) struct Feed {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) arrivals: Vec<Pull>,
-    /// The number of the pulls that it has taken in.
+    /// The number of admitted pull requests that are waiting for messages.
     pub(super) waiting: usize,
-    /// The consumer, if only this door knows it, and the status that clients are shown.
+    /// The reader and its status as shown to clients, if the consumer exists only on this server.
     pub(super) reader: Option<(Reader, ConsumerStatus)>,
-    /// Whether a client has answered flow control.
+    /// Whether the client has replied to a flow control request.
     pub(super) is_confirmed: bool,
-    /// Whether a consumer of its name was created since it last looked.
+    /// Whether a consumer with this name was created since the feed last checked.
     pub(super) is_wanted: bool,
 }
 
@@ -53,15 +53,15 @@ pub(in super::super) struct Feeds {
     max: usize,
 }
 
-/// Runs each feed that is started.
+/// Spawns a task for each new feed.
 pub(in super::super) async fn run_all(
-    door: &Arc<JetStream>,
+    server: &Arc<JetStream>,
     mut started: mpsc::Receiver<Arc<Feed>>,
 ) {
     let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
-            Some(feed) = started.recv() => drop(tasks.spawn(super::run(Arc::clone(door), feed))),
+            Some(feed) = started.recv() => drop(tasks.spawn(super::run(Arc::clone(server), feed))),
             Some(_) = tasks.join_next() => {}
         }
     }
@@ -76,8 +76,9 @@ impl State {
         self.reader.as_ref().map(|(_, status)| status.clone())
     }
 
-    /// Shows the reader's progress in its status. All that it has read must be sent by now: a
-    /// client that is told of nothing pending before it has a message takes the stream for empty.
+    /// Copies the reader's progress into its status. Call this only after sending every message
+    /// that was read: a client that sees nothing pending before its first message assumes that the
+    /// stream is empty.
     pub(super) fn show_progress(&mut self) {
         let Some((reader, status)) = &mut self.reader else { return };
         status.delivered = reader.delivered;
@@ -93,9 +94,11 @@ impl Feeds {
         (Self { all: Mutex::default(), started, max }, receiver)
     }
 
-    /// Changes a consumer's feed, which is started if there is room.
+    /// Updates the state of a consumer's feed, starting the feed if needed. Returns `None` if there
+    /// are too many feeds.
     fn change<T>(&self, consumer: &Consumer, change: impl FnOnce(&mut State) -> T) -> Option<T> {
-        let (mut all, names) = (lock(&self.all), names(consumer));
+        let mut all = lock(&self.all);
+        let names = names(consumer);
         let is_new = !all.contains_key(&names);
         if is_new && all.len() >= self.max {
             return None;
@@ -118,9 +121,10 @@ impl Feeds {
         Some(result)
     }
 
-    /// Takes a feed out, unless it has something new to look at. Returns whether it did.
+    /// Removes a feed unless it has new work. Returns whether it was removed.
     pub(super) fn retire(&self, feed: &Feed) -> bool {
-        let (mut all, state) = (lock(&self.all), lock(&feed.state));
+        let mut all = lock(&self.all);
+        let state = lock(&feed.state);
         let is_idle = state.arrivals.is_empty() && !state.is_wanted && state.reader.is_none();
         is_idle && all.remove(&names(&feed.consumer)).is_some()
     }
@@ -128,13 +132,17 @@ impl Feeds {
     /// Starts the feed of a push consumer.
     pub(in super::super) fn start(&self, consumer: &Consumer) {
         if self.change(consumer, |state| state.is_wanted = true).is_none() {
-            tracing::warn!(consumer.name, "the NATS door has too many consumers to serve this one");
+            tracing::warn!(
+                consumer.name,
+                "not serving a push consumer: the NATS listener has reached its consumer limit"
+            );
         }
     }
 
     pub(super) fn add_pull(&self, consumer: &Consumer, pull: Pull) -> Result<(), &'static str> {
-        let add =
-            |it: &mut State| (it.arrivals.len() < MAX_ARRIVALS).then(|| it.arrivals.push(pull));
+        let add = |state: &mut State| {
+            (state.arrivals.len() < MAX_ARRIVALS).then(|| state.arrivals.push(pull))
+        };
         self.change(consumer, add).flatten().ok_or("409 Exceeded MaxWaiting")
     }
 
@@ -146,21 +154,23 @@ impl Feeds {
         self.with(stream, name, |state| state.waiting + state.arrivals.len()).unwrap_or(0)
     }
 
-    /// Adds a reader, unless it exists with the same settings. Returns it as it was before it ran.
+    /// Adds a reader and returns its initial status. If one with this name exists, returns its
+    /// status, or fails if its configuration differs.
     pub(in super::super) fn add_reader(
         &self,
         consumer: &Consumer,
         config: ConsumerConfig,
         reader: Reader,
     ) -> Result<ConsumerStatus, Error> {
-        let (name, now) = (consumer.name.clone(), Clock::wall_millis());
+        let name = consumer.name.clone();
+        let now = Clock::wall_millis();
         let new = ConsumerStatus { name, config, created: now, active: now, ..Default::default() };
         let add = |state: &mut State| {
             if state.reader.is_none() {
                 state.reader = Some((reader, new.clone()));
                 state.show_progress();
             }
-            let status = state.status().filter(|it| it.config == new.config);
+            let status = state.status().filter(|status| status.config == new.config);
             status.ok_or(Error::Exists(Kind::Consumer, new.name))
         };
         self.change(consumer, add).unwrap_or(Err(Rule::MaxConsumers.into()))
@@ -177,7 +187,9 @@ impl Feeds {
 
     pub(in super::super) fn readers(&self, stream: &str) -> Vec<ConsumerStatus> {
         let all = lock(&self.all);
-        let own = all.range((stream.to_owned(), String::new())..).take_while(|it| it.0.0 == stream);
+        let own = all
+            .range((stream.to_owned(), String::new())..)
+            .take_while(|((name, _), _)| name == stream);
         own.filter_map(|(_, feed)| lock(&feed.state).status()).collect()
     }
 }
