@@ -29,7 +29,7 @@ use crate::{
 };
 
 const LINE: &str = "aether kv backup 1";
-/// The number of leases in a part.
+/// The maximum number of leases in one part of the file.
 const LEASES: usize = 16_384;
 
 /// An error checking or restoring a backup.
@@ -37,21 +37,21 @@ const LEASES: usize = 16_384;
 #[non_exhaustive]
 pub enum RestoreError {
     /// The file is not a backup.
-    #[error("this is no backup of Aether's; etcd's own can be moved by `etcdctl make-mirror`")]
+    #[error("not an Aether backup: to migrate data from etcd, use `etcdctl make-mirror`")]
     Foreign,
-    /// The file is a backup of another kind, or of a later version.
+    /// The file is a different kind of backup, or has a newer format version.
     #[error(transparent)]
     Kind(ReadError),
-    /// The file is cut off or altered.
-    #[error("the backup is cut off or damaged")]
+    /// The file is truncated or corrupt.
+    #[error("the backup is truncated or corrupt")]
     Damaged,
     /// The file can't be read.
-    #[error("the backup can't be read")]
+    #[error("failed to read the backup")]
     Io(#[from] io::Error),
     /// The store can't be created.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store can't be filled.
+    /// The backup's data can't be written to the store.
     #[error(transparent)]
     Store(#[from] Error),
 }
@@ -79,7 +79,8 @@ impl<R: Read + Seek> Parts<R> {
 
     /// Decodes all parts, and returns the numbers of keys and of leases. Blocks.
     pub(crate) fn count(&mut self) -> Result<(u64, u64), RestoreError> {
-        let (mut keys, mut leases) = (0, 0);
+        let mut keys = 0;
+        let mut leases = 0;
         while let Some(part) = self.next()? {
             keys += part.kvs.len() as u64;
             leases += part.leases.len() as u64;
@@ -88,7 +89,7 @@ impl<R: Read + Seek> Parts<R> {
         Ok((keys, leases))
     }
 
-    /// Reads the parts on a thread that may block.
+    /// Reads the parts on the blocking thread pool.
     pub(crate) fn read(mut self, runtime: &Handle) -> mpsc::Receiver<Result<Import, RestoreError>>
     where
         R: Send + 'static,
@@ -102,7 +103,7 @@ impl<R: Read + Seek> Parts<R> {
     }
 }
 
-/// A store's backup that has been checked.
+/// A verified backup of a store.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Backup<R> {
@@ -117,7 +118,7 @@ pub struct Backup<R> {
 }
 
 impl<R: Read + Seek> Backup<R> {
-    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    /// Reads the whole file, verifying its checksum and decoding every part. Blocks.
     ///
     /// # Errors
     /// The file is not a store's backup, is damaged, or can't be read.
@@ -130,7 +131,8 @@ impl<R: Read + Seek> Backup<R> {
     }
 }
 
-/// Sends the file in chunks, except for its end. Returns that, unless the reader has left.
+/// Sends all chunks of the file except the last, which it returns. Returns `None` if the receiver
+/// was dropped.
 fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option<Bytes> {
     let send = |chunk: Vec<u8>| chunks.blocking_send(Ok(chunk.into())).ok();
     let Meta { revision, quota, .. } = view.meta();
@@ -138,13 +140,16 @@ fn write(view: &View<'_>, chunks: &mpsc::Sender<Result<Bytes, Error>>) -> Option
     let (mut encoder, start) = Encoder::start(LINE, &header);
     send(start)?;
     let mut send_part = |part: Import| send(encoder.part(&part.encode_to_vec()));
-    let leases: Vec<Grant> = view.leases().map(|(id, it)| Grant { id, ttl: it.ttl }).collect();
+    let leases: Vec<Grant> =
+        view.leases().map(|(id, lease)| Grant { id, ttl: lease.ttl }).collect();
     for leases in leases.chunks(LEASES) {
         send_part(Import { leases: leases.to_vec(), kvs: Vec::new() })?;
     }
-    let mut kvs = live(view, (&[0], &[0]), 0).map(|(key, it)| view.load(key, &it)).peekable();
+    let mut kvs =
+        live(view, &[0], &[0], 0).map(|(key, version)| view.load(key, &version)).peekable();
     while kvs.peek().is_some() {
-        let (mut part, mut size) = (Import::default(), 0);
+        let mut part = Import::default();
+        let mut size = 0;
         while let Some(kv) = kvs.next_if(|_| size < FULL_PART) {
             size += kv.encoded_len() + 4;
             part.kvs.push(kv);
@@ -159,13 +164,13 @@ impl Store {
     /// Linearizable.
     ///
     /// # Errors
-    /// The group doesn't answer. The stream ends with an error if a row can't be read.
+    /// The group is unavailable. The stream ends with an error if a row can't be read.
     pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         self.save(self.0.group.snapshot().await?)
     }
 
-    /// Like [`backup`](Self::backup), of this member's copy: it needs no majority, works after the
-    /// member has stopped, and may lack the latest writes.
+    /// Like [`backup`](Self::backup), but reads this member's local copy. It needs no majority and
+    /// works after the member has stopped, but may miss the latest writes.
     ///
     /// # Errors
     /// The node has no copy. The stream ends with an error if a row can't be read.
@@ -182,17 +187,20 @@ impl Store {
         }
         let (sender, mut chunks) = mpsc::channel(2);
         self.0.runtime.spawn_blocking(move || {
-            // The end is sent only if every row was read.
+            // The last chunk is sent only if every row was read, so a partial backup fails
+            // verification.
             let end = snapshot.read(|view| write(view, &sender)).map_err(Error::from).transpose();
             end.map(|end| sender.blocking_send(end).is_ok())
         });
         Ok(stream::poll_fn(move |context| chunks.poll_recv(context)))
     }
 
-    /// Creates a new store from a backup, for other nodes to join. Keys keep their revisions, and
-    /// leases start anew. The store's revision leaps far ahead and all history is compacted, so
-    /// that watchers and caches of the old store start over. If it fails, nothing is left;
-    /// after a crash, a store that refuses reads, transactions and backups.
+    /// Creates a new store from a backup, which other nodes can then join. Keys keep their
+    /// revisions, and lease timers restart. The store's revision jumps far ahead and all history is
+    /// compacted, so that watchers and caches of the old store start over.
+    ///
+    /// A failed restore leaves nothing behind. A crash during the restore leaves a store that
+    /// rejects reads, transactions and backups.
     ///
     /// # Errors
     /// The backup is damaged, the node has a store of that name, or storage fails.
@@ -210,12 +218,12 @@ impl Store {
         Self::restore_over(node, (name, voters), backup, options).await
     }
 
-    /// Like [`restore`](Self::restore), in place of the node's store of that name if it has one.
-    /// **This node's copy of that is deleted.** Its other members stop when they learn of the new
-    /// store, and keep their copies until they [join](Self::join) it.
+    /// Like [`restore`](Self::restore), but replaces the node's existing store of that name, if
+    /// any. **This node's copy of the old store is deleted.** The other members of the old store
+    /// stop when they learn of the new one, and keep their copies until they [join](Self::join) it.
     ///
     /// # Errors
-    /// The name or the number is out of bounds, or the file or storage fails.
+    /// The name or the number of voters is invalid, the file can't be read, or storage fails.
     pub async fn restore_over(
         node: &Node,
         (name, voters): (&str, u8),

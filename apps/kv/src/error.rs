@@ -1,93 +1,97 @@
-//! Errors of using a store.
+//! Errors returned by stores and sharded maps.
 
 use aether_consensus::SubmitError;
 use aether_mesh::memory::Exhausted;
 
-use crate::machine::{MAX_KEY, MAX_OPS, MAX_REQUEST};
+use crate::limits::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 
-/// An error of a call to a store or a sharded map. Except for [`Group`](Self::Group),
-/// [`Unavailable`](Self::Unavailable) and [`Unrecorded`](Self::Unrecorded), the call changed
-/// nothing.
+/// An error from a call to a store or a sharded map. The call changed nothing, unless the error is
+/// [`Group`](Self::Group), [`Unavailable`](Self::Unavailable) or [`Unrecorded`](Self::Unrecorded).
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A key is empty.
-    #[error("a key has at least one byte")]
+    #[error("invalid key: must not be empty")]
     EmptyKey,
     /// A key is too long.
-    #[error("a key has at most {MAX_KEY} bytes")]
+    #[error("key too long: the limit is {MAX_KEY} bytes")]
     LongKey,
     /// A request, or a value after an append, is too large.
-    #[error("a request or value has at most {MAX_REQUEST} bytes")]
+    #[error("request or value too large: the limit is {MAX_REQUEST} bytes")]
     TooLarge,
     /// A response would be too large.
-    #[error("the response would be too large: read in pages, with a limit, and apart from writes")]
+    #[error("response too large: set a limit to read in pages, and separate reads from writes")]
     LargeResponse,
     /// The node lacks the memory for the request or its response.
     #[error(transparent)]
     Memory(#[from] Exhausted),
     /// A transaction has too many comparisons or operations.
-    #[error("a transaction has at most {MAX_OPS} comparisons, and as many operations per branch")]
+    #[error(
+        "transaction too large: the limit is {MAX_OPS} comparisons and {MAX_OPS} operations per \
+         branch"
+    )]
     TooManyOps,
     /// A transaction puts a key and also puts or deletes it again.
-    #[error("a transaction may change a key only once")]
+    #[error("duplicate key in transaction: each key can be changed only once")]
     DuplicateKey,
-    /// A request contradicts itself.
+    /// A request is invalid, for the given reason.
     #[error("{0}")]
     Invalid(&'static str),
-    /// The key whose value or lease was to be kept doesn't exist.
-    #[error("the key doesn't exist")]
+    /// A put has `ignore_value` or `ignore_lease` set, but the key doesn't exist.
+    #[error("key not found")]
     KeyNotFound,
     /// The revision is no longer retained.
-    #[error("revisions before {revision} are compacted: read the current state again")]
+    #[error("revisions before {revision} have been compacted: read the current state again")]
     Compacted {
         /// The oldest revision that can be read or watched.
         revision: i64,
     },
     /// The revision doesn't exist yet.
-    #[error("the revision lies in the future")]
+    #[error("the requested revision is newer than the current revision")]
     FutureRevision,
     /// The store has reached its quota.
-    #[error("the store has reached its quota: delete keys, or raise it")]
+    #[error("storage quota exceeded: delete keys or raise the quota")]
     NoSpace,
     /// The lease has expired or was revoked.
-    #[error("the lease has expired or was revoked")]
+    #[error("lease not found: it has expired or was revoked")]
     LeaseNotFound,
-    /// A lease with that id exists.
-    #[error("a lease with that id exists")]
+    /// A lease with the requested id already exists.
+    #[error("a lease with this id already exists")]
     LeaseExists,
     /// A lease's time to live is too long.
-    #[error("a lease lives at most 9,000,000,000 seconds")]
+    #[error("lease TTL too large: the limit is 9,000,000,000 seconds")]
     LongLease,
-    /// The lock of a fence is no longer held.
-    #[error("the lock was lost, so its token is stale")]
+    /// The lock that a fence refers to is no longer held.
+    #[error("stale fencing token: the lock is no longer held")]
     Stale,
     /// The request id was already used for another request.
-    #[error("that request id was used for a different request")]
+    #[error("request id was already used for a different request")]
     ReusedId,
-    /// The request, or an earlier one with its id, took effect, but its response was too large to
-    /// keep.
-    #[error("the request has taken effect, but its response was too large to keep")]
+    /// The request, or an earlier request with the same id, was applied, but its response was too
+    /// large to keep.
+    #[error("the request was applied, but its response was too large to keep")]
     Unrecorded,
-    /// The store holds only a part of a backup.
-    #[error("restoring this store was interrupted: restore it again, in place of this one")]
+    /// A restore was interrupted, so the store holds only part of the backup.
+    #[error("incomplete store: a restore was interrupted; restore the backup again to replace it")]
     Incomplete,
     /// A setting's value isn't JSON of the expected type.
-    #[error("the value doesn't fit the setting's type: {reason}")]
+    #[error("invalid value for the setting's type: {reason}")]
     Type {
-        /// The reason.
+        /// The error from the JSON encoder or decoder.
         reason: String,
     },
-    /// A shard doesn't own the key. Calls wait for the one that does, and never return this.
-    #[error("the key is on its way to another shard")]
+    /// The shard doesn't own the key. Public calls never return this error: they retry until they
+    /// reach the owner.
+    #[error("the key is being moved to another shard")]
     Moving,
-    /// No replica of a shard has answered in time. The outcome is unknown.
-    #[error("the shard doesn't answer, and the outcome is unknown: {reason}")]
+    /// No replica of the shard responded in time. The outcome is unknown.
+    #[error("shard unavailable, the request may or may not have been applied: {reason}")]
     Unavailable {
-        /// The reason for which the last attempt failed.
+        /// Why the last attempt failed.
         reason: String,
     },
-    /// The group failed to answer. Unless the cause says otherwise, the outcome is unknown.
+    /// The Raft group failed to handle the call. The outcome is unknown unless the cause says
+    /// otherwise.
     #[error(transparent)]
     Group(#[from] SubmitError),
 }

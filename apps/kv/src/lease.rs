@@ -1,4 +1,4 @@
-//! Leases: keys that are deleted unless their owner keeps renewing them.
+//! Leases, which delete their keys unless the holder keeps renewing them.
 
 use std::time::Duration;
 
@@ -11,17 +11,18 @@ use crate::{
     store::Store,
 };
 
-/// The shortest and the longest time to live, in seconds. A shorter one would not survive an
-/// election.
-const TTL: (i64, i64) = (2, 9_000_000_000);
+/// The minimum time to live. A shorter lease would not survive a leader election.
+const MIN_TTL_SECONDS: i64 = 2;
+/// The maximum time to live.
+const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 /// The delay after a failed renewal.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// A lease that is renewed for as long as this handle exists. Keys that are
 /// [put with it](crate::rpc::RequestOp::put_leased) are deleted when it ends.
 ///
-/// It lives at least its time to live after the last acknowledged renewal was sent, and longer if
-/// the leader changes meanwhile. Dropping the handle lets it run out.
+/// The lease stays valid for at least its time to live after the last acknowledged renewal was
+/// sent, and longer if the leader changes. Dropping the handle lets the lease expire.
 #[derive(Debug)]
 pub struct Lease {
     store: Store,
@@ -32,16 +33,18 @@ pub struct Lease {
 }
 
 impl Store {
-    /// Takes a lease with a time to live of at least two seconds, rounded up to whole ones.
+    /// Grants a lease. `ttl` is rounded up to whole seconds, with a minimum of two.
     ///
     /// # Errors
-    /// The store is full, or the group doesn't answer.
+    /// The store is full, or the group is unavailable.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX);
         let clock = Clock::start();
         let (Grant { id, ttl }, _) = self.grant(0, seconds).await?;
-        let ((sender, alive), mut renewal) = (watch::channel(()), JoinSet::new());
-        let (store, ttl) = (self.clone(), Duration::from_secs(ttl.unsigned_abs()));
+        let (sender, alive) = watch::channel(());
+        let mut renewal = JoinSet::new();
+        let store = self.clone();
+        let ttl = Duration::from_secs(ttl.unsigned_abs());
         let renew = async move {
             keep_alive(&store, id, ttl, clock).await;
             drop(sender);
@@ -50,19 +53,21 @@ impl Store {
         Ok(Lease { store: self.clone(), id, alive, _renewal: renewal })
     }
 
-    /// Grants a lease, with a random id for 0. Returns it, and the store's revision.
+    /// Grants a lease, choosing a random id if `id` is 0. Returns the grant and the store's
+    /// revision.
     pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<(Grant, i64), Error> {
-        if ttl > TTL.1 {
+        if ttl > MAX_TTL_SECONDS {
             return Err(Error::LongLease);
         }
-        #[expect(clippy::disallowed_methods, reason = "the id is drawn before the command is made")]
+        #[expect(clippy::disallowed_methods, reason = "the id is chosen outside the state machine")]
         let id = if id == 0 { (rand::random::<u64>() >> 1 | 1).cast_signed() } else { id };
-        let grant = Grant { id, ttl: ttl.max(TTL.0) };
+        let grant = Grant { id, ttl: ttl.max(MIN_TTL_SECONDS) };
         Ok((grant, self.submit(Op::Grant(grant)).await?.revision()))
     }
 }
 
-/// Renews a lease that was requested when `clock` started. Returns when it may have ended.
+/// Keeps renewing a lease that was requested when `clock` started. Returns once the lease may have
+/// ended.
 async fn keep_alive(store: &Store, id: i64, ttl: Duration, clock: Clock) {
     let mut renewed = aether_core::Time::ZERO;
     loop {
@@ -94,16 +99,16 @@ impl Lease {
         self.id
     }
 
-    /// Waits until the lease may have ended: it could not be renewed in time, or a renewal found it
-    /// revoked. Unless this process was paused, that is before the store lets it expire.
+    /// Waits until the lease may have ended, because it could not be renewed in time or was found
+    /// to be revoked. Returns before the store expires the lease, unless this process was paused.
     pub async fn lost(&self) {
         let _ = self.alive.clone().changed().await;
     }
 
-    /// Ends the lease now, and deletes its keys in one revision.
+    /// Revokes the lease and deletes its keys in one revision.
     ///
     /// # Errors
-    /// The lease has already ended, or the group doesn't answer.
+    /// The lease has already ended, or the group is unavailable.
     pub async fn revoke(self) -> Result<(), Error> {
         self.store.submit(Op::Revoke(self.id)).await.map(drop)
     }

@@ -1,7 +1,7 @@
-//! A key-value store with one current truth, for configuration, locks, leaders and registries.
+//! A linearizable key-value store for configuration, locks, leader election and service registries.
 //!
 //! A [`Store`] is one Raft group with the semantics of etcd v3: revisions, ranges, transactions,
-//! watches and leases. Every node that has joined it holds all of it and takes every call.
+//! watches and leases. Every member holds a full copy and accepts every call.
 //!
 //! ```
 //! use std::time::Duration;
@@ -31,18 +31,38 @@
 //! In reading order:
 //!
 //! - [`Store`], with the requests and responses in [`rpc`].
-//! - [`Watch`]: the changes from a revision on.
-//! - [`Lease`], [`Lock`] and [`Fence`]: keys that end with their owner; locks and elections.
-//! - [`Setting`]: a typed value that is watched.
-//! - [`ShardedMap`]: more data than one store writes, spread over many.
-//! - `Door`: the server for etcd's clients.
+//! - [`Watch`]: a stream of changes, starting at a revision.
+//! - [`Lease`], [`Lock`] and [`Fence`]: expiring keys, locks and elections.
+//! - [`Setting`]: a typed value that can be watched.
+//! - [`ShardedMap`]: a map that is spread over many Raft groups, for more data and writes.
+//! - `Door`: the server for the etcd-compatible API.
 //!
-//! The state machine and its row layout are in `machine`. `maintenance` expires leases and
-//! compacts.
+//! # Source layout
+//!
+//! A module imports only from the rows above its own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `limits` | size limits of keys and requests |
+//! | `rpc` | etcd's messages, in protobuf and JSON |
+//! | `error` | errors of calls to a store or a sharded map |
+//! | `machine` | the state machine and its row layout |
+//! | `maintenance` | submitting commands, expiring leases, compacting the history |
+//! | `hub` | matching new events to the watches on a member |
+//! | `store` | the handle: opening, membership, reads and writes |
+//! | `watch` | watches |
+//! | `lease` | leases and their renewal |
+//! | `lock` | locks and elections |
+//! | `setting` | typed values |
+//! | `backup` | backing up and restoring a store |
+//! | `sharded` | sharded maps |
+//! | `server` | the etcd-compatible API |
 
 mod backup;
 mod error;
+mod hub;
 mod lease;
+mod limits;
 mod lock;
 mod machine;
 mod maintenance;
@@ -53,18 +73,18 @@ mod store;
 mod watch;
 
 #[cfg(feature = "door")]
-mod door;
+mod server;
 
 pub use aether_consensus::raft::{OpenError, Ticket};
 
 #[cfg(feature = "door")]
-pub use self::door::Door;
+pub use self::server::Door;
 pub use self::{
     backup::{Backup, RestoreError},
     error::Error,
     lease::Lease,
+    limits::{MAX_KEY, MAX_OPS, MAX_REQUEST},
     lock::{Fence, Lock},
-    machine::{MAX_KEY, MAX_OPS, MAX_REQUEST},
     setting::Setting,
     sharded::ShardedMap,
     store::{Options, Status, Store},

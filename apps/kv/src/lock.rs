@@ -1,7 +1,8 @@
-//! Locks and elections, with the keys that etcd's clients use, so that all exclude each other.
+//! Locks and elections. They use the same key layout as etcd's client libraries, so both kinds of
+//! client can contend for the same lock.
 //!
-//! Each contender puts the key `NAME/LEASE`. The oldest key holds the lock, and each other one
-//! waits for the deletion of the one before it.
+//! Each contender puts the key `NAME/LEASE`. The contender with the oldest key holds the lock.
+//! Every other contender waits for its predecessor's key to be deleted.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 
 use crate::{
     error::Error,
+    hub::Filter,
     lease::Lease,
     machine::meter::Cost,
     rpc::{
@@ -16,42 +18,45 @@ use crate::{
         TxnResponse,
     },
     store::Store,
-    watch::{Filter, Watcher},
+    watch::Watcher,
 };
 
-/// The proof of holding a lock at one time.
+/// Identifies one acquisition of a lock, so that writes can be made conditional on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     /// The holder's key.
     pub key: Bytes,
-    /// The fencing token: a number that grows with each holder of the lock. Another system that
-    /// refuses tokens below the highest that it has seen is safe from former holders.
+    /// The fencing token, which increases with each new holder of the lock. An external system can
+    /// shut out former holders by rejecting tokens below the highest that it has seen.
     pub token: i64,
 }
 
 /// A held lock, or a won election. Dropping it releases it in the background.
 ///
-/// A holder that is paused or cut off loses the lock without knowing. Exclusion is therefore
-/// certain only for writes that are [fenced](Store::fenced), or whose target checks the token.
+/// A holder that is paused or partitioned can lose the lock without noticing. Mutual exclusion is
+/// therefore guaranteed only for [fenced](Store::fenced) writes, and for writes to a system that
+/// checks the fencing token.
 #[derive(Debug)]
 pub struct Lock {
     lease: Lease,
     claim: Claim,
 }
 
-/// A contender's key, which is deleted in the background on drop unless it is kept.
+/// A contender's key. Dropping the claim deletes the key in the background, unless `is_kept` is
+/// set.
 #[derive(Debug)]
 pub(crate) struct Claim {
     store: Store,
     fence: Fence,
     is_kept: bool,
-    /// The revision of its put, while it waits. If the key has changed since, the client has asked
-    /// another member, and may hold the lock by now.
+    /// The revision of the key's put, while the contender is waiting. If the key was modified
+    /// since, the client has retried through another member and may hold the lock, so the key must
+    /// stay.
     queued_at: Option<i64>,
 }
 
 impl Claim {
-    /// Leaves the key to its lease.
+    /// Keeps the key after the claim is dropped. It is still deleted when its lease ends.
     #[cfg(feature = "door")]
     pub(crate) fn keep(mut self) -> Fence {
         self.is_kept = true;
@@ -62,7 +67,8 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if !self.is_kept {
-            let (store, Fence { key, token }) = (self.store.clone(), &self.fence);
+            let store = self.store.clone();
+            let Fence { key, token } = &self.fence;
             let is_own = self.queued_at.map(|revision| Compare::modified_at(key, revision));
             let is_own = is_own.unwrap_or_else(|| Compare::created_at(key, *token));
             let delete = TxnRequest::new([is_own], [RequestOp::delete(key)]);
@@ -71,7 +77,7 @@ impl Drop for Claim {
     }
 }
 
-/// Returns the request for one contender: the oldest, or the newest up to a token.
+/// Builds a request that reads one contender's key: the oldest, or the newest up to `max_token`.
 pub(crate) fn contender(name: &[u8], order: SortOrder, max_token: i64) -> RangeRequest {
     RangeRequest {
         limit: 1,
@@ -83,11 +89,11 @@ pub(crate) fn contender(name: &[u8], order: SortOrder, max_token: i64) -> RangeR
 }
 
 impl Store {
-    /// Waits, without a timeout, for a lock. Waiters get it in the order of their arrival. It is
-    /// lost if this node can't reach the store for `ttl`. Cancel safe.
+    /// Acquires a lock, waiting without a timeout. Waiters are served in order of arrival. The lock
+    /// is lost if this node can't reach the store for `ttl`. Cancel safe.
     ///
     /// # Errors
-    /// The lease ended while waiting, or the group doesn't answer.
+    /// The lease ended while waiting, or the group is unavailable.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, Error> {
         self.campaign(name, [], ttl).await
     }
@@ -95,7 +101,7 @@ impl Store {
     /// Like [`lock`](Self::lock), with a value that others see through [`leader`](Self::leader).
     ///
     /// # Errors
-    /// The lease ended while waiting, or the group doesn't answer.
+    /// The lease ended while waiting, or the group is unavailable.
     pub async fn campaign(
         &self,
         name: impl AsRef<[u8]>,
@@ -114,15 +120,15 @@ impl Store {
     /// Returns the key and value of a lock's holder. Its `create_revision` is the fencing token.
     ///
     /// # Errors
-    /// The group doesn't answer.
+    /// The group is unavailable.
     pub async fn leader(&self, name: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         Ok(self.range(contender(name.as_ref(), SortOrder::Ascend, 0)).await?.kvs.pop())
     }
 
-    /// Runs operations atomically, if the fence's lock is still held at that point.
+    /// Runs operations atomically, only if the fence's lock is still held.
     ///
     /// # Errors
-    /// [`Error::Stale`] if it isn't, and otherwise as for [`txn`](Self::txn).
+    /// [`Error::Stale`] if the lock is no longer held. Otherwise the same as [`txn`](Self::txn).
     pub async fn fenced(
         &self,
         fence: &Fence,
@@ -138,44 +144,51 @@ impl Store {
         self.fenced(fence, [RequestOp::delete(&fence.key)]).await
     }
 
-    /// Queues for a lock under a lease, and waits for the turn.
+    /// Joins a lock's queue with a lease, and waits until the lock is acquired.
     pub(crate) async fn acquire(
         &self,
         name: &[u8],
         value: &[u8],
         lease: i64,
     ) -> Result<Claim, Error> {
-        // On a task of its own: if the caller gives up, the key must still be found and deleted.
-        let (store, value) = (self.clone(), value.to_vec());
+        // Runs in its own task, so that the claim is dropped and its key deleted even if the caller
+        // cancels.
+        let store = self.clone();
+        let value = value.to_vec();
         let key = [name, format!("/{lease:x}").as_bytes()].concat();
         let enqueued = self.0.runtime.spawn(async move { store.enqueue(key, value, lease).await });
         let mut claim = enqueued.await.map_err(|_| aether_consensus::SubmitError::Closed)??;
         let Fence { key, token } = claim.fence.clone();
         loop {
             let before = contender(name, SortOrder::Descend, token - 1);
-            let done = self.fenced(&claim.fence, [before.into()]).await.map_err(|it| match it {
-                Error::Stale => Error::LeaseNotFound,
-                error => error,
-            })?;
-            let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
+            let done =
+                self.fenced(&claim.fence, [before.into()]).await.map_err(|error| match error {
+                    Error::Stale => Error::LeaseNotFound,
+                    error => error,
+                })?;
+            let mut ranges = done.responses.iter().flat_map(|op| &op.response_range);
             let Some(before) = ranges.find_map(|range| range.kvs.first()) else {
-                (claim.is_kept, claim.queued_at) = (false, None);
+                claim.is_kept = false;
+                claim.queued_at = None;
                 return Ok(claim);
             };
-            // It is known to wait now, whichever request put it first.
+            // The key doesn't hold the lock, so it is safe to delete on cancellation even if an
+            // earlier request created it.
             claim.is_kept = false;
             self.deletion_of([&key, &before.key], done.revision()).await?;
         }
     }
 
     async fn enqueue(self, key: Vec<u8>, value: Vec<u8>, lease: i64) -> Result<Claim, Error> {
-        let (put, get) = (RequestOp::put_leased(&key, &value, lease), RequestOp::get(&key));
-        // A repeated request keeps its place in the queue, and takes the key over.
+        let put = RequestOp::put_leased(&key, &value, lease);
+        let get = RequestOp::get(&key);
+        // A retry keeps its place in the queue, because a put doesn't change `create_revision`.
         let done = self.txn(TxnRequest::new([], [get, put])).await?;
-        let mut ranges = done.responses.iter().flat_map(|it| &it.response_range);
+        let mut ranges = done.responses.iter().flat_map(|op| &op.response_range);
         let known = ranges.find_map(|range| range.kvs.first()).map(|kv| kv.create_revision);
         let fence = Fence { key: key.into(), token: known.unwrap_or(done.revision()) };
-        // A key from an earlier request may be holding the lock, and is not this one's to delete.
+        // A key from an earlier request may already hold the lock, so this claim must not delete
+        // it.
         Ok(Claim { store: self, fence, is_kept: known.is_some(), queued_at: Some(done.revision()) })
     }
 
@@ -187,7 +200,8 @@ impl Store {
     ) -> Result<(), Error> {
         let mut watcher = Watcher::new(self, Cost::UNENCODED);
         for (id, key) in (0..).zip(keys) {
-            let (key, start) = (key.clone(), after + 1);
+            let key = key.clone();
+            let start = after + 1;
             match watcher.add(id, Filter { key, start, skips_puts: true, ..Filter::default() }) {
                 Err(Error::Compacted { .. }) => return Ok(()),
                 added => added?,
@@ -198,14 +212,15 @@ impl Store {
 }
 
 impl Lock {
-    /// Returns the proof of holding the lock.
+    /// Returns the fence for this acquisition of the lock.
     pub const fn fence(&self) -> &Fence {
         &self.claim.fence
     }
 
     /// Waits until the lock may be lost: its lease could not be renewed, or its key was deleted.
     pub async fn lost(&self) {
-        let (store, Fence { key, token }) = (&self.claim.store, &self.claim.fence);
+        let store = &self.claim.store;
+        let Fence { key, token } = &self.claim.fence;
         let deleted = async {
             let local = RangeRequest { serializable: true, ..RangeRequest::key(key) };
             while let Ok(found) = store.range(local.clone()).await
@@ -220,10 +235,10 @@ impl Lock {
         }
     }
 
-    /// Changes the value that others see, without a new election.
+    /// Changes the leader's published value, without a new election.
     ///
     /// # Errors
-    /// The lock was lost, or the group doesn't answer.
+    /// The lock was lost, or the group is unavailable.
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<(), Error> {
         let put = proclamation(self.fence(), Bytes::copy_from_slice(value.as_ref()));
         self.claim.store.fenced(self.fence(), [put]).await.map(drop)
@@ -232,7 +247,7 @@ impl Lock {
     /// Releases the lock.
     ///
     /// # Errors
-    /// The lock was lost before, or the group doesn't answer.
+    /// The lock was already lost, or the group is unavailable.
     pub async fn release(mut self) -> Result<(), Error> {
         self.claim.is_kept = true;
         let released = self.claim.store.release(&self.claim.fence).await;

@@ -20,7 +20,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-pub use self::validate::{MAX_KEY, MAX_OPS, MAX_REQUEST};
 pub(crate) use self::{
     compaction::has_garbage,
     validate::{Extent, check_id, check_key, extent, validate},
@@ -29,36 +28,37 @@ use self::{
     meter::{Cost, Meter},
     range::Ties,
     rows::{Meta, Rows as _, Writer},
-    shard::{Handoff, Points},
+    shard::{Handoff, Slots},
 };
 use crate::{
     error::Error,
+    limits::MAX_REQUEST,
     rpc::{DeleteRangeRequest, KeyValue, PutRequest, ResponseHeader, TxnRequest, TxnResponse},
 };
 
 const REQUEST: Domain = Domain::new("aether 2026-12 kv request v1");
 
-/// The size beyond which no response is short enough to be remembered. The size of a key is less
-/// than eight times the length of its encoding.
+/// The metered size above which a response is certainly too large to store for retries. A key's
+/// metered size is less than eight times its encoded length.
 const MAX_REMEMBERED: u64 = 8 * MAX_REQUEST as u64;
 
-/// The memory for the responses of commands, which every member builds. It is apart from the
-/// process's budget, so that no read takes what the submitter of a write has counted on.
+/// The memory budget for responses to commands, which every member builds. It is separate from the
+/// global budget, so that reads can't use up memory that a submitted write relies on.
 static RESPONSES: LazyLock<Budget> = LazyLock::new(|| Budget::new(Budget::global().capacity() / 2));
 
-/// An entry of the store's log: protobuf, as a CBOR byte string.
+/// An entry in the Raft log: protobuf, wrapped in a CBOR byte string.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Command {
-    /// The id under which the result is remembered, if the client may repeat the request.
+    /// The request id under which the response is stored for retries. Empty if there is none.
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) once: Bytes,
     #[prost(oneof = "Op", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18, 19, 21")]
     pub(crate) op: Option<Op>,
-    /// The point that the store must own, if it is a shard.
+    /// For a shard, the hash slot that it must own for the command to apply.
     #[prost(uint32, optional, tag = "14")]
-    pub(crate) point: Option<u32>,
-    /// Whether the leases that it starts note the log's time. No decision depends on that, so a
-    /// member may ignore it.
+    pub(crate) slot: Option<u32>,
+    /// Whether a lease that this command grants or renews records the log timestamp. No decision
+    /// depends on the timestamp, so a member may ignore this flag.
     #[prost(bool, tag = "20")]
     pub(crate) is_timed: bool,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Command {
 pub(crate) enum Op {
     #[prost(message, tag = "2")]
     Txn(TxnRequest),
-    /// Adds the value to the end of the key's.
+    /// Appends to a key's value.
     #[prost(message, tag = "3")]
     Append(PutRequest),
     #[prost(message, tag = "4")]
@@ -80,35 +80,35 @@ pub(crate) enum Op {
     Expire(Expiry),
     #[prost(int64, tag = "8")]
     Compact(i64),
-    /// Deletes some of what is compacted or forgotten.
+    /// Deletes a batch of compacted records and of expired stored responses.
     #[prost(message, tag = "9")]
     Purge(()),
     #[prost(uint64, tag = "10")]
     SetQuota(u64),
-    /// Like `Advance`, to a revision of 16 digits. Only older logs have it.
+    /// Like `Advance`, but jumps to a 16-digit revision. Only occurs in logs of older releases.
     #[prost(int64, tag = "11")]
     Leap(i64),
     #[prost(message, tag = "12")]
     Import(Import),
-    /// Makes a revision without changes, and compacts the one before, which a full store can't
-    /// leave behind by a put.
+    /// Creates an empty revision and compacts the history before it. A full store needs this to
+    /// free its last revision, because it rejects the put that would create a new one.
     #[prost(message, tag = "13")]
     Skip(()),
-    /// Makes a new store a shard with these points.
+    /// Turns a new store into a shard that owns these hash slots.
     #[prost(message, tag = "15")]
-    Own(Points),
-    /// Puts the keys of a sorted list, up to the first that the shard doesn't own.
+    Own(Slots),
+    /// Puts keys from a sorted list, stopping at the first key that the shard doesn't own.
     #[prost(message, tag = "16")]
     Load(Import),
-    /// Gives up the shard's lowest points, but keeps their keys.
+    /// Gives up ownership of the shard's lowest hash slots, but keeps their keys.
     #[prost(message, tag = "17")]
-    Release(Points),
+    Release(Slots),
     #[prost(message, tag = "18")]
     Adopt(Handoff),
     /// Deletes keys that another shard has adopted.
     #[prost(message, tag = "19")]
     Discard(DeleteRangeRequest),
-    /// Moves far beyond this revision and the store's own, and compacts all before.
+    /// Jumps far past both this revision and the current one, and compacts all history.
     #[prost(int64, tag = "21")]
     Advance(i64),
 }
@@ -122,15 +122,15 @@ pub(crate) struct Grant {
     pub(crate) ttl: i64,
 }
 
-/// A leader's finding that a lease was not renewed in time.
+/// A leader's claim that a lease was not renewed in time.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Expiry {
     #[prost(int64)]
     pub(crate) id: i64,
-    /// The renewal that has run out.
+    /// The serial number of the renewal that has expired.
     #[prost(uint64)]
     pub(crate) renewal: u64,
-    /// The term in which the leader found that.
+    /// The Raft term in which the leader detected the expiry.
     #[prost(uint64)]
     pub(crate) term: u64,
 }
@@ -156,12 +156,15 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// The result of a command that has taken effect.
+/// The result of a command that was applied.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) response: TxnResponse,
-    /// The log's time, in milliseconds since 1970.
-    #[cfg_attr(not(any(test, feature = "door")), expect(dead_code, reason = "only for the door"))]
+    /// The command's log timestamp, in milliseconds since the Unix epoch.
+    #[cfg_attr(
+        not(any(test, feature = "door")),
+        expect(dead_code, reason = "only the server reads it")
+    )]
     pub(crate) time: u64,
     _memory: Reservation,
 }
@@ -174,13 +177,15 @@ impl StateMachine for Machine {
     type Reply = Result<Outcome, Error>;
 
     fn apply(&self, context: &Context<'_>, command: Command, state: &mut State<'_>) -> Self::Reply {
-        // Skipping it would make this member's state differ from the others'.
-        let op = command.op.expect("the log has a command of a later release: upgrade this node");
+        // Skipping an unknown command would make this member's state diverge.
+        let op = command
+            .op
+            .expect("unknown command in the log, written by a newer release: upgrade this node");
         let mut writer = Writer::new(state, if command.is_timed { context.time } else { 0 });
-        command.point.map_or(Ok(()), |point| writer.meta.check_owner(point))?;
+        command.slot.map_or(Ok(()), |slot| writer.meta.check_owner(slot))?;
         let mut meter = Meter::within(&RESPONSES, Cost::UNENCODED, u64::MAX);
         let result = match command.once.is_empty() {
-            true => run(context, op, &mut writer, (Ties::Ascending, &mut meter)),
+            true => run(context, op, &mut writer, Ties::Ascending, &mut meter),
             false => run_once(context, &command.once, op, &mut writer, &mut meter),
         };
         writer.finish();
@@ -196,7 +201,8 @@ fn run(
     context: &Context<'_>,
     op: Op,
     writer: &mut Writer<'_, '_>,
-    (ties, meter): (Ties, &mut Meter),
+    ties: Ties,
+    meter: &mut Meter,
 ) -> Result<TxnResponse, Error> {
     match op {
         Op::Txn(request) => return txn::execute(writer, &request, ties, meter),
@@ -214,9 +220,9 @@ fn run(
             writer.meta.revision += 1;
             writer.meta.compacted = writer.meta.revision;
         }
-        Op::Own(points) => _ = writer.meta.points.get_or_insert(points),
+        Op::Own(slots) => _ = writer.meta.slots.get_or_insert(slots),
         Op::Load(Import { kvs, .. }) => return shard::load(writer, kvs),
-        Op::Release(points) => shard::release(writer, points),
+        Op::Release(slots) => shard::release(writer, slots),
         Op::Adopt(handoff) => shard::adopt(writer, handoff, context.time),
         Op::Discard(range) => shard::discard(writer, &range),
         Op::Import(Import { leases, kvs }) => {
@@ -229,7 +235,8 @@ fn run(
     Ok(TxnResponse { header: ResponseHeader::at(revision), succeeded: true, responses: Vec::new() })
 }
 
-/// Runs a request unless it has run before. A request that fails is not remembered.
+/// Runs a request and stores its response, or returns the stored response if the id was seen
+/// before. Errors are not stored.
 fn run_once(
     context: &Context<'_>,
     id: &[u8],
@@ -237,6 +244,7 @@ fn run_once(
     writer: &mut Writer<'_, '_>,
     meter: &mut Meter,
 ) -> Result<TxnResponse, Error> {
+    // The stored response is replicated state, so it must not depend on this member's free memory.
     meter.assure(MAX_REMEMBERED);
     let mut bytes = Vec::new();
     op.encode(&mut bytes);
@@ -244,10 +252,11 @@ fn run_once(
     if let Some(row) = writer.get(&rows::result_key(id)) {
         let response = row.strip_prefix(digest.as_bytes()).ok_or(Error::ReusedId)?;
         meter.add(response.len() as u64)?;
-        let response = TxnResponse::decode(response).ok().filter(|it| it.header.is_some());
+        // A response that was too large is stored as no bytes, and so has no header.
+        let response = TxnResponse::decode(response).ok().filter(|stored| stored.header.is_some());
         return response.ok_or(Error::Unrecorded);
     }
-    let response = run(context, op, writer, (Ties::Descending, meter))?;
+    let response = run(context, op, writer, Ties::Descending, meter)?;
     let is_small = meter.is_assured() && response.encoded_len() <= MAX_REQUEST;
     let kept = is_small.then(|| response.encode_to_vec());
     writer.remember(id, context.time, [digest.as_ref(), &kept.unwrap_or_default()].concat());

@@ -1,4 +1,4 @@
-//! The leader's chores: expiring leases, and compacting the history.
+//! The leader's background tasks: expiring leases and compacting the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -23,37 +23,38 @@ use crate::{
 
 /// The interval at which leases are checked.
 const LEASE_TICK: Duration = Duration::from_millis(200);
-/// The time that a new leader gives holders to reconnect, unless their lease is shorter.
+/// How long a new leader gives lease holders to reconnect, capped at each lease's time to live.
 const GRACE: Duration = Duration::from_secs(30);
 /// The interval at which the timers of revoked leases are dropped.
 const SWEEP: Duration = Duration::from_secs(60);
-/// The difference up to which a timer and the wall clock agree on the time that a lease has left.
+/// How far the local timer and the wall clock may disagree on a lease's remaining time.
 #[cfg(feature = "door")]
 const TOLERANCE: Duration = Duration::from_secs(1);
 /// The maximum leases expired per tick.
 const MAX_EXPIRIES: usize = 2048;
 /// The interval at which the history is checked.
 const COMPACTION_TICK: Duration = Duration::from_secs(1);
-/// The number of steps in which the history's age is tracked.
+/// How often the current revision is sampled per `history` period, to track the age of revisions.
 const STEPS: u32 = 12;
 
 pub(crate) async fn submit(group: &RaftGroup<Machine>, op: Op) -> Result<TxnResponse, Error> {
     Ok(submit_once(group, Bytes::new(), op).await?.response)
 }
 
-/// Submits an operation, at most once for an id that isn't empty.
+/// Submits an operation. If the request id `once` is not empty, the operation runs at most once.
 pub(crate) async fn submit_once(
     group: &RaftGroup<Machine>,
     once: Bytes,
     op: Op,
 ) -> Result<Outcome, Error> {
-    group.submit(&Command { once, op: Some(op), point: None, is_timed: true }).await?.reply
+    group.submit(&Command { once, op: Some(op), slot: None, is_timed: true }).await?.reply
 }
 
 /// A timer for each lease, which every member runs on its own monotonic clock.
 ///
-/// A timer starts when this member sees a renewal, which is after the holder sent it. So no lease
-/// ends early, whatever the wall clocks do. It ends late if the leader has restarted meanwhile.
+/// A timer starts when this member sees a renewal, which is after the holder sent it. So a lease
+/// never expires early, regardless of wall clocks. It expires late if the leader has restarted
+/// since the renewal.
 #[derive(Debug)]
 pub(crate) struct LeaseTimers {
     clock: Clock,
@@ -64,9 +65,9 @@ pub(crate) struct LeaseTimers {
 struct Timers {
     leases: BTreeMap<i64, (LeaseRow, Time)>,
     by_deadline: BTreeSet<(Time, i64)>,
-    /// The number of the latest renewal seen.
+    /// The serial number of the latest renewal seen.
     seen: u64,
-    /// The term in which this member has led most recently.
+    /// The most recent term in which this member was the leader.
     term: u64,
     swept: Time,
 }
@@ -86,7 +87,8 @@ impl Timers {
         }
     }
 
-    /// Follows the renewals, and returns the expiries that a leader of this term should submit.
+    /// Restarts the timers of renewed leases. If this member is the leader (in term `leads_in`),
+    /// returns the expiries to submit.
     fn tick(&mut self, rows: &impl Rows, now: Time, leads_in: Option<u64>) -> Vec<Expiry> {
         let serial = rows.meta().serial;
         if serial > self.seen {
@@ -101,6 +103,7 @@ impl Timers {
         }
         let Some(term) = leads_in else { return Vec::new() };
         if std::mem::replace(&mut self.term, term) != term {
+            // Holders could not renew during the election, so a new leader grants a grace period.
             for (id, (lease, deadline)) in self.leases.clone() {
                 self.set(id, Some((lease, deadline.max(now + GRACE.min(ttl(&lease))))));
             }
@@ -130,11 +133,11 @@ impl LeaseTimers {
         self.timers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the time that a lease has left at least, whichever member leads when it ends.
+    /// Returns a lower bound on a lease's remaining time that holds even if the leader changes.
     ///
-    /// This member's timer started late if it was down or behind at the renewal. The time of that
-    /// is in the log, but by the leader's clock. So if the timer and this node's wall clock
-    /// disagree, a command without effect finds out the log's time.
+    /// This member's timer started late if the member was down or lagging during the renewal. The
+    /// log has the renewal's timestamp, but from the leader's clock. So if the timer disagrees with
+    /// this node's wall clock, a no-op command is submitted to get the current log timestamp.
     #[cfg(feature = "door")]
     pub(crate) async fn remaining(
         &self,
@@ -152,7 +155,7 @@ impl LeaseTimers {
         };
         let mut by_log = left_at(Clock::wall_millis());
         if by_log.abs_diff(by_timer) > TOLERANCE {
-            // No lease has the renewal 0.
+            // This is a no-op, because renewal numbers start at 1.
             let nothing = submit_once(group, Bytes::new(), Op::Expire(Expiry::default())).await;
             by_log = nothing.map_or(by_log, |outcome| left_at(outcome.time));
         }
@@ -161,9 +164,13 @@ impl LeaseTimers {
 
     /// Runs until the member stops.
     pub(crate) async fn run(self: Arc<Self>, group: RaftGroup<Machine>) {
-        while let (Ok(status), Ok(snapshot)) = (group.status(), group.local_snapshot()) {
-            // Read after the snapshot was taken, so that it is later than each renewal in it.
-            let (now, term) = (self.clock.now(), status.is_leader().then_some(status.term));
+        while let Ok(status) = group.status()
+            && let Ok(snapshot) = group.local_snapshot()
+        {
+            // Read the clock after taking the snapshot, so that `now` is later than every renewal
+            // in it.
+            let now = self.clock.now();
+            let term = status.is_leader().then_some(status.term);
             let due = snapshot.read(|view| self.lock().tick(view, now, term)).unwrap_or_default();
             let index = snapshot.index();
             drop(snapshot);
@@ -176,36 +183,47 @@ impl LeaseTimers {
     }
 }
 
-/// Compacts revisions once they are older than `history`, or sooner near the quota, and deletes
-/// what is compacted. Runs until the member stops.
+/// Compacts revisions once they are older than `history`, or sooner when the store nears its quota,
+/// and purges the compacted records. Runs until the member stops.
 pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
-    let (clock, mut samples) = (Clock::start(), VecDeque::<(Time, i64)>::new());
-    let (mut old, mut previous, mut is_warned) = (0, 0, false);
-    let (mut applied, mut is_tight) = (0, false);
+    let clock = Clock::start();
+    let mut samples = VecDeque::<(Time, i64)>::new();
+    // The newest revision that is known to be older than `history`.
+    let mut aged_revision = 0;
+    let mut previous_revision = 0;
+    let mut is_warned = false;
+    let mut applied = 0;
+    let mut is_near_quota = false;
     while let Ok(status) = group.status() {
-        // After a round in which nothing was written, only the history's age can make work.
-        if std::mem::replace(&mut applied, status.applied) == status.applied && !is_tight {
+        // While nothing is written, new work only arises as revisions age, so check less often.
+        if std::mem::replace(&mut applied, status.applied) == status.applied && !is_near_quota {
             let written = group.wait_for(|status| status.applied > applied);
             let _ = tokio::time::timeout(history / STEPS, written).await;
         }
         tokio::time::sleep(COMPACTION_TICK).await;
-        let (now, Ok(meta)) = (clock.now(), group.query_local(|_, view| view.meta())) else {
-            continue;
-        };
+        let now = clock.now();
+        let Ok(meta) = group.query_local(|_, view| view.meta()) else { continue };
         if samples.back().is_none_or(|(at, _)| now >= *at + history / STEPS) {
             samples.push_back((now, meta.revision));
         }
         while let Some((_, revision)) = samples.front().filter(|(at, _)| now >= *at + history) {
-            old = *revision;
+            aged_revision = *revision;
             samples.pop_front();
         }
-        is_tight = meta.size > meta.quota / 4 * 3;
-        let is_worth_it = meta.superseded > meta.quota / 16 || meta.size > meta.quota / 16 * 15;
-        let recent = std::mem::replace(&mut previous, meta.revision);
-        let through = if is_tight && is_worth_it { recent } else { old };
+        is_near_quota = meta.size > meta.quota / 4 * 3;
+        let is_worth_compacting =
+            meta.superseded > meta.quota / 16 || meta.size > meta.quota / 16 * 15;
+        let recent = std::mem::replace(&mut previous_revision, meta.revision);
+        // Near the quota, keep only the history since the previous round.
+        let through = if is_near_quota && is_worth_compacting { recent } else { aged_revision };
         let is_filling = meta.size.saturating_sub(meta.superseded) > meta.quota / 4 * 3;
         if !std::mem::replace(&mut is_warned, is_filling) && is_filling {
-            tracing::warn!(store = group.name(), meta.size, meta.quota, "a store nears its quota");
+            tracing::warn!(
+                store = group.name(),
+                meta.size,
+                meta.quota,
+                "store is over 75% of its quota: delete keys or raise the quota"
+            );
         }
         if !group.status().is_ok_and(|status| status.is_leader()) {
             continue;
@@ -214,10 +232,10 @@ pub(crate) async fn compact(group: RaftGroup<Machine>, history: Duration) {
             let _ = submit(&group, Op::Compact(through)).await;
         }
         let is_purged = meta.purged_revision == meta.revision;
-        if is_tight && is_worth_it && is_purged && meta.superseded > 0 {
+        if is_near_quota && is_worth_compacting && is_purged && meta.superseded > 0 {
             let _ = submit(&group, Op::Skip(())).await;
         }
-        // The log's time decides what a purge deletes, and the leader's clock sets it.
+        // A purge uses the log timestamp, which comes from this leader's wall clock.
         let is_due = || group.query_local(|_, view| has_garbage(view, Clock::wall_millis()));
         while matches!(is_due(), Ok(true))
             && clock.now() < now + 10 * COMPACTION_TICK

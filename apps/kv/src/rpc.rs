@@ -1,21 +1,23 @@
 //! Requests and responses: the messages of etcd's v3 API, with its field names and numbers.
 //!
-//! Fields mean what [etcd's documentation](https://etcd.io/docs/v3.6/learning/api/) says. A range
-//! is `key` alone if `range_end` is empty, everything from `key` on if it is a zero byte, and else
-//! the keys from `key` up to but excluding it. A `oneof` is a set of optional fields.
+//! Fields have the meaning given in [etcd's
+//! documentation](https://etcd.io/docs/v3.6/learning/api/). A range covers the keys from `key` up
+//! to but excluding `range_end`. An empty `range_end` selects only `key`, and a single zero byte
+//! selects all keys from `key` on. A protobuf `oneof` is represented as a set of optional fields.
 
 #![expect(missing_docs, reason = "the fields are etcd's")]
 
 mod build;
 #[cfg(feature = "door")]
-pub(crate) mod door;
-#[cfg(feature = "door")]
 pub(crate) mod json;
+#[cfg(feature = "door")]
+pub(crate) mod server;
 
+pub(crate) use self::build::covers;
 pub use self::build::prefix_end;
 use bytes::Bytes;
 
-/// Defines messages with their protobuf and JSON encodings. Tags count up unless given.
+/// Defines messages with their protobuf and JSON encodings. Field tags are sequential by default.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])* $vis:vis $name:ident {
@@ -54,7 +56,7 @@ macro_rules! messages {
 use messages;
 
 messages! {
-    /// The context of a response. `revision` is the store's newest.
+    /// The header of a response. `revision` is the store's latest revision.
     pub ResponseHeader {
         cluster_id: u64 = [uint64],
         member_id: u64 = [uint64],
@@ -62,7 +64,8 @@ messages! {
         raft_term: u64 = [uint64],
     }
 
-    /// A key with its value. `version` counts the puts since it was created; `lease` is 0 for none.
+    /// A key-value pair. `version` counts the puts since the key was created. `lease` is 0 if the
+    /// key has no lease.
     pub KeyValue {
         key: Bytes = [bytes = "bytes"],
         create_revision: i64 = [int64],
@@ -72,14 +75,15 @@ messages! {
         lease: i64 = [int64],
     }
 
-    /// A change of a key. After a deletion, `kv` has only the key and `mod_revision`.
+    /// A change to a key. For a deletion, `kv` has only the key and `mod_revision`.
     pub Event {
         kind as "type": i32 = [enumeration = "EventType"] in ["PUT", "DELETE"],
         kv: Option<KeyValue> = [message, optional],
         prev_kv: Option<KeyValue> = [message, optional],
     }
 
-    /// A read of a range, at `revision` if that is above 0. Filters and sorting precede `limit`.
+    /// A read of a range, at `revision` if that is positive. Filters and sorting are applied before
+    /// `limit`.
     pub RangeRequest {
         key: Bytes = [bytes = "bytes"],
         range_end: Bytes = [bytes = "bytes"],
@@ -151,7 +155,8 @@ messages! {
         response_txn: Option<Box<TxnResponse>> = [message, optional, boxed],
     }
 
-    /// A condition on every key of a range. A missing key has zeros, and fails on its value.
+    /// A condition that every key in a range must meet. For a missing key, numeric fields count as
+    /// 0 and value comparisons fail.
     pub Compare {
         result: i32 = [enumeration = "CompareResult"] in ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"],
         target: i32 = [enumeration = "CompareTarget"]
@@ -165,8 +170,8 @@ messages! {
         range_end: Bytes = [bytes = "bytes", tag = "64"],
     }
 
-    /// A transaction: `success` if all comparisons hold, else `failure`, in one revision. All
-    /// comparisons, nested ones too, see the state before it.
+    /// A transaction. Runs `success` if all comparisons hold and `failure` otherwise, in one
+    /// revision. All comparisons, including nested ones, see the state before the transaction.
     pub TxnRequest {
         compare: Vec<Compare> = [message, repeated],
         success: Vec<RequestOp> = [message, repeated],
@@ -188,7 +193,7 @@ pub enum EventType {
     Delete = 1,
 }
 
-/// The direction of a [`RangeRequest`]'s sorting. `None` ascends too.
+/// The sort order of a [`RangeRequest`]. `None` means ascending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum SortOrder {
     None = 0,
@@ -206,7 +211,7 @@ pub enum SortTarget {
     Value = 4,
 }
 
-/// The operator of a [`Compare`], with the stored field on its left.
+/// The operator of a [`Compare`]. The stored field is the left operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum CompareResult {
     Equal = 0,

@@ -1,4 +1,4 @@
-//! Typed configuration that is watched.
+//! Typed configuration values that can be watched.
 
 use std::{fmt, marker::PhantomData};
 
@@ -13,11 +13,12 @@ use crate::{
 
 /// A key whose value is a `T` in JSON, so that operators can edit it with any client.
 ///
-/// All calls are linearizable, and fail if the group doesn't answer or the value is no `T`.
+/// All calls are linearizable. They fail if the group is unavailable or the value is not a valid
+/// `T`.
 pub struct Setting<T> {
     store: Store,
     key: Bytes,
-    /// The `mod_revision` that `changed` returned last: 0 for a missing key.
+    /// The `mod_revision` of the value that `changed` last returned, or 0 if the key was missing.
     seen: Option<i64>,
     value: PhantomData<fn() -> T>,
 }
@@ -29,7 +30,7 @@ impl<T> fmt::Debug for Setting<T> {
 }
 
 impl Store {
-    /// Returns the setting under a key.
+    /// Returns the setting that is stored at a key.
     pub fn setting<T>(&self, key: impl AsRef<[u8]>) -> Setting<T> {
         let key = Bytes::copy_from_slice(key.as_ref());
         Setting { store: self.clone(), key, seen: None, value: PhantomData }
@@ -55,8 +56,8 @@ impl<T: Serialize + DeserializeOwned> Setting<T> {
         self.store.put(&self.key, serde_json::to_vec(value).map_err(mismatch)?).await.map(drop)
     }
 
-    /// Replaces the value by a function of it, atomically, and returns the new one. The function
-    /// runs again if another writer came between. If it returns `None`, nothing is written.
+    /// Atomically replaces the value with the result of `change`, and returns the new value.
+    /// `change` runs again after a conflicting write. If it returns `None`, nothing is written.
     pub async fn update(
         &self,
         mut change: impl FnMut(Option<T>) -> Option<T>,
@@ -72,8 +73,9 @@ impl<T: Serialize + DeserializeOwned> Setting<T> {
         }
     }
 
-    /// Returns the value at the first call, and after that waits until it has changed. Values in
-    /// between may be skipped. After an error, the next call goes on. Cancel safe.
+    /// Waits for the value to change, and returns it. The first call returns the current value
+    /// immediately. Intermediate values may be skipped. Can be called again after an error. Cancel
+    /// safe.
     pub async fn changed(&mut self) -> Result<Option<T>, Error> {
         loop {
             let found = self.store.range(RangeRequest::key(&self.key)).await?;

@@ -1,4 +1,4 @@
-//! Maps in shards, for more data than one store holds or writes.
+//! Sharded maps, for more data or more writes than one store can handle.
 //!
 //! ```
 //! use aether_kv::{Options, ShardedMap, sharded::Layout};
@@ -11,7 +11,7 @@
 //! let map = ShardedMap::create(&node, "carts", layout, Options::default()).await?;
 //! map.put("{ada}/tea", "2").await?;
 //!
-//! // A node that joins gets its share by itself.
+//! // A node that joins is assigned its share of the shards automatically.
 //! let other = Node::spawn(Preset::Local).await?;
 //! let joined = ShardedMap::join(&other, &map.ticket().await?, Options::default()).await?;
 //! assert_eq!(joined.get("{ada}/tea").await?.unwrap().value, "2");
@@ -19,15 +19,15 @@
 //! # }
 //! ```
 //!
-//! A key's hash gives its *point* (`keys`), and each shard is a Raft group that owns a range of
-//! points. One more group, the `directory`, has all nodes of the map as members and holds the
-//! [`Table`] of which nodes are to have which shard. The `agent` on each node makes that true: it
-//! joins and leaves groups, and drives each `split` that it leads. The `router` takes a call to a
-//! `replica` of the right shard, on this node or another.
+//! Each key is hashed to a *hash slot* (`keys`), and each shard is a Raft group that owns a range
+//! of slots. One more group, the `directory`, has all nodes of the map as members. It holds the
+//! [`Table`] that assigns shards to nodes. The `agent` on each node carries out that assignment: it
+//! joins and leaves groups, and runs the `split` of each new shard that it leads. The `router`
+//! sends a call to a `replica` of the right shard, on this node or another.
 //!
-//! The table only guides. A shard refuses keys that it doesn't own, so a stale table costs a
-//! retry and never an answer. Nor does it say who has a copy: `health` asks the groups for that,
-//! and `recovery` acts on what they say.
+//! The table is only a routing hint. A shard rejects keys that it doesn't own, so a stale table
+//! causes a retry but never a wrong answer. The table also doesn't say which copies really exist:
+//! `health` asks the groups, and `recovery` acts on their replies.
 
 mod agent;
 mod backup;

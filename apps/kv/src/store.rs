@@ -14,27 +14,28 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use crate::{
     error::Error,
+    hub::Hub,
+    limits::MAX_REQUEST,
     machine::{
-        Extent, MAX_REQUEST, Machine, Op, check_id, check_key, extent,
+        Extent, Machine, Op, check_id, check_key, extent,
         meter::{Cost, Meter},
         rows::Rows as _,
         txn, validate,
     },
     maintenance::{self, LeaseTimers},
     rpc::{KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse},
-    watch::Hub,
 };
 
-/// The prefix of the names of Raft groups that are stores.
+/// The name prefix of the Raft groups of stores.
 pub(crate) const PREFIX: &str = "kv/";
 
 /// A member's options for a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The options of its Raft group. By default a call fails after 7 seconds, as in etcd.
+    /// The options of the Raft group. By default a call times out after 7 seconds, as in etcd.
     pub group: raft::Options,
-    /// The age at which revisions are compacted while this member leads. They are compacted sooner
-    /// when the store nears its quota. Default: one hour.
+    /// How long revisions are kept before they are compacted, while this member is the leader. They
+    /// are compacted sooner when the store nears its quota. Default: one hour.
     pub history: Duration,
 }
 
@@ -49,7 +50,7 @@ impl Default for Options {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The status of its group.
+    /// The status of the Raft group.
     pub group: raft::Status,
     /// The newest revision.
     pub revision: i64,
@@ -57,9 +58,9 @@ pub struct Status {
     pub compacted: i64,
     /// The bytes that count against the quota: keys and values with their history.
     pub size: u64,
-    /// The part of `size` that is current.
+    /// The part of `size` that compaction can't free.
     pub size_in_use: u64,
-    /// The size at which puts are refused.
+    /// The size at which puts are rejected.
     pub quota: u64,
 }
 
@@ -79,9 +80,10 @@ pub(crate) struct Inner {
     #[cfg(feature = "door")]
     pub(crate) timers: Arc<LeaseTimers>,
     pub(crate) runtime: Handle,
-    /// Closes when the member stops. Unlike the group's status, it wakes nobody before.
+    /// Closes when the member stops. Unlike the group's status channel, it doesn't wake its waiters
+    /// on every change.
     stopped: watch::Receiver<()>,
-    /// The store's id as etcd's clients see it.
+    /// The cluster id that is reported to etcd clients.
     #[cfg(feature = "door")]
     pub(crate) cluster_id: u64,
     _tasks: JoinSet<()>,
@@ -93,13 +95,14 @@ pub(crate) fn group_name(prefix: &str, name: &str) -> Result<String, OpenError> 
     is_name.then(|| [prefix, name].concat()).ok_or_else(|| OpenError::Name { name: name.into() })
 }
 
-/// Opening, and the members.
+/// Opening a store, and managing its members.
 impl Store {
-    /// Creates a store that is to have this many voters, or opens the node's store of that name. It
-    /// works at once; the first nodes that [join](Self::join) become the other voters.
+    /// Creates a store with a target number of voters, or opens the node's existing store of that
+    /// name. The store is usable immediately. The first nodes that [join](Self::join) become the
+    /// other voters.
     ///
     /// # Errors
-    /// The name or the number is out of bounds, the store is already open, or storage fails.
+    /// The name or the number of voters is invalid, the store is already open, or storage fails.
     pub async fn create(
         node: &Node,
         name: &str,
@@ -112,9 +115,9 @@ impl Store {
         Ok(Self::start(node, group?, options))
     }
 
-    /// Joins the store of a ticket, or opens it again. Calls wait until the member has caught up.
-    /// A copy of another store of that name is deleted if that store was superseded by a
-    /// [recovery](Self::recover) or a [restore](Self::restore_over).
+    /// Joins a store with a ticket, or reopens it. Calls wait until the member has caught up. If
+    /// the node has a copy of another store with the same name, and that store was superseded by a
+    /// [recovery](Self::recover) or a [restore](Self::restore_over), the copy is deleted.
     ///
     /// # Errors
     /// The ticket is not for a store of this mesh, the name is taken, or storage fails.
@@ -126,19 +129,19 @@ impl Store {
     /// Opens a store that this node created or joined earlier.
     ///
     /// # Errors
-    /// The node is in no such store, the store is already open, or storage fails.
+    /// The store is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let group =
             RaftGroup::reopen(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
         Ok(Self::start(node, group, options))
     }
 
-    /// Makes a new store of this node's copy of one whose majority is lost for good; see
-    /// [`RaftGroup::recover`] for what that may lose. The revision leaps ahead and all history is
-    /// compacted, so that watchers and caches start over.
+    /// Creates a new store from this node's copy, after a majority of the voters is permanently
+    /// lost. See [`RaftGroup::recover`] for which writes may be lost. The revision jumps ahead and
+    /// all history is compacted, so that watchers and caches start over.
     ///
     /// # Errors
-    /// The node is in no such store, or storage fails.
+    /// The store is not found on this node, or storage fails.
     pub async fn recover(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let group =
             RaftGroup::recover(node, &group_name(PREFIX, name)?, Machine, options.group).await?;
@@ -147,11 +150,11 @@ impl Store {
         Ok(store)
     }
 
-    /// Deletes a node's copy of a store without telling the others, which count it as down until
-    /// it is [removed](Self::remove_member).
+    /// Deletes a node's copy of a store without notifying the other members. They consider the node
+    /// down until it is [removed](Self::remove_member).
     ///
     /// # Errors
-    /// The node is in no such store, or has stopped.
+    /// The store is not found on this node, or the node has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
         raft::forget(node, &group_name(PREFIX, name)?).await
     }
@@ -165,11 +168,11 @@ impl Store {
         Ok(groups.iter().filter_map(|name| Some(name.strip_prefix(PREFIX)?.to_owned())).collect())
     }
 
-    /// Returns the other nodes of the mesh that are in a store of this name. Nodes that are down or
-    /// run an older release are missed.
+    /// Returns the other nodes in the mesh that have a store with this name. Nodes that are down or
+    /// run an older release are not listed.
     ///
     /// # Errors
-    /// The name is out of bounds, or the node has stopped.
+    /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
         raft::namesakes(node, &group_name(PREFIX, name)?).await
     }
@@ -183,10 +186,13 @@ impl Store {
     }
 
     pub(crate) fn start(node: &Node, group: RaftGroup<Machine>, options: Options) -> Self {
-        let (hub, timers) = (Arc::new(Hub::default()), Arc::new(LeaseTimers::default()));
-        let (mut tasks, runtime) = (JoinSet::new(), node.runtime().clone());
-        let ((running, stopped), follow) =
-            (watch::channel(()), Arc::clone(&hub).run(group.clone()));
+        let hub = Arc::new(Hub::default());
+        let timers = Arc::new(LeaseTimers::default());
+        let mut tasks = JoinSet::new();
+        let runtime = node.runtime().clone();
+        let (running, stopped) = watch::channel(());
+        // The hub's task ends when the member stops, which closes `stopped`.
+        let follow = Arc::clone(&hub).run(group.clone());
         tasks.spawn_on(follow.map(|()| drop(running)), &runtime);
         tasks.spawn_on(Arc::clone(&timers).run(group.clone()), &runtime);
         tasks.spawn_on(maintenance::compact(group.clone(), options.history), &runtime);
@@ -197,7 +203,7 @@ impl Store {
                 .as_hash()
                 .as_bytes()
                 .first_chunk()
-                .map_or(0, |it| u64::from_be_bytes(*it)),
+                .map_or(0, |bytes| u64::from_be_bytes(*bytes)),
             group,
             hub,
             #[cfg(feature = "door")]
@@ -213,7 +219,7 @@ impl Store {
         &self.0.group.name()[PREFIX.len()..]
     }
 
-    /// Returns a ticket with which other nodes join. Its holder can read and change everything.
+    /// Returns a ticket that lets other nodes join. It grants full read and write access.
     ///
     /// # Errors
     /// The node has stopped.
@@ -221,7 +227,7 @@ impl Store {
         self.0.group.ticket(node).await
     }
 
-    /// Returns this member's view of the store. Local, like a serializable read.
+    /// Returns the store's status from this member's local state, which may be stale.
     ///
     /// # Errors
     /// The member has stopped.
@@ -240,7 +246,7 @@ impl Store {
         })
     }
 
-    /// Asks every member how it is doing; see [`RaftGroup::health`].
+    /// Queries the health of every member; see [`RaftGroup::health`].
     ///
     /// # Errors
     /// The node has stopped.
@@ -279,7 +285,8 @@ impl Store {
         Ok(self.0.group.wait_for(condition).await.map(drop)?)
     }
 
-    /// Removes a node, which may be this one. A learner that has caught up takes a voter's place.
+    /// Removes a member, which may be this node. A removed voter is replaced by a learner that has
+    /// caught up.
     ///
     /// # Errors
     /// The node is the last member, or too few voters are up.
@@ -287,21 +294,22 @@ impl Store {
         Ok(self.0.group.remove(node).await?)
     }
 
-    /// Hands the leadership to a voter.
+    /// Transfers leadership to a voter.
     ///
     /// # Errors
-    /// The node is no voter, or did not take over in time.
+    /// The node is not a voter, or did not take over in time.
     pub async fn transfer_leadership(&self, node: &PublicKey) -> Result<(), Error> {
         Ok(self.0.group.transfer_leadership(node).await?)
     }
 
-    /// Stops this member, for all its handles. On return the store can be opened again.
+    /// Stops this member, which affects all its handles. Afterwards the store can be reopened.
     pub async fn shutdown(self) {
         self.0.group.clone().shutdown().await;
     }
 }
 
-/// Keys and values. All of these fail if the request is invalid or the group doesn't answer.
+/// Reading and writing keys. All methods fail if the request is invalid or the group is
+/// unavailable.
 impl Store {
     /// Returns a key with its value and revisions.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
@@ -316,25 +324,26 @@ impl Store {
     /// Deletes a key, and returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let done = self.txn(TxnRequest::new([], [RequestOp::delete(key)])).await?;
-        let mut deletions = done.responses.iter().flat_map(|it| &it.response_delete_range);
-        Ok(deletions.any(|it| it.deleted > 0))
+        let mut deletions = done.responses.iter().flat_map(|op| &op.response_delete_range);
+        Ok(deletions.any(|deletion| deletion.deleted > 0))
     }
 
-    /// Reads a range. With `serializable` it reads this member's state without asking any other:
-    /// that trails the leader by a message delay, or without bound if the member is cut off.
+    /// Reads a range. With `serializable`, reads this member's local state without contacting other
+    /// members. That state lags the leader by a message delay, or indefinitely during a partition.
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let mut done = self.txn(TxnRequest::new([], [request.into()])).await?;
-        Ok(*done.responses.pop().and_then(|it| it.response_range).unwrap_or_default())
+        Ok(*done.responses.pop().and_then(|op| op.response_range).unwrap_or_default())
     }
 
-    /// Runs a transaction atomically. One that only reads is serializable if all its ranges are.
+    /// Runs a transaction atomically. A read-only transaction is served from local state if all its
+    /// range reads are `serializable`.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         Ok(self.transact(None, request, Cost::UNENCODED).await?.0)
     }
 
-    /// Runs a transaction at most once for an id of up to 256 bytes, however often and through
-    /// whichever member it is sent within an hour by the leader's wall clock. Repeats get the first
-    /// response, unless it exceeds [`MAX_REQUEST`].
+    /// Runs a transaction at most once per request id (up to 256 bytes). Retries through any member
+    /// within an hour, by the leader's wall clock, return the first response, unless that response
+    /// exceeds [`MAX_REQUEST`].
     pub async fn txn_once(
         &self,
         id: impl AsRef<[u8]>,
@@ -382,7 +391,7 @@ impl Store {
         if is_slow { self.read_blocking(snapshot, read).await } else { read(&snapshot) }
     }
 
-    /// Reserves the memory that a transaction which writes needs, judging by this member's state.
+    /// Reserves memory for a transaction that writes, estimated from this member's local state.
     async fn admit(
         &self,
         request: TxnRequest,
@@ -404,8 +413,8 @@ impl Store {
         }
     }
 
-    /// Adds bytes to the end of a key's value, at most once for an id, as
-    /// [`txn_once`](Self::txn_once) does. Creates a missing key, and returns the new revision.
+    /// Appends to a key's value, at most once per request id as in [`txn_once`](Self::txn_once).
+    /// Creates the key if it is missing. Returns the new revision.
     pub async fn append_once(
         &self,
         id: impl AsRef<[u8]>,
@@ -421,12 +430,13 @@ impl Store {
         Ok(self.submit_once(id.as_ref(), Op::Append(request)).await?.revision())
     }
 
-    /// Discards the history before a revision. The store also does this by itself.
+    /// Discards the history before a revision. The store also compacts automatically.
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         self.submit(Op::Compact(revision)).await.map(drop)
     }
 
-    /// Sets the size at which puts are refused. Deletions still work then. Default: 8 GiB.
+    /// Sets the size at which puts are rejected. A full store still accepts deletions. Default: 8
+    /// GiB.
     pub async fn set_quota(&self, bytes: u64) -> Result<(), Error> {
         self.submit(Op::SetQuota(bytes)).await.map(drop)
     }
@@ -440,7 +450,7 @@ impl Store {
         Ok(maintenance::submit_once(&self.0.group, Bytes::copy_from_slice(id), op).await?.response)
     }
 
-    /// Reads a snapshot on a thread that may block for long.
+    /// Runs a slow read of a snapshot on the blocking thread pool.
     pub(crate) async fn read_blocking<T: Send + 'static>(
         &self,
         snapshot: Snapshot,

@@ -1,69 +1,38 @@
-//! Watches: the changes of a range, from a revision on.
+//! Watches: streams of the changes to a key range, starting at a revision.
 //!
-//! Nothing is queued for a watch. The [`Hub`] notes only the first revision that a watch has yet to
-//! see, and the watch reads on from there when its consumer is ready: from the hub's cache, or else
-//! from the history. A slow consumer thus holds one batch at most, and delays nobody. While the
-//! node is short of memory, batches shrink to one revision, and then wait.
+//! Events are not queued per watch. The [`Hub`](crate::hub::Hub) only records the first revision
+//! that each watch hasn't read. When the consumer is ready, the watch continues from there, reading
+//! from the hub's cache or from the history. So a slow consumer holds at most one batch and delays
+//! nobody. When the node is low on memory, batches shrink to one revision, and then the watch
+//! waits.
 
-mod hub;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use std::{borrow::Borrow, collections::BTreeMap, sync::Arc, time::Duration};
-
-use aether_mesh::memory::{Exhausted, Reservation};
-use bytes::Bytes;
+use aether_mesh::memory::Reservation;
 use prost::Message as _;
 use tokio::sync::Notify;
 
-use self::hub::WatchKey;
-pub(crate) use self::hub::{Hub, read_history};
 use crate::{
     error::Error,
+    hub::{Filter, MAX_REVISION, WatchKey, cut_before, read_history, revision_of},
     machine::{
         meter::{Cost, Meter},
         rows::Rows as _,
     },
-    rpc::{Event, EventType, RangeRequest},
+    rpc::{Event, RangeRequest},
     store::Store,
 };
 
-/// The size at which a batch of events is full. It still ends with a whole revision.
+/// The size at which a batch of events is full, in bytes. A revision is never split across batches.
 const FULL_BATCH: usize = 1 << 20;
-/// The maximum bytes of one revision's events for one watch.
-pub(crate) const MAX_REVISION: u64 = 256 << 20;
-/// The delay after which a watch asks for memory again.
+/// The delay before a watch retries a failed memory reservation.
 const MEMORY_RETRY: Duration = Duration::from_millis(100);
 
-/// Whether one of etcd's ranges contains a key.
-pub(crate) fn covers(start: &[u8], end: &[u8], key: &[u8]) -> bool {
-    match end {
-        [] => key == start,
-        [0] => key >= start,
-        end => (start..end).contains(&key),
-    }
-}
-
-pub(crate) fn revision_of(event: &Event) -> i64 {
-    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
-}
-
-/// Ends a batch before a revision that doesn't fit, and returns the revision through which it is
-/// complete. One that can never fit counts as compacted, so that the client reads the state again.
-fn cut_before<E: Borrow<Event>>(
-    mut events: Vec<E>,
-    revision: i64,
-    error: Error,
-) -> Result<(Vec<E>, i64), Error> {
-    events.truncate(events.partition_point(|event| revision_of(event.borrow()) < revision));
-    match error {
-        _ if !events.is_empty() => Ok((events, revision - 1)),
-        Error::Memory(Exhausted::Busy { .. }) => Err(error),
-        _ => Err(Error::Compacted { revision: revision + 1 }),
-    }
-}
-
-/// Returns a watch's next batch of the events that are complete through a revision.
+/// Builds a watch's next batch from `found`, which has all events up to revision `through`. Returns
+/// the batch and the last revision that it covers.
 fn next_batch(
-    (found, through): (Vec<Arc<Event>>, i64),
+    found: &[Arc<Event>],
+    through: i64,
     filter: &Filter,
     meter: &mut Meter,
 ) -> Result<(Vec<Event>, i64), Error> {
@@ -86,40 +55,16 @@ fn next_batch(
     Ok((events, through))
 }
 
-/// The events that a watch wants.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Filter {
-    pub(crate) key: Bytes,
-    pub(crate) range_end: Bytes,
-    /// The first revision.
-    pub(crate) start: i64,
-    pub(crate) skips_puts: bool,
-    pub(crate) skips_deletes: bool,
-    pub(crate) prev_kv: bool,
-}
-
-impl Filter {
-    fn wants(&self, event: &Event) -> bool {
-        let is_put = event.kind() == EventType::Put;
-        let is_skipped = if is_put { self.skips_puts } else { self.skips_deletes };
-        let is_covered = event.kv.as_ref().is_some_and(|kv| self.covers(&kv.key));
-        is_covered && !is_skipped && revision_of(event) >= self.start
-    }
-
-    fn covers(&self, key: &[u8]) -> bool {
-        covers(&self.key, &self.range_end, key)
-    }
-}
-
-/// What a [`Watcher`] has to report.
+/// A notification from a [`Watcher`] to its consumer.
 #[derive(Debug)]
-#[cfg_attr(not(feature = "door"), expect(dead_code, reason = "only the door reads all fields"))]
+#[cfg_attr(not(feature = "door"), expect(dead_code, reason = "only the server reads all fields"))]
 pub(crate) enum Update {
-    /// Whole revisions for a watch, which has now seen everything through `revision`.
+    /// The events of one or more whole revisions. The watch has now seen everything up to
+    /// `revision`.
     Events { id: i64, events: Vec<Event>, revision: i64, memory: Reservation },
-    /// A watch needs compacted revisions, and has ended.
+    /// The watch has ended because its next revision was compacted.
     Compacted { id: i64, revision: i64 },
-    /// All watches have seen everything through this revision, as was asked.
+    /// The reply to a progress request: all watches have seen everything up to this revision.
     Progress(i64),
 }
 
@@ -127,26 +72,28 @@ pub(crate) enum Update {
 #[derive(Debug)]
 pub(crate) struct Watcher {
     store: Store,
-    /// What the consumer's encoding of events costs.
+    /// The memory cost of the consumer's encoding of events.
     cost: Cost,
-    /// The number of this set in the hub.
+    /// This watcher's id in the hub.
     number: u64,
     wake: Arc<Notify>,
     filters: BTreeMap<i64, Filter>,
-    /// The watch served last. The others come first next time.
+    /// The id of the watch that was served last, for round-robin scheduling.
     served: i64,
-    /// The revision from which on progress is to be reported, once.
+    /// If a progress request is pending, the revision that its reply must cover.
     progress: Option<i64>,
 }
 
 impl Watcher {
     pub(crate) fn new(store: &Store, cost: Cost) -> Self {
         let (number, wake) = store.0.hub.register();
-        let (store, filters) = (store.clone(), BTreeMap::new());
+        let store = store.clone();
+        let filters = BTreeMap::new();
         Self { store, cost, number, wake, filters, served: i64::MIN, progress: None }
     }
 
-    /// Adds a watch under an unused id. A start of 0 means the next revision. Returns the current.
+    /// Adds a watch with an unused id, and returns the current revision. A `filter.start` of 0
+    /// means the next revision.
     pub(crate) fn add(&mut self, id: i64, mut filter: Filter) -> Result<i64, Error> {
         let meta = self.store.0.group.query_local(|_, view| view.meta())?;
         if filter.start <= 0 {
@@ -196,7 +143,7 @@ impl Watcher {
                         Err(error) => return Err(error),
                     }
                 }
-                Err(through) if self.progress.take_if(|it| *it <= through).is_some() => {
+                Err(through) if self.progress.take_if(|wanted| *wanted <= through).is_some() => {
                     return Ok(Update::Progress(through));
                 }
                 Err(_) => {
@@ -207,18 +154,20 @@ impl Watcher {
         }
     }
 
-    /// Reads some events of a watch. If more remain, the watch is pending again.
+    /// Reads a watch's next batch of events. The watch stays pending if more remain.
     fn read(&self, id: i64, from: i64) -> Result<Option<Update>, Error> {
-        let (hub, filter) = (&self.store.0.hub, &self.filters[&id]);
+        let hub = &self.store.0.hub;
+        let filter = &self.filters[&id];
         let from = from.max(filter.start);
-        let found = hub.read_cached(from, filter).or_else(|through| {
-            // It is counted again as a batch, at a cost that isn't lower.
+        let (found, through) = hub.read_cached(from, filter).or_else(|through| {
+            // This reservation can be temporary: the batch is metered again below, at an equal or
+            // higher cost.
             let mut loaded = Meter::new(Cost::UNENCODED, MAX_REVISION);
             let snapshot = self.store.0.group.local_snapshot()?;
             snapshot.read(|view| read_history(view, from..=through, Some(filter), &mut loaded))?
         })?;
         let mut meter = Meter::new(self.cost, MAX_REVISION);
-        let (events, revision) = next_batch(found, filter, &mut meter)?;
+        let (events, revision) = next_batch(&found, through, filter, &mut meter)?;
         hub.resume(self.key(id), revision + 1);
         let memory = meter.into_memory();
         Ok((!events.is_empty()).then_some(Update::Events { id, events, revision, memory }))
@@ -234,16 +183,16 @@ impl Drop for Watcher {
     }
 }
 
-/// The changes of a range, in the order of their revisions, each once and none missing.
+/// The changes to a key range, in revision order, without gaps or duplicates.
 ///
-/// **Consistency.** A watch follows this member's state. It shows only what is committed, a message
-/// delay after the leader, and is silent while the member is cut off.
+/// **Consistency.** A watch follows this member's state. It reports only committed changes, a
+/// message delay after the leader, and reports nothing while the member is partitioned.
 #[derive(Debug)]
 pub struct Watch(Watcher);
 
 impl Store {
-    /// Watches the keys of a range from its `revision` on, or from the next for 0. To follow a
-    /// range without a gap, read it and watch from one above the response's revision.
+    /// Watches a key range, starting at `range.revision`, or at the next revision if that is 0. To
+    /// follow a range without a gap, read it and then watch from the response's revision plus one.
     ///
     /// # Errors
     /// The revision is compacted, or the member has stopped.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What a store of three members does when a disk is slow, full or damaged.
+# Tests a three-member store with a slow, full or corrupt disk.
 #
 #   disks.sh [FAULT...]     all unless named
 #
@@ -8,17 +8,18 @@
 #   journal   a bit flips in the journal of a member that was stopped, and of one that was killed
 #   table     the same in its tables
 #
-# A client writes all the time. Its writes must go on, and after each fault every member must have all
-# that were acknowledged. A damaged member must answer nothing wrong, and say what to do.
+# A client writes continuously. Writes must keep succeeding, and after each fault every member must
+# have all acknowledged writes. A corrupt member must never return wrong data, and must say how to
+# repair it.
 #
-# Needs curl, jq and strace, and to be allowed to mount disks in memory, in a namespace of its own; exits
-# with 77 otherwise. AETHER_BUILT names a folder with an `aether` that is built already.
+# Needs curl, jq, strace, and permission to mount in-memory disks in its own namespace; exits with
+# 77 otherwise. AETHER_BUILT names a folder with a prebuilt `aether`.
 # shellcheck source-path=SCRIPTDIR
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 if [[ -z ${own_disks-} ]]; then
     if ! { unshare -rm strace -qq -o /dev/null true && command -v curl && command -v jq; } &>/dev/null; then
-        echo "nothing tried: curl, jq, unshare and strace are needed, and to be allowed to use them" >&2
+        echo "skipped: needs curl, jq, unshare and strace, and permission to use them" >&2
         exit 77
     fi
     built=$("$here/../../../testnet/built.sh" -p aether-node)
@@ -32,10 +33,10 @@ export LC_ALL=C
 nodes=(node1 node2 node3)
 trap 'stop_all; umount -l "$scratch"/node? 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
-# call NODE PATH: posts the input to a node's door.
+# call NODE PATH: posts standard input to a node's etcd-compatible API.
 call() {
-    curl -sS --noproxy '*' --fail-with-body --max-time "${patience:-30}" --data-binary @- \
-        "$(<"$1.door")/v3/$2"
+    curl -sS --noproxy '*' --fail-with-body --max-time "${max_time:-30}" --data-binary @- \
+        "$(<"$1.endpoint")/v3/$2"
 }
 
 # put NODE BYTES: writes a new key. The files `sent` and `acknowledged` get its row, in base64.
@@ -49,7 +50,7 @@ put() {
 }
 
 write_on() {
-    while sleep 0.02; do patience=1 put "${nodes[RANDOM % 3]}" 60 2>/dev/null || true; done
+    while sleep 0.02; do max_time=1 put "${nodes[RANDOM % 3]}" 60 2>/dev/null || true; done
 }
 
 count() { wc -l <acknowledged; }
@@ -109,7 +110,7 @@ fault_full() {
     eventually is_told
     eventually has_handed_over
     advance
-    patience=5 reads "$victim" || true
+    max_time=5 reads "$victim" || true
     rm "$victim/others"
 }
 
@@ -121,7 +122,7 @@ restart() {
     launch "$1" "$aether" --data "$1" run --preset local --mesh judges --api 127.0.0.1:0 \
         --etcd 127.0.0.1:0
     eventually is_up_or_gone "$1"
-    grep -oP '^etcd +\K[^,]+' "$1.log" >"$1.door"
+    grep -oP '^etcd +\K[^,]+' "$1.log" >"$1.endpoint"
 }
 
 # flip ROW FILE...: flips a bit in each copy of the row's value in these files.
@@ -136,8 +137,9 @@ flip() {
     done <copies
 }
 
-# damage stopped|killed journal|table: damages a member, which then meets only one that has missed the
-# last writes. If these two went on, they would lose what the third alone has.
+# damage stopped|killed journal|table: corrupts a member, and restarts it next to a member that
+# missed the last writes. If these two formed a majority, writes that only the third has would be
+# lost.
 damage() {
     choose leader
     local behind=${others[0]} intact=${others[1]} signal=INT row
@@ -153,7 +155,7 @@ damage() {
     esac
     restart "$behind"
     if restart "$victim"; then
-        patience=10 reads "$behind" || true
+        max_time=10 reads "$behind" || true
         ! reads "$victim" || fail "$victim hasn't noticed the damage"
         { cat answer; on "$victim" kv status; on "$victim" status; } >>said.log 2>&1 || true
     fi
@@ -178,7 +180,7 @@ declare -A cases=(
     [slow]='follower leader' [full]='follower leader' [journal]='stopped killed' [table]='stopped killed'
 )
 (($#)) || set -- slow full journal table
-for fault; do [[ -n $fault && -v cases[$fault] ]] || fail "no fault '$fault': choose from ${!cases[*]}"; done
+for fault; do [[ -n $fault && -v cases[$fault] ]] || fail "unknown fault '$fault': choose from ${!cases[*]}"; done
 
 cd "$scratch"
 for node in "${nodes[@]}"; do
@@ -186,7 +188,7 @@ for node in "${nodes[@]}"; do
     mount -t tmpfs -o size=512m none "$node"
 done
 start_store
-for node in "${nodes[@]}"; do echo "${doors[$node]}" >"$node.door"; done
+for node in "${nodes[@]}"; do echo "${etcd_urls[$node]}" >"$node.endpoint"; done
 # The engine writes a table for every 8 MiB.
 for _ in {1..24}; do eventually put node1 300000; done
 launch client write_on

@@ -1,21 +1,24 @@
-//! Compaction: marking old revisions as gone, and deleting them in small steps afterwards.
+//! Compaction. Old revisions are first marked as compacted, and then deleted (purged) in batches.
 
 use super::rows::{
     OVERHEAD, Record, Rows, Version, Writer, index_key, record_key, result_key, result_time_key,
 };
 use crate::error::Error;
 
-/// The maximum records, and their bytes, that one purge visits.
-const PURGE: (usize, u64) = (1024, 8 << 20);
-/// The time for which the response to a request with an id is remembered, in milliseconds.
-const REMEMBERED: u64 = 3_600_000;
-/// The revisions skipped after a restore if the clock is behind: more than a store makes in a day.
+/// The maximum number of records, and of stored responses, that one purge visits.
+const MAX_PURGE_ROWS: usize = 1024;
+/// The bytes of visited records at which a purge stops.
+const MAX_PURGE_BYTES: u64 = 8 << 20;
+/// How long a response is stored for retries, in milliseconds.
+const RESPONSE_TTL_MILLIS: u64 = 3_600_000;
+/// How many revisions a restore skips if the clock is behind: more than a store creates in a day.
 const LEAP: i64 = 1 << 34;
-/// The time from which a restore counts revisions, 2025-01-01, and their number per millisecond:
-/// more than a store makes for long, and few enough for 14 digits until 2056.
+/// The start of the clock that restores derive revisions from: 2025-01-01, in Unix milliseconds.
 const EPOCH: u64 = 1_735_689_600_000;
+/// Revisions per millisecond on that clock: faster than a store can sustain, and slow enough for
+/// revisions to fit in 14 digits until 2056.
 const PER_MILLISECOND: u64 = 100;
-/// A revision that only [`leap`] has got beyond.
+/// The lowest 16-digit revision. A store only gets this far through [`leap`].
 const LEAPT: i64 = 1_000_000_000_000_000;
 
 pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), Error> {
@@ -27,11 +30,12 @@ pub(super) fn compact(writer: &mut Writer<'_, '_>, revision: i64) -> Result<(), 
     Ok(())
 }
 
-/// Makes every revision that a client may have seen a compacted one, so that caches are reloaded.
+/// Jumps past every revision that a client may have seen and compacts the history, so that clients
+/// reload their caches.
 ///
-/// The revision is taken from a clock that runs faster than any store writes, so it also lies
-/// beyond an earlier restore of the same backup. It has at most 14 digits, which is all that Lua
-/// prints of a number, unless the store has more already.
+/// The new revision comes from a clock that runs faster than any store writes, so it also exceeds
+/// the revisions of an earlier restore of the same backup. It has at most 14 digits, the most that
+/// Lua prints exactly, unless the current revision is already longer.
 pub(super) fn advance(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
     match writer.meta.revision.max(past) {
         LEAPT.. => leap(writer, past, time),
@@ -39,7 +43,7 @@ pub(super) fn advance(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
     }
 }
 
-/// Like [`advance`], with the time in microseconds as the clock.
+/// Like [`advance`], but uses the Unix time in microseconds as the new revision.
 pub(super) fn leap(writer: &mut Writer<'_, '_>, past: i64, time: u64) {
     move_to(writer, past, time.saturating_mul(1000));
 }
@@ -48,12 +52,14 @@ fn move_to(writer: &mut Writer<'_, '_>, past: i64, clock: u64) {
     let least = writer.meta.revision.max(past);
     let now = i64::try_from(clock).ok().filter(|now| *now > least);
     writer.meta.revision = now.unwrap_or(least.saturating_add(LEAP));
-    (writer.meta.compacted, writer.meta.is_restoring) = (writer.meta.revision, false);
+    writer.meta.compacted = writer.meta.revision;
+    writer.meta.is_restoring = false;
 }
 
-/// Returns the keys of the oldest responses that are due to be forgotten.
+/// Returns the time index keys of the stored responses that have expired, oldest first.
 fn due_results(rows: &impl Rows, time: u64) -> impl Iterator<Item = Vec<u8>> {
-    let (from, to) = (rows.meta().forgotten, time.saturating_sub(REMEMBERED));
+    let from = rows.meta().forgotten;
+    let to = time.saturating_sub(RESPONSE_TTL_MILLIS);
     rows.range(&result_time_key(from, &[])..&result_time_key(to, &[])).map(|(key, _)| key)
 }
 
@@ -64,10 +70,12 @@ pub(crate) fn has_garbage(rows: &impl Rows, time: u64) -> bool {
 }
 
 pub(super) fn purge(writer: &mut Writer<'_, '_>, time: u64) {
-    let (meta, mut records, mut bytes) = (writer.meta, Vec::new(), 0);
+    let meta = writer.meta;
+    let mut records = Vec::new();
+    let mut bytes = 0;
     let mut next = (meta.compacted, 0);
     for record in writer.records((meta.purged_revision, meta.purged_sub), meta.compacted) {
-        if records.len() >= PURGE.0 || bytes >= PURGE.1 {
+        if records.len() >= MAX_PURGE_ROWS || bytes >= MAX_PURGE_BYTES {
             next = record.version.position();
             break;
         }
@@ -77,7 +85,7 @@ pub(super) fn purge(writer: &mut Writer<'_, '_>, time: u64) {
     (writer.meta.purged_revision, writer.meta.purged_sub) = next;
     records.into_iter().for_each(|record| purge_before(writer, &record));
 
-    for key in due_results(writer, time).take(PURGE.0).collect::<Vec<_>>() {
+    for key in due_results(writer, time).take(MAX_PURGE_ROWS).collect::<Vec<_>>() {
         let Some((time, id)) = key[1..].split_first_chunk() else { continue };
         let len = writer.get(&result_key(id)).map_or(0, |row| row.len());
         writer.meta.size = writer.meta.size.saturating_sub(OVERHEAD + len as u64);
@@ -88,7 +96,8 @@ pub(super) fn purge(writer: &mut Writer<'_, '_>, time: u64) {
     }
 }
 
-/// Deletes what a compacted record has superseded, and the record too if it is a deletion.
+/// Deletes the version that a compacted record superseded, and the record itself if it is a
+/// tombstone.
 fn purge_before(writer: &mut Writer<'_, '_>, record: &Record) {
     let superseded = record.previous.filter(Version::is_live);
     let deletion = Some(record.version).filter(|version| !version.is_live());

@@ -1,4 +1,4 @@
-//! Leases. Granting, renewing and ending them are all commands; only the timers are local.
+//! Leases. Grants, renewals and expiries all go through the Raft log. Only the timers are local.
 
 use prost::Message as _;
 
@@ -32,7 +32,7 @@ pub(super) fn renew(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> {
     Ok(())
 }
 
-/// Ends a lease, and deletes its keys in one revision.
+/// Revokes a lease and deletes its keys in one revision.
 pub(super) fn revoke(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> {
     let lease = writer.lease(id).ok_or(Error::LeaseNotFound)?;
     for key in writer.attached(id).collect::<Vec<_>>() {
@@ -46,9 +46,9 @@ pub(super) fn revoke(writer: &mut Writer<'_, '_>, id: i64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Ends a lease, unless it was renewed after the finding, or another leader has taken over and
-/// given its holder time to reconnect.
+/// Revokes an expired lease. Does nothing if the lease was renewed after the expiry was detected,
+/// or if the term has changed: a new leader gives holders time to reconnect.
 pub(super) fn expire(writer: &mut Writer<'_, '_>, expiry: Expiry, term: u64) -> Result<(), Error> {
-    let is_unrenewed = writer.lease(expiry.id).is_some_and(|it| it.renewal == expiry.renewal);
+    let is_unrenewed = writer.lease(expiry.id).is_some_and(|lease| lease.renewal == expiry.renewal);
     if is_unrenewed && expiry.term == term { revoke(writer, expiry.id) } else { Ok(()) }
 }

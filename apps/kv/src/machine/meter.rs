@@ -1,10 +1,10 @@
-//! Counting a response against its limit and the node's memory, before its values are loaded.
+//! Checks a response against its size limit and the memory budget before its values are loaded.
 
 use aether_mesh::memory::{Budget, Reservation};
 
 use crate::error::Error;
 
-/// The memory that a key takes until it is sent, with all copies that its encoding makes.
+/// The memory that a returned key needs until it is sent, including the copies made to encode it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
     per_byte: usize,
@@ -12,11 +12,11 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
-    /// For what has a fixed share of the memory.
+    /// Reserves nothing. For data that has its own fixed memory limit.
     pub(crate) const FREE: Self = Self { per_byte: 0, per_key: 0 };
     pub(crate) const UNENCODED: Self = Self { per_byte: 1, per_key: 192 };
     pub(crate) const PROTOBUF: Self = Self { per_byte: 2, per_key: 128 };
-    /// A tree of JSON values with base64, and its text.
+    /// Covers both the tree of JSON values, with bytes in base64, and the serialized text.
     #[cfg(feature = "door")]
     pub(crate) const JSON: Self = Self { per_byte: 4, per_key: 1024 };
 
@@ -34,14 +34,14 @@ pub(crate) struct Meter {
     cost: Cost,
     size: u64,
     max_size: u64,
-    /// The size up to which the response is built even without memory.
+    /// The size up to which the response is built even if no memory can be reserved.
     assured: u64,
-    /// The first refusal of memory.
+    /// The error from the first failed reservation.
     shortage: Option<Error>,
 }
 
 impl Meter {
-    /// Creates a meter that reserves from the process's budget.
+    /// Creates a meter that reserves from the global memory budget.
     pub(crate) fn new(cost: Cost, max_size: u64) -> Self {
         Self::within(Budget::global(), cost, max_size)
     }
@@ -51,17 +51,18 @@ impl Meter {
         Self { budget: budget.clone(), memory, cost, size: 0, max_size, assured: 0, shortage: None }
     }
 
-    /// Makes sure that a response of up to this size is built, whatever memory there is.
+    /// Guarantees that a response of up to `size` bytes is built even if the budget is exhausted.
     pub(super) const fn assure(&mut self, size: u64) {
         self.assured = size;
     }
 
-    /// Whether the response is within the assured size. That doesn't depend on the memory.
+    /// Whether the response is within the guaranteed size. The result doesn't depend on free
+    /// memory.
     pub(super) const fn is_assured(&self) -> bool {
         self.size <= self.assured
     }
 
-    /// Whether memory was refused for a part of the response.
+    /// Whether reserving memory failed for any part of the response.
     pub(super) const fn is_short(&self) -> bool {
         self.shortage.is_some()
     }
@@ -78,20 +79,20 @@ impl Meter {
         self.shortage.clone().filter(|_| !self.is_assured()).map_or(Ok(()), Err)
     }
 
-    /// Reserves memory that isn't for the response.
+    /// Reserves working memory, which doesn't count towards the response size.
     pub(super) fn reserve(&mut self, bytes: u64) -> Result<(), Error> {
         Ok(self.memory.grow(usize::try_from(bytes).unwrap_or(usize::MAX))?)
     }
 
-    /// Returns a meter for keys that are held only to be sorted. They may be many even if the
-    /// response is small, so an assured response gets them in any case.
+    /// Returns a meter for keys that are held only for sorting. Even a small response may need to
+    /// sort many keys, so this meter never fails if the response has a guaranteed size.
     pub(super) fn for_sorting(&self) -> Self {
         let mut meter = Self::within(&self.budget, Cost::UNENCODED, u64::MAX);
         meter.assure(if self.assured > 0 { u64::MAX } else { 0 });
         meter
     }
 
-    /// Gives up on the response after an error.
+    /// Marks the response as incomplete because of an error.
     pub(super) fn fail(&mut self, error: Error) {
         self.shortage.get_or_insert(error);
     }

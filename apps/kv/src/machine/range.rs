@@ -13,10 +13,11 @@ use crate::{
     rpc::{RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget},
 };
 
-/// Iterates over the keys that exist in a range at a revision, or now for 0.
+/// Iterates over the keys in a range that exist at `revision`. Revision 0 means the latest.
 pub(crate) fn live<'a>(
     rows: &'a impl Rows,
-    (key, end): (&[u8], &[u8]),
+    key: &[u8],
+    end: &[u8],
     revision: i64,
 ) -> Box<dyn Iterator<Item = (Bytes, Version)> + 'a> {
     Box::new(rows.versions(key, end).filter_map(move |(key, mut version)| {
@@ -33,16 +34,17 @@ fn passes_filters(request: &RangeRequest, version: &Version) -> bool {
         && within(version.create_revision, request.min_create_revision, request.max_create_revision)
 }
 
-/// The order of keys that a descending sort finds equal.
+/// How a descending sort orders keys that compare equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ties {
     /// As in etcd.
     Ascending,
-    /// For a response that is remembered: it is part of the state, so its order can never change.
+    /// For responses that are stored for retries. They are replicated state, so their order must
+    /// stay the same across releases.
     Descending,
 }
 
-/// A key of a range. It has its value only while the range is sorted by that.
+/// A key found in a range. `value` is loaded only while sorting by value.
 struct Found {
     key: Bytes,
     version: Version,
@@ -72,8 +74,9 @@ fn compare(request: &RangeRequest, ties: Ties, one: &Found, other: &Found) -> Or
     }
 }
 
-/// Finds the keys of a range whose revision has been checked, and adds them to the meter. Counting
-/// visits every key, but no more than twice the limit are held.
+/// Selects the keys that a range read returns, and adds them to the meter. The caller must have
+/// checked the revision. Every key is visited for the count, but at most twice `limit` keys are
+/// held in memory.
 pub(super) fn select(
     rows: &impl Rows,
     request: &RangeRequest,
@@ -84,7 +87,7 @@ pub(super) fn select(
     let is_by_value = request.sort_target() == SortTarget::Value;
     let is_in_order =
         request.sort_target() == SortTarget::Key && request.sort_order() != SortOrder::Descend;
-    // Whether a key is known to be returned as soon as it is found.
+    // If true, a selected key can't be displaced by a later key, so it is metered right away.
     let is_final = is_in_order || (limit.is_none() && !is_by_value);
     let limit = limit.unwrap_or(usize::MAX);
     let size = |found: &Found, keys_only| size_of_one(&found.key, &found.version, keys_only);
@@ -94,7 +97,7 @@ pub(super) fn select(
     };
     let mut selection = Selection { found: Vec::new(), more: false, count: 0 };
     let mut sorting = meter.for_sorting();
-    for (key, version) in live(rows, (&request.key, &request.range_end), request.revision) {
+    for (key, version) in live(rows, &request.key, &request.range_end, request.revision) {
         selection.count += 1;
         if request.count_only || !passes_filters(request, &version) {
             continue;
@@ -151,8 +154,9 @@ pub(super) fn size_bound(rows: &impl Rows, request: &RangeRequest) -> u64 {
         return 0;
     }
     let loads_all = request.sort_target() == SortTarget::Value;
-    let found = live(rows, (&request.key, &request.range_end), request.revision);
-    let sizes = found.map(|(key, it)| size_of_one(&key, &it, request.keys_only && !loads_all));
+    let found = live(rows, &request.key, &request.range_end, request.revision);
+    let sizes =
+        found.map(|(key, version)| size_of_one(&key, &version, request.keys_only && !loads_all));
     let (sum, max) = sizes.fold((0, 0), |(sum, max), size| (sum + size, size.max(max)));
     let limit = u64::try_from(request.limit).ok().filter(|limit| *limit > 0 && !loads_all);
     limit.map_or(sum, |limit| sum.min(limit.saturating_mul(max)))

@@ -3,17 +3,17 @@
 //! | key | value |
 //! |---|---|
 //! | `m` | the [`Meta`] |
-//! | `k`, key | its latest [`Version`] |
+//! | `k`, key | the key's latest [`Version`] |
 //! | `h`, [`Position`] | the [`Record`] of a change |
 //! | `l`, lease | the [`LeaseRow`] |
-//! | `a`, lease, key | nothing: the key is attached to the lease |
+//! | `a`, lease, key | empty: marks the key as attached to the lease |
 //! | `r`, renewal | the lease whose latest renewal has this number |
 //! | `o`, request id | the request's hash, and its response |
-//! | `t`, time, request id | nothing: when that was stored |
+//! | `t`, time, request id | empty: indexes the responses by the time they were stored |
 //!
-//! As in etcd, a value is stored once, in the history, and the keys are an index into it. Each
-//! record points to the one before it for the same key. A deleted key keeps a version 0 until the
-//! deletion is compacted.
+//! As in etcd, each value is stored once, in the history, and the key rows are an index into the
+//! history. Each record links to the previous record of the same key. A deleted key keeps a
+//! tombstone (version 0) until the deletion is compacted.
 
 use std::ops::Range;
 
@@ -21,18 +21,20 @@ use aether_consensus::{State, View};
 use bytes::Bytes;
 use prost::Message;
 
-use super::shard::Points;
+use super::shard::Slots;
 use crate::{error::Error, rpc::KeyValue};
 
 const META: &[u8] = b"m";
 const DEFAULT_QUOTA: u64 = 8 << 30;
-/// The bytes charged per record or lease besides keys and values.
+/// The bytes that each record or lease counts against the quota, in addition to its key and value.
 pub(super) const OVERHEAD: u64 = 64;
 
-/// The lowest number within a revision of records that were moved, not changed. Watches skip them.
+/// The first sub-revision for records that were imported or moved between shards. They are not
+/// changes, so watches skip them.
 const MOVED: u64 = 1 << 62;
 
-/// The place of a change in the history: its revision, and its number within that.
+/// The position of a change in the history: its revision, and its sub-revision (the index within
+/// that revision).
 pub(crate) type Position = (i64, u64);
 
 /// Keys and values, in ascending order.
@@ -45,12 +47,12 @@ pub(crate) struct Meta {
     /// The oldest revision that can be read.
     #[prost(int64)]
     pub(crate) compacted: i64,
-    /// The position before which superseded records are deleted.
+    /// The position up to which superseded records have been deleted.
     #[prost(int64)]
     pub(crate) purged_revision: i64,
     #[prost(uint64)]
     pub(crate) purged_sub: u64,
-    /// The time before which responses are deleted.
+    /// The timestamp up to which stored responses have been deleted.
     #[prost(uint64)]
     pub(crate) forgotten: u64,
     /// The bytes of all records, leases and responses.
@@ -67,13 +69,13 @@ pub(crate) struct Meta {
     /// Whether a backup is only partly imported.
     #[prost(bool)]
     pub(crate) is_restoring: bool,
-    /// The points that the store owns, if it is a shard.
+    /// The hash slots that the store owns, if it is a shard.
     #[prost(message, optional)]
-    pub(crate) points: Option<Points>,
-    /// The revision of the shard that this one was split from, when it last adopted keys of that.
+    pub(crate) slots: Option<Slots>,
+    /// The parent shard's revision when this shard last adopted keys from it during a split.
     #[prost(int64)]
     pub(crate) inherited: i64,
-    /// The part of `size` that is responses.
+    /// The part of `size` that is used by stored responses.
     #[prost(uint64)]
     pub(crate) remembered: u64,
 }
@@ -83,19 +85,23 @@ impl Meta {
         row.map_or(Self { revision: 1, quota: DEFAULT_QUOTA, ..Self::default() }, decode)
     }
 
-    /// Returns the only row of a store into which a backup is about to be imported.
+    /// Returns the initial row of a store that is about to be restored from a backup.
     pub(crate) fn restoring_row() -> (Vec<u8>, Vec<u8>) {
         (META.to_vec(), Self { is_restoring: true, ..Self::from_row(None) }.encode_to_vec())
     }
 
-    /// Checks that there is room for more bytes.
+    /// Checks that `bytes` more bytes fit within the quota.
     pub(super) const fn admit(&self, bytes: u64) -> Result<(), Error> {
         if self.size.saturating_add(bytes) > self.quota { Err(Error::NoSpace) } else { Ok(()) }
     }
 
-    /// Checks that this is the shard that owns a point.
-    pub(crate) fn check_owner(&self, point: u32) -> Result<(), Error> {
-        if self.points.is_some_and(|it| it.contains(point)) { Ok(()) } else { Err(Error::Moving) }
+    /// Checks that this shard owns a hash slot.
+    pub(crate) fn check_owner(&self, slot: u32) -> Result<(), Error> {
+        if self.slots.is_some_and(|slots| slots.contains(slot)) {
+            Ok(())
+        } else {
+            Err(Error::Moving)
+        }
     }
 
     /// Checks that a revision can be read.
@@ -123,7 +129,7 @@ pub(crate) struct Version {
     pub(crate) version: i64,
     #[prost(int64)]
     pub(crate) lease: i64,
-    /// The bytes charged for the record.
+    /// The bytes that the record counts against the quota.
     #[prost(uint64)]
     pub(crate) size: u64,
 }
@@ -147,7 +153,7 @@ impl Version {
     }
 }
 
-/// A change of a key.
+/// A change to a key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
     #[prost(bytes = "bytes")]
@@ -165,10 +171,11 @@ pub(crate) struct LeaseRow {
     /// The time to live, in seconds.
     #[prost(int64)]
     pub(crate) ttl: i64,
-    /// The number of the latest renewal.
+    /// The serial number of the latest renewal.
     #[prost(uint64)]
     pub(crate) renewal: u64,
-    /// The log's time of that renewal, or 0 if it is unknown. It only informs clients.
+    /// The log timestamp of the latest renewal, or 0 if unknown. Only used to report the remaining
+    /// time to clients.
     #[prost(uint64)]
     pub(crate) renewed_at: u64,
 }
@@ -177,7 +184,8 @@ pub(super) fn index_key(key: &[u8]) -> Vec<u8> {
     [b"k", key].concat()
 }
 
-pub(super) fn record_key((revision, sub): Position) -> Vec<u8> {
+pub(super) fn record_key(position: Position) -> Vec<u8> {
+    let (revision, sub) = position;
     [&b"h"[..], &revision.to_be_bytes(), &sub.to_be_bytes()].concat()
 }
 
@@ -203,14 +211,14 @@ pub(super) fn result_time_key(time: u64, id: &[u8]) -> Vec<u8> {
 
 /// Decodes a row. Rows are checksummed, and written only by this module.
 fn decode<T: Message + Default>(row: Vec<u8>) -> T {
-    T::decode(Bytes::from(row)).expect("a row is read as it was written")
+    T::decode(Bytes::from(row)).expect("rows are checksummed and always hold valid protobuf")
 }
 
 fn lease_id(bytes: &[u8]) -> i64 {
     bytes.last_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes))
 }
 
-/// The rows of a store, in a snapshot or while a command changes them.
+/// Read access to a store's rows, either in a snapshot or during a command.
 pub(crate) trait Rows {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
 
@@ -225,13 +233,14 @@ pub(crate) trait Rows {
         self.get(&index_key(key)).map(decode)
     }
 
-    /// Iterates over the latest versions in one of etcd's ranges, deletions included.
+    /// Iterates over the latest version of each key in an etcd-style range, including tombstones.
     fn versions(&self, key: &[u8], end: &[u8]) -> Box<dyn Iterator<Item = (Bytes, Version)> + '_> {
         let end = match end {
             [] => {
-                let found = self.version(key).map(|it| (Bytes::copy_from_slice(key), it));
+                let found = self.version(key).map(|version| (Bytes::copy_from_slice(key), version));
                 return Box::new(found.into_iter());
             }
+            // No upper bound: stop at the first row after the `k` rows.
             [0] => b"l".to_vec(),
             end => index_key(end),
         };
@@ -243,12 +252,12 @@ pub(crate) trait Rows {
         self.get(&record_key(version.position())).map(decode)
     }
 
-    /// Returns a key with the value that it had in a version.
+    /// Loads the value that a key had at `version`.
     fn load(&self, key: Bytes, version: &Version) -> KeyValue {
         version.with(key, self.record(version).map(|record| record.value).unwrap_or_default())
     }
 
-    /// Iterates over the changes from a position on, up to but excluding a revision.
+    /// Iterates over the changes from position `from` up to but excluding revision `end`.
     fn records(&self, from: Position, end: i64) -> impl Iterator<Item = Record> {
         self.range(&record_key(from)..&record_key((end, 0))).map(|(_, row)| decode(row))
     }
@@ -261,14 +270,15 @@ pub(crate) trait Rows {
         self.range(&b"l"[..]..META).map(|(key, row)| (lease_id(&key), decode(row)))
     }
 
-    /// Iterates over the leases whose latest renewal has a number above `after`.
+    /// Iterates over the leases whose latest renewal has a serial number above `after`.
     fn renewed(&self, after: u64) -> impl Iterator<Item = i64> {
         self.range(&renewal_key(after + 1)[..]..b"s").map(|(_, row)| lease_id(&row))
     }
 
     /// Iterates over the keys that are attached to a lease.
     fn attached(&self, lease: i64) -> impl Iterator<Item = Bytes> {
-        let (start, len) = (attachment_key(lease, &[]), size_of::<i64>() + 1);
+        let start = attachment_key(lease, &[]);
+        let len = size_of::<i64>() + 1;
         let rows = self.range(&start..&crate::rpc::prefix_end(&start)[..]);
         rows.map(move |(key, _)| Bytes::from(key).slice(len..))
     }
@@ -284,11 +294,12 @@ impl Rows for View<'_> {
     }
 }
 
-/// The rows during one command, whose changes of keys all get one new revision.
+/// Write access to the rows during one command. All keys that the command changes share one new
+/// revision.
 pub(crate) struct Writer<'s, 'a> {
     pub(super) state: &'s mut State<'a>,
     pub(super) meta: Meta,
-    /// The time that leases note, or 0 for none.
+    /// The timestamp to record in leases, or 0 for none.
     pub(super) time: u64,
     /// The number of keys changed so far.
     changes: u64,
@@ -328,31 +339,32 @@ impl<'s, 'a> Writer<'s, 'a> {
         (self.meta.revision, self.changes - 1)
     }
 
-    /// Sets a key, whose latest version is `previous`.
+    /// Sets a key. `previous` is its latest version.
     pub(super) fn put(&mut self, key: Bytes, value: Bytes, lease: i64, previous: Option<Version>) {
         let (mod_revision, sub) = self.next_position();
         let live = previous.filter(Version::is_live);
-        let create_revision = live.map_or(mod_revision, |it| it.create_revision);
-        let version = live.map_or(1, |it| it.version + 1);
+        let create_revision = live.map_or(mod_revision, |old| old.create_revision);
+        let version = live.map_or(1, |old| old.version + 1);
         let version = Version { create_revision, mod_revision, sub, version, lease, size: 0 };
         self.write(Record { key, value, version, previous });
     }
 
-    /// Deletes a key, whose latest version is `previous` and live.
+    /// Deletes a key. `previous` is its latest version, which must be live.
     pub(super) fn delete(&mut self, key: Bytes, previous: Version) {
         let (mod_revision, sub) = self.next_position();
         let version = Version { mod_revision, sub, ..Version::default() };
         self.write(Record { key, value: Bytes::new(), version, previous: Some(previous) });
     }
 
-    /// Deletes a key that lives on in another shard.
+    /// Deletes a key that has moved to another shard.
     pub(super) fn discard(&mut self, key: Bytes, previous: Version) {
-        let (mod_revision, sub) = (self.next_position().0, MOVED + self.next_serial());
+        let mod_revision = self.next_position().0;
+        let sub = MOVED + self.next_serial();
         let version = Version { mod_revision, sub, ..Version::default() };
         self.write(Record { key, value: Bytes::new(), version, previous: Some(previous) });
     }
 
-    /// Adds a key of a backup or of another shard, with its old revisions.
+    /// Adds a key from a backup or from another shard, keeping its revisions.
     pub(super) fn import(&mut self, kv: KeyValue) {
         let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
         let sub = MOVED + self.next_serial();
@@ -361,12 +373,15 @@ impl<'s, 'a> Writer<'s, 'a> {
     }
 
     fn write(&mut self, mut record: Record) {
+        // The key is stored twice: in the index and in the record.
         let size = OVERHEAD + (2 * record.key.len() + record.value.len()) as u64;
         record.version.size = size;
-        let (old, new) = (record.previous.filter(Version::is_live), record.version);
+        let old = record.previous.filter(Version::is_live);
+        let new = record.version;
         self.meta.size += size;
-        self.meta.superseded += old.map_or(0, |it| it.size) + if new.is_live() { 0 } else { size };
-        let old_lease = old.map_or(0, |it| it.lease);
+        self.meta.superseded +=
+            old.map_or(0, |old| old.size) + if new.is_live() { 0 } else { size };
+        let old_lease = old.map_or(0, |old| old.lease);
         if old_lease != new.lease && old_lease != 0 {
             self.state.remove(&attachment_key(old_lease, &record.key));
         }
@@ -377,7 +392,7 @@ impl<'s, 'a> Writer<'s, 'a> {
         self.state.put(&record_key(new.position()), record.encode_to_vec());
     }
 
-    /// Stores the result of a request that may be repeated.
+    /// Stores the response to a request, for retries with the same id.
     pub(super) fn remember(&mut self, id: &[u8], time: u64, row: Vec<u8>) {
         self.meta.size += OVERHEAD + row.len() as u64;
         self.meta.remembered += OVERHEAD + row.len() as u64;

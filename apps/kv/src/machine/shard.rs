@@ -1,9 +1,11 @@
-//! What a store does as a shard of a [sharded map](crate::sharded).
+//! The commands of a store that is a shard of a [sharded map](crate::sharded).
 //!
-//! A shard's keys and request ids begin with their *point*, in four bytes, so that everything of a
-//! range of points is one range of rows. The shard's own state says which points it owns; no table
-//! does. Points pass to another shard in three steps, each of which may be repeated or come late:
-//! the source releases them, the target adopts their rows, and the source discards those.
+//! In a shard, keys and request ids start with a four-byte *hash prefix* that encodes their *hash
+//! slot*, so a range of slots is a contiguous range of rows. The shard's own state, not the map's
+//! table, decides which slots it owns.
+//!
+//! Slots move to another shard in three steps: the source releases them, the target adopts their
+//! rows, and the source discards those rows. Each step tolerates being repeated or applied late.
 
 use bytes::Bytes;
 
@@ -16,55 +18,57 @@ use crate::{
     rpc::{DeleteRangeRequest, KeyValue, ResponseHeader, ResponseOp, TxnResponse},
 };
 
-/// The number of points.
-pub(crate) const POINTS: u64 = 1 << 32;
-/// The length of a point in a key.
-pub(crate) const POINT_LEN: usize = 4;
+/// The number of hash slots.
+pub(crate) const SLOTS: u64 = 1 << 32;
+/// The length of the hash prefix of a stored key, in bytes.
+pub(crate) const HASH_PREFIX_LEN: usize = 4;
 
-/// A range of points.
+/// A half-open range of hash slots.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct Points {
+pub(crate) struct Slots {
     #[prost(uint64)]
     pub(crate) start: u64,
     #[prost(uint64)]
     pub(crate) end: u64,
 }
 
-impl Points {
-    pub(crate) fn contains(&self, point: u32) -> bool {
-        (self.start..self.end).contains(&point.into())
+impl Slots {
+    pub(crate) fn contains(&self, slot: u32) -> bool {
+        (self.start..self.end).contains(&slot.into())
     }
 }
 
-/// Returns the lowest key at a point. Beyond the last point, that is etcd's end of all ranges.
-pub(crate) fn first_key(point: u64) -> Vec<u8> {
-    u32::try_from(point).map_or_else(|_| vec![0], |point| point.to_be_bytes().to_vec())
+/// Returns the lowest stored key in a hash slot. Past the last slot, returns a zero byte, which is
+/// etcd's notation for no upper bound.
+pub(crate) fn first_key(slot: u64) -> Vec<u8> {
+    u32::try_from(slot).map_or_else(|_| vec![0], |slot| slot.to_be_bytes().to_vec())
 }
 
-/// Returns the point with which a shard's key or request id begins.
-pub(crate) fn point_in(key: &[u8]) -> u32 {
+/// Reads the hash slot from the prefix of a stored key or request id.
+pub(crate) fn slot_of(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }
 
-/// A part of the rows of some released points.
+/// A batch of rows from released hash slots, for the target shard to adopt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Handoff {
-    /// The points that the target owns afterwards, beyond those it has: none until the last part.
+    /// The hash slots that the target gains. Empty in all but the last batch.
     #[prost(message, required)]
-    pub(crate) points: Points,
-    /// The source's revision.
+    pub(crate) slots: Slots,
+    /// The source shard's revision.
     #[prost(int64)]
     pub(crate) revision: i64,
     #[prost(message, repeated)]
     pub(crate) kvs: Vec<KeyValue>,
-    /// The remembered responses, by request id.
+    /// The responses that are stored for retries, keyed by request id.
     #[prost(message, repeated)]
     pub(crate) results: Vec<KeyValue>,
 }
 
-/// Iterates over the remembered responses of some points, none of which is the very last.
-pub(crate) fn results(rows: &impl Rows, points: Points) -> impl Iterator<Item = KeyValue> {
-    let [start, end] = [points.start, points.end].map(|point| result_key(&first_key(point)));
+/// Iterates over the stored responses in a range of hash slots. The range must not include the
+/// highest slot.
+pub(crate) fn results(rows: &impl Rows, slots: Slots) -> impl Iterator<Item = KeyValue> {
+    let [start, end] = [slots.start, slots.end].map(|slot| result_key(&first_key(slot)));
     rows.range(&start..&end).map(|(key, row)| KeyValue {
         key: Bytes::from(key).slice(1..),
         value: row.into(),
@@ -72,11 +76,13 @@ pub(crate) fn results(rows: &impl Rows, points: Points) -> impl Iterator<Item = 
     })
 }
 
-/// The response has an empty result for each key that was put.
+/// Puts keys up to the first one that the shard doesn't own. The response has one empty entry per
+/// key that was put.
 pub(super) fn load(writer: &mut Writer<'_, '_>, kvs: Vec<KeyValue>) -> Result<TxnResponse, Error> {
-    let (meta, mut responses) = (writer.meta, Vec::new());
+    let meta = writer.meta;
+    let mut responses = Vec::new();
     meta.admit(kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64).sum())?;
-    for kv in kvs.into_iter().take_while(|kv| meta.check_owner(point_in(&kv.key)).is_ok()) {
+    for kv in kvs.into_iter().take_while(|kv| meta.check_owner(slot_of(&kv.key)).is_ok()) {
         let previous = writer.version(&kv.key);
         writer.put(kv.key, kv.value, 0, previous);
         responses.push(ResponseOp::default());
@@ -84,19 +90,20 @@ pub(super) fn load(writer: &mut Writer<'_, '_>, kvs: Vec<KeyValue>) -> Result<Tx
     Ok(TxnResponse { header: ResponseHeader::at(writer.meta.revision), succeeded: true, responses })
 }
 
-pub(super) fn release(writer: &mut Writer<'_, '_>, points: Points) {
-    if let Some(owned) = writer.meta.points.as_mut().filter(|it| it.start == points.start) {
-        owned.start = points.end.min(owned.end);
+pub(super) fn release(writer: &mut Writer<'_, '_>, slots: Slots) {
+    if let Some(owned) = writer.meta.slots.as_mut().filter(|owned| owned.start == slots.start) {
+        owned.start = slots.end.min(owned.end);
     }
 }
 
 pub(super) fn adopt(writer: &mut Writer<'_, '_>, handoff: Handoff, time: u64) {
-    let Handoff { points, revision, kvs, results } = handoff;
-    let Some(owned) = writer.meta.points.as_mut().filter(|it| it.end == points.start) else {
+    let Handoff { slots, revision, kvs, results } = handoff;
+    let Some(owned) = writer.meta.slots.as_mut().filter(|owned| owned.end == slots.start) else {
         return;
     };
-    owned.end = points.end;
-    // No key's revision may fall, and a watch must be able to tell before from after.
+    owned.end = slots.end;
+    // A key's revision must never decrease, and watches must be able to tell events before the move
+    // from events after it.
     writer.meta.revision = writer.meta.revision.max(revision) + 1;
     writer.meta.inherited = writer.meta.inherited.max(revision);
     for kv in kvs {
@@ -112,9 +119,9 @@ pub(super) fn adopt(writer: &mut Writer<'_, '_>, handoff: Handoff, time: u64) {
 }
 
 pub(super) fn discard(writer: &mut Writer<'_, '_>, range: &DeleteRangeRequest) {
-    let found: Vec<_> = live(writer, (&range.key, &range.range_end), 0).collect();
+    let found: Vec<_> = live(writer, &range.key, &range.range_end, 0).collect();
     for (key, version) in found {
-        if writer.meta.check_owner(point_in(&key)).is_err() {
+        if writer.meta.check_owner(slot_of(&key)).is_err() {
             writer.discard(key, version);
         }
     }

@@ -1,4 +1,4 @@
-//! Commands that the public API doesn't make, and members that are short of memory.
+//! Tests of commands that the public API never submits, and of members that run out of memory.
 
 use aether_mesh::{Node, Preset};
 
@@ -15,14 +15,14 @@ async fn store() -> Store {
     Store::create(&node, "test", 1, options).await.unwrap()
 }
 
-/// Submits a command as it is, without this member's checks.
+/// Submits a command directly, without validation.
 async fn apply(store: &Store, once: &'static str, op: Op) -> Result<Outcome, Error> {
     let command = Command { once: once.into(), op: Some(op), ..Command::default() };
     store.0.group.submit(&command).await?.reply
 }
 
 #[tokio::test]
-async fn commands_of_older_logs_do_what_they_did() {
+async fn commands_from_older_releases_keep_their_behavior() {
     let store = store().await;
     let leapt = apply(&store, "", Op::Leap(0)).await.unwrap();
     assert_eq!(leapt.response.revision().unsigned_abs(), leapt.time * 1000);
@@ -57,7 +57,7 @@ async fn a_member_without_memory_for_responses_reaches_the_same_state() {
             assert!(matches!(outcome, Ok(_) | Err(Error::Unrecorded)));
             answered.push(outcome.is_ok());
         }
-        // The rows from `t` on have the log's time.
+        // Rows from `t` on contain log timestamps, which differ between runs.
         let rows = store.0.group.query_local(|_, view| view.range(&b"a"[..]..b"t").collect());
         let rows: Vec<(Vec<u8>, Vec<u8>)> = rows.unwrap();
         (answered, rows)

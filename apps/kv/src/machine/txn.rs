@@ -1,10 +1,10 @@
 //! Transactions.
 //!
-//! Changes can't be rolled back. A transaction is therefore planned first: the comparisons choose
-//! the branches, and every operation on that path is checked against the state before it.
+//! Changes can't be rolled back, so a transaction is planned first: the comparisons select the
+//! branches, and every selected operation is checked against the state before the transaction.
 //!
-//! What a transaction changes depends only on the state and on fixed limits. A member that lacks
-//! the memory for the response leaves that out, and makes the same changes.
+//! A transaction's changes depend only on the state and on fixed limits. A member without enough
+//! memory for the response omits the response, but makes the same changes.
 
 use std::{cmp::Ordering, ops::Range};
 
@@ -14,10 +14,10 @@ use super::{
     meter::Meter,
     range::{self, Selection, Ties, live},
     rows::{Meta, RowIter, Rows, Version, Writer},
-    validate::MAX_REQUEST,
 };
 use crate::{
     error::Error,
+    limits::MAX_REQUEST,
     rpc::{
         Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
         PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp,
@@ -42,7 +42,8 @@ fn holds(rows: &impl Rows, compare: &Compare) -> bool {
             CompareResult::NotEqual => order != Ordering::Equal,
         }
     };
-    let mut found = live(rows, (&compare.key, &compare.range_end), 0).map(|(_, version)| version);
+    let mut found = live(rows, &compare.key, &compare.range_end, 0).map(|(_, version)| version);
+    // An empty range is compared as one missing key.
     test(&found.next().unwrap_or_default()) && found.all(|version| test(&version))
 }
 
@@ -50,26 +51,27 @@ const fn branch(request: &TxnRequest, succeeded: bool) -> &Vec<RequestOp> {
     if succeeded { &request.success } else { &request.failure }
 }
 
-/// The maximum bytes in the response of a transaction that only reads.
+/// The maximum response size of a read-only transaction, in bytes.
 pub(crate) const MAX_QUERY: u64 = 1 << 30;
-/// The same for one that may write. It decides whether a command in the log takes effect.
+/// The maximum response size of a transaction that may write, in bytes. All members must use the
+/// same value, because it decides whether a logged command is applied.
 pub(crate) const MAX_UPDATE: u64 = 128 << 20;
-/// The memory that a changed key takes besides its bytes, until it is on disk.
+/// The fixed memory overhead of a changed key until it is written to disk.
 const CHANGE_OVERHEAD: u64 = 512;
-/// The copies that are made of a changed key or value until then.
+/// How often a changed key or value is copied before it is written to disk.
 const CHANGE_COPIES: u64 = 4;
 
-/// The way through a transaction.
+/// The branches and operations that a transaction will run.
 #[derive(Default)]
 struct Plan<'a> {
-    /// The outcome of each transaction on the way, outermost first.
+    /// Whether the comparisons held, for each transaction that will run, outermost first.
     outcomes: Vec<bool>,
-    /// The operations on the way, other than transactions.
+    /// The operations that will run, with nested transactions flattened.
     ops: Vec<&'a RequestOp>,
-    /// The bytes that its puts add.
+    /// The bytes that the puts will write.
     written: u64,
-    /// An upper bound on the bytes in its response, if it may write. That takes a pass over each
-    /// range.
+    /// An upper bound on the response size. Only computed for a transaction that may write, because
+    /// it takes a pass over each range.
     read: Option<u64>,
 }
 
@@ -92,8 +94,10 @@ impl<'a> Plan<'a> {
                 self.count(|| range::size_bound(rows, range))?;
             } else if let Some(put) = &op.request_put {
                 self.check_put(rows, put)?;
-            } else if let Some(delete) = op.request_delete_range.as_ref().filter(|it| it.prev_kv) {
-                let found = live(rows, (&delete.key, &delete.range_end), 0);
+            } else if let Some(delete) =
+                op.request_delete_range.as_ref().filter(|delete| delete.prev_kv)
+            {
+                let found = live(rows, &delete.key, &delete.range_end, 0);
                 self.count(|| found.map(|(_, version)| version.size).sum())?;
             } else if let Some(nested) = &op.request_txn {
                 self.extend(rows, nested)?;
@@ -102,7 +106,8 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Adds a read of the state before, which may also return all that was put so far.
+    /// Adds a read to the response bound: `bytes` from the old state, plus everything that was put
+    /// so far, which the read may also return.
     fn count(&mut self, bytes: impl FnOnce() -> u64) -> Result<(), Error> {
         self.read = self.read.map(|read| read + bytes() + self.written);
         if self.read > Some(MAX_UPDATE) { Err(Error::LargeResponse) } else { Ok(()) }
@@ -125,7 +130,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The target of a transaction: an [`Update`], or a [`Query`] if no branch writes.
+/// What a transaction runs against: an [`Update`], or a [`Query`] if no branch writes.
 trait Target {
     fn revision(&self) -> i64;
 
@@ -134,24 +139,27 @@ trait Target {
     fn write(&mut self, op: &RequestOp) -> ResponseOp;
 }
 
-/// A snapshot, with its summary read once.
-struct ReadOnly<'a, R>(&'a R, Meta);
+/// A snapshot with its [`Meta`] row cached.
+struct ReadOnly<'a, R> {
+    rows: &'a R,
+    meta: Meta,
+}
 
 impl<R: Rows> Rows for ReadOnly<'_, R> {
     fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.0.get(key)
+        self.rows.get(key)
     }
 
     fn range(&self, range: Range<&[u8]>) -> RowIter<'_> {
-        self.0.range(range)
+        self.rows.range(range)
     }
 
     fn meta(&self) -> Meta {
-        self.1
+        self.meta
     }
 }
 
-/// A snapshot, and the keys that each range on the way returns.
+/// A snapshot, and the keys selected for each planned range read.
 struct Query<'a, R> {
     rows: ReadOnly<'a, R>,
     selections: std::vec::IntoIter<Selection>,
@@ -163,15 +171,19 @@ impl<R: Rows> Target for Query<'_, R> {
     }
 
     fn read(&mut self, request: &RangeRequest) -> RangeResponse {
-        self.selections.next().expect("each range was selected").load(&self.rows, request)
+        self.selections
+            .next()
+            .expect("every planned range read has a selection")
+            .load(&self.rows, request)
     }
 
     fn write(&mut self, _: &RequestOp) -> ResponseOp {
-        unreachable!("a transaction that writes goes through the log")
+        unreachable!("a read-only transaction has no write operations")
     }
 }
 
-/// The state during a command. Once the meter refuses, the response is incomplete.
+/// The state during a command. If the meter returns an error, the writes still happen but the
+/// response is incomplete.
 struct Update<'w, 's, 'a> {
     writer: &'w mut Writer<'s, 'a>,
     meter: &'w mut Meter,
@@ -218,7 +230,7 @@ impl Update<'_, '_, '_> {
 
     fn delete(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
         let Self { writer, meter, .. } = self;
-        let found: Vec<_> = live(&**writer, (&request.key, &request.range_end), 0).collect();
+        let found: Vec<_> = live(&**writer, &request.key, &request.range_end, 0).collect();
         let mut response = DeleteRangeResponse::default();
         for (key, version) in found {
             response.deleted += 1;
@@ -252,13 +264,13 @@ fn run(
     TxnResponse { header: ResponseHeader::at(target.revision()), succeeded, responses }
 }
 
-/// Runs a transaction that has no writes in any branch. No value is loaded unless all fit.
+/// Runs a read-only transaction. Values are loaded only once the whole response is known to fit.
 pub(crate) fn query(
     rows: &impl Rows,
     request: &TxnRequest,
     meter: &mut Meter,
 ) -> Result<TxnResponse, Error> {
-    let rows = ReadOnly(rows, rows.meta());
+    let rows = ReadOnly { rows, meta: rows.meta() };
     let plan = Plan::new(&rows, request, false)?;
     let ranges = plan.ops.iter().filter_map(|op| op.request_range.as_deref());
     let selections = ranges.map(|range| range::select(&rows, range, Ties::Ascending, meter));
@@ -266,14 +278,15 @@ pub(crate) fn query(
     Ok(run(&mut Query { rows, selections }, request, &mut plan.outcomes.into_iter()))
 }
 
-/// Adds to the meter what a transaction would return and change in this state, so that its
-/// submitter can refuse it while that changes nothing. Other errors are for the log to decide.
+/// Meters the memory that a transaction would need for its response and changes in the current
+/// state, so that it can be rejected before it is submitted. Other errors are ignored here, and
+/// reported when the command is applied.
 pub(crate) fn estimate(
     rows: &impl Rows,
     request: &TxnRequest,
     meter: &mut Meter,
 ) -> Result<(), Error> {
-    let rows = ReadOnly(rows, rows.meta());
+    let rows = ReadOnly { rows, meta: rows.meta() };
     let Ok(plan) = Plan::new(&rows, request, false) else { return Ok(()) };
     meter.reserve(CHANGE_COPIES * plan.written.saturating_sub(MAX_REQUEST as u64))?;
     for op in plan.ops {
@@ -282,7 +295,7 @@ pub(crate) fn estimate(
         } else if let Some(put) = op.request_put.as_ref().filter(|put| put.prev_kv) {
             rows.version(&put.key).map_or(Ok(()), |version| meter.add(version.size))?;
         } else if let Some(delete) = &op.request_delete_range {
-            for (key, version) in live(&rows, (&delete.key, &delete.range_end), 0) {
+            for (key, version) in live(&rows, &delete.key, &delete.range_end, 0) {
                 meter.reserve(CHANGE_OVERHEAD + CHANGE_COPIES * key.len() as u64)?;
                 if delete.prev_kv {
                     meter.add(version.size)?;
@@ -293,7 +306,8 @@ pub(crate) fn estimate(
     Ok(())
 }
 
-/// Runs a transaction of the log. If the meter is short afterwards, the response is incomplete.
+/// Applies a transaction from the log. The response is incomplete if [`Meter::is_short`] is true
+/// afterwards.
 pub(super) fn execute(
     writer: &mut Writer<'_, '_>,
     request: &TxnRequest,
@@ -307,10 +321,10 @@ pub(super) fn execute(
     Ok(run(&mut Update { writer, meter, ties }, request, &mut plan.outcomes.into_iter()))
 }
 
-/// Adds bytes to the end of a key's value, and keeps its lease.
+/// Appends to a key's value, keeping its lease.
 pub(super) fn append(writer: &mut Writer<'_, '_>, request: &PutRequest) -> Result<(), Error> {
     let previous = writer.version(&request.key);
-    let old = previous.filter(Version::is_live).map(|it| writer.load(Bytes::new(), &it));
+    let old = previous.filter(Version::is_live).map(|version| writer.load(Bytes::new(), &version));
     let old = old.unwrap_or_default();
     let value = [&old.value[..], &request.value].concat();
     if value.len() > MAX_REQUEST {

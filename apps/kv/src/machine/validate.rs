@@ -1,4 +1,4 @@
-//! The checks of a request that need no state, made before it is submitted.
+//! Stateless validation of requests, before they are submitted.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +6,14 @@ use prost::Message as _;
 
 use crate::{
     error::Error,
+    limits::{MAX_KEY, MAX_OPS, MAX_REQUEST},
     rpc::{
         CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
-        SortOrder, SortTarget, TxnRequest,
+        SortOrder, SortTarget, TxnRequest, covers,
     },
-    watch::covers,
 };
 
-/// The maximum length of a key.
-pub const MAX_KEY: usize = 32 << 10;
-/// The maximum size of a request, as in etcd.
-pub const MAX_REQUEST: usize = 3 << 19;
-/// The maximum comparisons, and operations per branch, of a transaction, as in etcd. A nested
-/// transaction gets what its parent leaves.
-pub const MAX_OPS: usize = 128;
-/// The maximum nesting of transactions, which stays below what protobuf decoders accept.
+/// The maximum nesting depth of transactions. It is below the recursion limit of protobuf decoders.
 const MAX_DEPTH: usize = 32;
 
 pub(crate) const fn check_key(key: &[u8]) -> Result<(), Error> {
@@ -31,11 +24,11 @@ pub(crate) const fn check_key(key: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// Checks the id of a request that is to count once.
+/// Checks the length of a request id.
 pub(crate) const fn check_id(id: &[u8]) -> Result<(), Error> {
     match id.len() {
         1..=256 => Ok(()),
-        _ => Err(Error::Invalid("a request id has 1 to 256 bytes")),
+        _ => Err(Error::Invalid("invalid request id: must be 1 to 256 bytes long")),
     }
 }
 
@@ -51,10 +44,11 @@ pub(crate) fn validate(request: &TxnRequest) -> Result<bool, Error> {
 /// How much of the state a transaction may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// It neither returns nor copies a value.
+    /// No value is returned or copied.
     Nothing,
+    /// Only single keys are read.
     Keys,
-    /// It may take long.
+    /// Ranges are scanned, which may be slow.
     Ranges,
 }
 
@@ -76,16 +70,17 @@ pub(crate) fn extent(request: &TxnRequest) -> Extent {
     compared.chain(ops).max().unwrap_or(Extent::Nothing)
 }
 
-/// What a part of a transaction may change.
+/// The keys that a branch or an operation may change.
 #[derive(Default)]
 struct Writes<'a> {
-    /// The keys that are put, and whether one of the puts needs the key to exist.
+    /// The keys that are put, each with whether a put requires the key to exist.
     puts: BTreeMap<&'a [u8], bool>,
     deletes: Vec<&'a DeleteRangeRequest>,
 }
 
 impl Writes<'_> {
-    /// As in etcd, a deletion from a key to the end doesn't count, unless the put needs the key.
+    /// Whether `self` deletes a key that `other` puts. As in etcd, a deletion without an upper
+    /// bound is ignored, unless the put requires the key to exist.
     fn deletes_any_put_of(&self, other: &Self) -> bool {
         other.puts.iter().any(|(key, needs_key)| {
             let counts = |delete: &&&DeleteRangeRequest| *needs_key || delete.range_end[..] != [0];
@@ -108,7 +103,7 @@ fn check_txn(request: &TxnRequest, max_ops: usize, depth: usize) -> Result<Write
     for compare in &request.compare {
         check_key(&compare.key)?;
         if !CompareResult::is_valid(compare.result) || !CompareTarget::is_valid(compare.target) {
-            return Err(Error::Invalid("unknown comparison"));
+            return Err(Error::Invalid("invalid comparison: unknown operator or target"));
         }
     }
     // Only one branch runs, so the two may overlap.
@@ -131,7 +126,11 @@ fn check_branch(ops: &[RequestOp], max_ops: usize, depth: usize) -> Result<Write
                 one.deletes.push(delete);
             }
             (None, None, None, Some(txn)) => one = check_txn(txn, max_ops, depth - 1)?,
-            _ => return Err(Error::Invalid("an operation is one of range, put, delete and txn")),
+            _ => {
+                return Err(Error::Invalid(
+                    "invalid operation: set exactly one of range, put, delete and txn",
+                ));
+            }
         }
         let is_put_twice = one.puts.keys().any(|key| all.puts.contains_key(key));
         if is_put_twice || all.deletes_any_put_of(&one) || one.deletes_any_put_of(&all) {

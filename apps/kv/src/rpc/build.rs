@@ -1,4 +1,4 @@
-//! Constructors for the common requests.
+//! Constructors for common requests, and helpers for key ranges.
 
 use bytes::Bytes;
 
@@ -20,6 +20,15 @@ pub fn prefix_end(prefix: impl AsRef<[u8]>) -> Bytes {
     }
 }
 
+/// Whether the range from `start` to `end`, in etcd's notation, contains `key`.
+pub(crate) fn covers(start: &[u8], end: &[u8], key: &[u8]) -> bool {
+    match end {
+        [] => key == start,
+        [0] => key >= start,
+        end => (start..end).contains(&key),
+    }
+}
+
 impl RangeRequest {
     /// Reads one key.
     pub fn key(key: impl AsRef<[u8]>) -> Self {
@@ -28,7 +37,9 @@ impl RangeRequest {
 
     /// Reads the keys with a prefix, which may be empty.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
-        let (prefix, range_end) = (prefix.as_ref(), prefix_end(&prefix));
+        let prefix = prefix.as_ref();
+        let range_end = prefix_end(prefix);
+        // A key can't be empty, so the range of all keys starts at a zero byte.
         Self { range_end, ..Self::key(prefix.max(&[0])) }
     }
 }
@@ -77,12 +88,12 @@ impl Compare {
         Self { key: bytes(key), target: target.into(), ..Self::default() }
     }
 
-    /// Holds if the key was last changed at this revision; for 0, if it doesn't exist.
+    /// Holds if the key was last modified at this revision. With 0, holds if the key doesn't exist.
     pub fn modified_at(key: impl AsRef<[u8]>, mod_revision: i64) -> Self {
         Self { mod_revision, ..Self::on(key, CompareTarget::Mod) }
     }
 
-    /// Holds if the key was created at this revision; for 0, if it doesn't exist.
+    /// Holds if the key was created at this revision. With 0, holds if the key doesn't exist.
     pub fn created_at(key: impl AsRef<[u8]>, create_revision: i64) -> Self {
         Self { create_revision, ..Self::on(key, CompareTarget::Create) }
     }
@@ -94,12 +105,13 @@ impl Compare {
 }
 
 impl TxnRequest {
-    /// Runs the operations if all comparisons hold, and else nothing.
+    /// Creates a transaction that runs `success` if all comparisons hold, and nothing otherwise.
     pub fn new(
         compare: impl IntoIterator<Item = Compare>,
         success: impl IntoIterator<Item = RequestOp>,
     ) -> Self {
-        let (compare, success) = (compare.into_iter().collect(), success.into_iter().collect());
+        let compare = compare.into_iter().collect();
+        let success = success.into_iter().collect();
         Self { compare, success, failure: Vec::new() }
     }
 }

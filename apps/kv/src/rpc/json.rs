@@ -1,5 +1,5 @@
-//! The JSON form of messages, as etcd's gateway has it: bytes in base64, 64-bit integers as
-//! strings, enums by name, and zero values left out.
+//! The JSON encoding of messages, as in etcd's gRPC gateway: bytes in base64, 64-bit integers as
+//! strings, enums by name, and zero values omitted.
 
 use bytes::Bytes;
 use data_encoding::{BASE64, BASE64_NOPAD};
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::{TxnRequest, TxnResponse};
 
-/// A message or one of its fields. `names` lists the values of an enum.
+/// JSON conversion of a message or a field. For an enum field, `names` lists its variants.
 pub(crate) trait Json: Default {
     /// Returns `None` for a zero value.
     fn to_json(&self, names: &[&str]) -> Option<Value>;
@@ -16,17 +16,17 @@ pub(crate) trait Json: Default {
 }
 
 impl TxnRequest {
-    /// Reads the JSON that etcd takes at `/v3/kv/txn`.
+    /// Parses a request in the JSON format of etcd's `/v3/kv/txn`.
     ///
     /// # Errors
-    /// The text names the field that is wrong.
+    /// A field is invalid. The error message names the field.
     pub fn from_gateway(json: &Value) -> Result<Self, String> {
         Self::from_json(json, &[])
     }
 }
 
 impl TxnResponse {
-    /// Returns the JSON that etcd answers at `/v3/kv/txn`.
+    /// Encodes the response in the JSON format of etcd's `/v3/kv/txn`.
     pub fn to_gateway(&self) -> Value {
         self.to_json(&[]).unwrap_or_default()
     }
@@ -58,7 +58,7 @@ macro_rules! integers {
 
             fn from_json(value: &Value, _: &[&str]) -> Result<Self, String> {
                 let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                text.parse().map_err(|_| format!("{value} is no 64-bit integer"))
+                text.parse().map_err(|_| format!("expected a 64-bit integer, got {value}"))
             }
         }
     )*};
@@ -76,7 +76,7 @@ impl Json for u32 {
     }
 }
 
-/// An enum.
+/// Protobuf enums are stored as `i32`.
 impl Json for i32 {
     fn to_json(&self, names: &[&str]) -> Option<Value> {
         let name = names.get(usize::try_from(*self).ok().filter(|index| *index > 0)?)?;
@@ -85,8 +85,9 @@ impl Json for i32 {
 
     fn from_json(value: &Value, names: &[&str]) -> Result<Self, String> {
         let found = (0..).zip(names).find(|(number, name)| *value == **name || *value == *number);
-        let (number, _) =
-            found.ok_or_else(|| format!("{value} is none of {}", names.join(", ")))?;
+        let (number, _) = found.ok_or_else(|| {
+            format!("invalid value {value}, expected one of {}", names.join(", "))
+        })?;
         Ok(number)
     }
 }
@@ -97,7 +98,7 @@ impl Json for bool {
     }
 
     fn from_json(value: &Value, _: &[&str]) -> Result<Self, String> {
-        value.as_bool().ok_or_else(|| format!("{value} is neither true nor false"))
+        value.as_bool().ok_or_else(|| format!("expected true or false, got {value}"))
     }
 }
 
@@ -116,11 +117,13 @@ impl Json for Bytes {
         (!self.is_empty()).then(|| BASE64.encode(self).into())
     }
 
-    /// Takes both alphabets, with or without padding, and wrapped as the `base64` program does.
+    /// Accepts standard and URL-safe base64, with or without padding and line breaks.
     fn from_json(value: &Value, names: &[&str]) -> Result<Self, String> {
         let text = String::from_json(value, names)?.replace(['=', '\n', '\r'], "");
         let decoded = BASE64_NOPAD.decode(text.replace('-', "+").replace('_', "/").as_bytes());
-        decoded.map(Self::from).map_err(|_| "keys and values are sent in base64".to_owned())
+        decoded
+            .map(Self::from)
+            .map_err(|_| "invalid base64: keys and values must be base64-encoded".to_owned())
     }
 }
 

@@ -1,6 +1,6 @@
-//! The tasks that bring a node's groups in line with the table.
+//! The tasks that reconcile a node's Raft groups with the shard table.
 //!
-//! They remember nothing: each round compares the table with what is there, and takes one step.
+//! They are stateless: each round compares the table with the actual state, and takes one step.
 
 use std::{
     collections::BTreeSet,
@@ -26,14 +26,16 @@ use super::{
 };
 use crate::{
     error::Error,
-    machine::{Machine, Op, shard::Points},
+    machine::{Machine, Op, shard::Slots},
     maintenance::submit,
 };
 
-/// The pause between two rounds for a shard that is changing, and for one that is settled.
-const ROUND: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// The interval at which calls return to nodes that had failed, and leadership to where it belongs.
-const RETURN: Duration = Duration::from_secs(15);
+/// The delay between rounds for a shard that is changing.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+/// The delay between rounds for a settled shard, and after an error.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often calls retry nodes that had failed, and preferred leaders reclaim their shards.
+const FAILBACK_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
 enum StepError {
@@ -50,7 +52,7 @@ fn group_name(directory: &str, number: usize) -> String {
     format!("{directory}/{number}")
 }
 
-/// Returns the numbers of the shards that a node stores of a map.
+/// Returns the numbers of a map's shards that are stored on a node.
 async fn stored_shards(node: &Node, directory: &str) -> Result<Vec<usize>, OpenError> {
     let number = |name: &String| name.strip_prefix(directory)?.strip_prefix('/')?.parse().ok();
     Ok(raft::list(node).await?.iter().filter_map(number).collect::<Vec<usize>>())
@@ -67,7 +69,8 @@ pub(super) async fn forget_shards(node: &Node, directory: &str) -> Result<(), Op
     Ok(())
 }
 
-/// Deletes the shards of a map whose directory is gone, so that a new map doesn't take them over.
+/// Deletes leftover shards of a map whose directory is gone, so that a new map with the same name
+/// doesn't reuse them.
 pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), OpenError> {
     if raft::list(node).await?.iter().any(|name| name == directory) {
         return Ok(());
@@ -75,15 +78,16 @@ pub(super) async fn clear_remains(node: &Node, directory: &str) -> Result<(), Op
     forget_shards(node, directory).await
 }
 
-/// Opens the stored shards, which then work whether or not the directory has a majority.
+/// Opens the stored shards. They serve requests even if the directory has no majority.
 pub(super) async fn open_shards(router: &Router) -> Result<(), OpenError> {
-    let (node, directory) = (&router.node, router.directory.group.name());
+    let node = &router.node;
+    let directory = router.directory.group.name();
     for number in stored_shards(node, directory).await? {
         let name = group_name(directory, number);
         match RaftGroup::reopen(node, &name, Machine, router.options.group).await {
             Ok(group) => set_replica(router, number, Some(group)),
             Err(OpenError::Corrupt) => {
-                tracing::warn!(shard = name, "a shard's copy is damaged, and is fetched again");
+                tracing::warn!(shard = name, "corrupt shard replica: deleting it and resyncing");
                 raft::forget(node, &name).await?;
             }
             Err(error) => return Err(error),
@@ -101,38 +105,42 @@ fn set_replica(router: &Router, number: usize, group: Option<RaftGroup<Machine>>
     };
 }
 
-/// Runs a node's agent until the directory stops there.
+/// Runs a node's agent until the directory stops on that node.
 pub(super) async fn run(router: Arc<Router>) {
-    let (directory, clock) = (&router.directory, Clock::start());
+    let directory = &router.directory;
+    let clock = Clock::start();
     // After a crash, this node's table may be older than its groups.
     while directory.current().await.is_err() && directory.group.status().is_ok() {}
     if let Err(error) = forget_surplus(&router).await {
-        tracing::debug!(map = directory.group.name(), %error, "surplus shards were not deleted");
+        tracing::debug!(map = directory.group.name(), %error, "failed to delete obsolete shards");
     }
-    let (mut shards, mut forgiven) = (JoinSet::new(), clock.now());
+    let mut shards = JoinSet::new();
+    let mut last_failback = clock.now();
     while let Ok(table) = directory.table() {
         for number in shards.len()..table.shards.len() {
             shards.spawn(run_shard(Arc::clone(&router), number));
         }
         if let Err(error) = plan(&router, &table).await {
-            tracing::debug!(map = directory.group.name(), %error, "the table was not updated");
+            tracing::debug!(map = directory.group.name(), %error, "failed to update the shard table");
         }
-        if clock.now() >= forgiven + RETURN {
-            forgiven = clock.now();
-            router.forgive();
+        if clock.now() >= last_failback + FAILBACK_INTERVAL {
+            last_failback = clock.now();
+            router.clear_fallbacks();
         }
-        directory.changed(table.epoch, ROUND.1).await;
+        directory.changed(table.epoch, IDLE_INTERVAL).await;
     }
     shards.shutdown().await;
     if matches!(directory.group.status(), Err(SubmitError::Removed)) {
-        // Normally none is left, but a node that was down has missed its removal from them.
+        // Normally no shards are left, but a node that was down has missed its removal from their
+        // groups.
         let _ = clear_remains(&router.node, directory.group.name()).await;
     }
 }
 
 /// Deletes the shards that the table has no entry for. They belong to a map that was superseded.
 async fn forget_surplus(router: &Router) -> Result<(), StepError> {
-    let (node, directory) = (&router.node, router.directory.group.name());
+    let node = &router.node;
+    let directory = router.directory.group.name();
     let count = router.directory.table()?.shards.len();
     for number in stored_shards(node, directory).await?.into_iter().filter(|n| *n >= count) {
         set_replica(router, number, None);
@@ -141,7 +149,7 @@ async fn forget_surplus(router: &Router) -> Result<(), StepError> {
     Ok(())
 }
 
-/// Starts moves and sees drained nodes off, if this node leads the directory.
+/// Starts shard moves and removes drained nodes, if this node leads the directory.
 async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
     let directory = &router.directory;
     if !directory.group.status()?.is_leader() || table.epoch == 0 {
@@ -150,7 +158,9 @@ async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
     let mut next = table.clone();
     next.plan(&directory.members()?);
     if next != *table {
-        return directory.update(|table| directory.members().map(|it| table.plan(&it))).await;
+        return directory
+            .update(|table| directory.members().map(|members| table.plan(&members)))
+            .await;
     }
     if table.drained().is_some()
         && let Some(node) = directory.current().await?.drained().as_ref().and_then(public_key)
@@ -161,7 +171,8 @@ async fn plan(router: &Router, table: &Table) -> Result<(), Error> {
 }
 
 async fn run_shard(router: Arc<Router>, number: usize) {
-    let (clock, me) = (Clock::start(), router.node.id());
+    let clock = Clock::start();
+    let me = router.node.id();
     let mut next_claim = clock.now();
     while let Ok(table) = router.directory.table() {
         let shard = &table.shards[number];
@@ -169,19 +180,22 @@ async fn run_shard(router: Arc<Router>, number: usize) {
         let may_claim = shard.is_settled() && clock.now() >= next_claim;
         let mut step = Box::pin(agent.step()).await;
         if may_claim && step.is_ok() {
-            next_claim = clock.now() + RETURN;
+            next_claim = clock.now() + FAILBACK_INTERVAL;
             step = agent.claim_leadership().await;
         }
         if let Err(error) = &step {
-            tracing::debug!(shard = agent.name(), %error, "a step failed");
-            tokio::time::sleep(ROUND.1).await;
+            tracing::debug!(shard = agent.name(), %error, "failed to reconcile shard, retrying");
+            tokio::time::sleep(IDLE_INTERVAL).await;
         }
         let is_busy = !shard.is_settled() && shard.involves(&me);
-        router.directory.changed(table.epoch, if is_busy { ROUND.0 } else { ROUND.1 }).await;
+        router
+            .directory
+            .changed(table.epoch, if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL })
+            .await;
     }
 }
 
-/// One node's round for one shard.
+/// The context of one reconciliation round for one shard.
 struct Agent<'a> {
     router: &'a Router,
     table: &'a Table,
@@ -205,9 +219,9 @@ impl Agent<'_> {
         let replica = self.router.replica(self.number);
         match (self.shard.recovering, replica) {
             (Some(node), Some(replica)) if node == self.me => self.recover(&replica, &ticket).await,
-            // The other copies stay until the new group is there.
+            // The other nodes keep their copies until the recovered group exists.
             (Some(_), _) => Ok(()),
-            (None, Some(rival)) if rival.group.id() != ticket.id() => self.forget().await,
+            (None, Some(superseded)) if superseded.group.id() != ticket.id() => self.forget().await,
             (None, Some(replica)) => self.maintain(&replica).await,
             (None, None) if self.shard.wants(&self.me) => self.join(ticket).await,
             (None, None) => Ok(()),
@@ -219,7 +233,7 @@ impl Agent<'_> {
         Ok(raft::forget(&self.router.node, &self.name()).await?)
     }
 
-    /// Takes the next step for a copy of the shard's group.
+    /// Takes the next step for a shard that has a replica on this node.
     async fn maintain(&self, replica: &Replica) -> Result<(), StepError> {
         let status = match replica.group.status() {
             Err(SubmitError::Removed) => {
@@ -230,7 +244,8 @@ impl Agent<'_> {
         };
         let members: BTreeSet<PeerId> =
             status.membership.members().map(|id| peer_id(&id.node)).collect();
-        // A node that was away while it was replaced may have nobody left to tell it so.
+        // If this node was down while it was replaced, its old peers may all have left the group,
+        // so nobody can tell it that it was removed.
         let is_forgotten = status.leader.is_none()
             && self.shard.joining.contains(&self.me)
             && members.len() > 1
@@ -251,38 +266,44 @@ impl Agent<'_> {
         }
     }
 
-    /// Founds the shard's group, if that falls to this node. Of two that do, the table takes one.
+    /// Creates the shard's group if this node is responsible for that. If two nodes both create
+    /// one, the table keeps the first that is reported.
     async fn found(&self) -> Result<(), StepError> {
         let leads = |number| {
             let replica = self.router.replica(number);
-            replica.is_some_and(|it| it.group.status().is_ok_and(|status| status.is_leader()))
+            replica.is_some_and(|replica| {
+                replica.group.status().is_ok_and(|status| status.is_leader())
+            })
         };
         let parent = self.shard.parent.filter(|_| self.shard.is_splitting);
         if !self.shard.wants(&self.me) || !parent.is_none_or(leads) {
             return Ok(());
         }
-        let (node, options) = (&self.router.node, self.router.options.group);
+        let node = &self.router.node;
+        let options = self.router.options.group;
         let group = match self.router.replica(self.number) {
             Some(replica) if self.shard.recovering.is_none() || replica.is_sole_member() => {
                 replica.group.clone()
             }
-            // This is an empty member of the group that was lost.
+            // This replica is an empty member of the lost group.
             Some(_) => return self.forget().await,
             None => {
                 RaftGroup::found(node, &self.name(), self.table.replicas, Machine, options).await?
             }
         };
         set_replica(self.router, self.number, Some(group.clone()));
-        let (start, end) = (self.shard.points.start, self.shard.points.end);
+        let start = self.shard.points.start;
+        let end = self.shard.points.end;
+        // The child of a split starts without slots, and adopts them from its parent.
         let end = if self.shard.is_splitting { start } else { end };
-        submit(&group, Op::Own(Points { start, end })).await?;
+        submit(&group, Op::Own(Slots { start, end })).await?;
         if self.shard.recovering.is_some() {
             submit(&group, Op::Advance(0)).await?;
         }
         self.report(Report::Founded(self.me, self.secret_of(&group).await?)).await
     }
 
-    /// Founds a new group from this node's copy, unless an interrupted round has done so.
+    /// Recreates the shard's group from this node's copy, unless an interrupted round already did.
     async fn recover(&self, replica: &Replica, lost: &Ticket) -> Result<(), StepError> {
         let mut group = replica.group.clone();
         if group.id() == lost.id() {
@@ -290,7 +311,7 @@ impl Agent<'_> {
             group = RaftGroup::recover(&self.router.node, &self.name(), Machine, options).await?;
             set_replica(self.router, self.number, Some(group.clone()));
         }
-        // No revision that a lost replica has given out may come again.
+        // Never reuse a revision that a lost replica may have returned to a client.
         submit(&group, Op::Advance(0)).await?;
         self.report(Report::Recovered(self.me, self.secret_of(&group).await?)).await
     }
@@ -301,13 +322,14 @@ impl Agent<'_> {
 
     async fn join(&self, ticket: Ticket) -> Result<(), StepError> {
         let members = self.shard.replicas.iter().chain(&self.shard.leaving);
-        let ticket = ticket.through(members.filter(|it| **it != self.me).filter_map(public_key));
+        let ticket =
+            ticket.through(members.filter(|node| **node != self.me).filter_map(public_key));
         let group = RaftGroup::join(&self.router.node, &ticket, Machine, self.router.options.group);
         set_replica(self.router, self.number, Some(group.await?));
         Ok(())
     }
 
-    /// Notes in the table that this node has the shard, once it has caught up.
+    /// Reports this node as a replica of the shard once it has caught up.
     async fn catch_up(&self, replica: &Replica) -> Result<(), StepError> {
         if !replica.group.status()?.has_joined() {
             return Ok(());
@@ -316,7 +338,8 @@ impl Agent<'_> {
         self.report(Report::Fetched(self.me)).await
     }
 
-    /// Takes over the shard's keys from its parent, once they are as safe here as there.
+    /// Moves the shard's keys over from its parent, once the new group has enough voters to be as
+    /// fault tolerant as the parent.
     async fn fill(&self, replica: &Replica) -> Result<(), StepError> {
         let voters = replica.group.status()?.membership.voters.clone();
         let votes = |node: &PeerId| voters.iter().any(|id| peer_id(&id.node) == *node);
@@ -328,21 +351,23 @@ impl Agent<'_> {
         let Some(parent) = parent.filter(|_| is_whole && 2 * voters.len() > nodes().count()) else {
             return Ok(());
         };
-        let points = Points { start: self.shard.points.start, end: self.shard.points.end };
+        let slots = Slots { start: self.shard.points.start, end: self.shard.points.end };
         tokio::select! {
-            done = Box::pin(split::run(&parent, replica, points)) => done?,
+            done = Box::pin(split::run(&parent, replica, slots)) => done?,
             _ = replica.group.wait_for(|status| !status.is_leader()) => return Ok(()),
         }
         self.report(Report::Filled).await
     }
 
-    /// Removes members that the table doesn't want, and splits the shard if it is too large.
+    /// Removes members that the table doesn't list as replicas, and splits the shard if it is too
+    /// large.
     async fn lead(&self, replica: &Replica, members: &BTreeSet<PeerId>) -> Result<(), StepError> {
         if !members.is_superset(&self.shard.replicas) {
             return Ok(());
         }
         if let Some(extra) = members.difference(&self.shard.replicas).next().and_then(public_key) {
-            // To a stale table, a node that is joining looks like one too many.
+            // Check the current table first: in a stale one, a joining node looks like an extra
+            // member.
             if self.router.directory.current().await?.shards[self.number] == *self.shard {
                 replica.group.remove(&extra).await?;
             }
@@ -355,7 +380,7 @@ impl Agent<'_> {
         let is_large =
             meta.size.saturating_sub(meta.superseded + meta.remembered) > self.table.split_size;
         if is_large && self.table.clone().split_large(self.number) {
-            // The size is that of these points, so it says nothing once they have changed.
+            // The size was measured for this table entry, so don't split if the entry has changed.
             let is_same = |table: &Table| table.shards[self.number] == *self.shard;
             let split = |table: &mut Table| Ok(is_same(table) && table.split_large(self.number));
             self.router.directory.update(split).await?;

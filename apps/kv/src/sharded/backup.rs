@@ -1,8 +1,8 @@
 //! Backups of a sharded map: its layout, and a scan of its keys.
 //!
 //! The file is an [envelope](aether_consensus::raft::backup) with the line `aether map backup 1`.
-//! Its header is the number of shards (4), of replicas (1) and the split size (8), and each part is
-//! an [`Import`] of keys.
+//! Its header holds the number of shards (4 bytes), the number of replicas (1 byte) and the split
+//! size (8 bytes). Each part is an [`Import`] of keys.
 
 use std::{
     io::{Read, Seek},
@@ -28,18 +28,18 @@ use super::{
 use crate::{
     backup::{Parts, RestoreError},
     error::Error,
-    machine::{Import, Op, shard::POINTS},
+    machine::{Import, Op, shard::SLOTS},
     maintenance::submit,
     store::{Options, group_name},
 };
 
 const LINE: &str = "aether map backup 1";
 
-/// A sharded map's backup that has been checked.
+/// A verified backup of a sharded map.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Backup<R> {
-    /// The map's layout, with as many shards as it had.
+    /// The map's layout. `shards` is the number of shards at the time of the backup.
     pub layout: Layout,
     /// The number of keys.
     pub keys: u64,
@@ -48,7 +48,8 @@ pub struct Backup<R> {
 
 fn header(table: &Table) -> Vec<u8> {
     let mut writer = Writer::default();
-    let shards = u32::try_from(table.shards.len()).expect("a map has at most 256 shards");
+    let shards =
+        u32::try_from(table.shards.len()).expect("the number of shards is limited to MAX_SHARDS");
     writer.u32(shards).u8(table.replicas).u64(table.split_size);
     writer.finish()
 }
@@ -57,23 +58,24 @@ fn read_layout(reader: &mut Reader<'_>) -> Result<Layout, WireError> {
     Ok(Layout { shards: reader.u32()?, replicas: reader.u8()?, split_size: reader.u64()? })
 }
 
-/// Returns the ranges of points that none of the shards `skipped` has.
-fn points_without(table: &Table, skipped: &[usize]) -> Vec<Range<u64>> {
+/// Returns the ranges of hash slots that don't belong to any of the `skipped` shards.
+fn slots_without(table: &Table, skipped: &[usize]) -> Vec<Range<u64>> {
     let shards = skipped.iter().filter_map(|number| table.shards.get(*number));
     let mut gaps: Vec<_> = shards.map(|shard| shard.points.clone()).collect();
     gaps.sort_by_key(|gap| gap.start);
-    let (mut ranges, mut start) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut start = 0;
     for gap in gaps {
         ranges.push(start..gap.start);
         start = start.max(gap.end);
     }
-    ranges.push(start..POINTS);
+    ranges.push(start..SLOTS);
     ranges.retain(|range| !range.is_empty());
     ranges
 }
 
 impl<R: Read + Seek> Backup<R> {
-    /// Reads a whole file, and checks its checksum and each of its parts. Blocks.
+    /// Reads the whole file, verifying its checksum and decoding every part. Blocks.
     ///
     /// # Errors
     /// The file is not a sharded map's backup, is damaged, or can't be read.
@@ -88,18 +90,19 @@ impl<R: Read + Seek> Backup<R> {
 impl ShardedMap {
     /// Returns the chunks of a backup, which has every write that was acknowledged before the call.
     ///
-    /// **Consistency.** As a [scan](Self::scan): there is no one moment for the whole map. The keys
-    /// of a tag are read together if they have less than 1 MiB and are fewer than 4,096.
+    /// **Consistency.** As with a [scan](Self::scan), this is not a point-in-time snapshot of the
+    /// whole map. The keys of one tag are read atomically if they total less than 1 MiB and 4,096
+    /// keys.
     ///
     /// # Errors
-    /// The table's group doesn't answer. The stream ends with an error if a shard doesn't.
+    /// The directory is unavailable. The stream ends with an error if a shard is unavailable.
     pub async fn backup(&self) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         Ok(self.save(&*self.router().directory.current().await?, &[], false))
     }
 
-    /// Like [`backup`](Self::backup), of any copy of each shard: it needs no majority, works after
-    /// the map was superseded, and may lack the latest writes. The shards `skipped` are left out:
-    /// see [`Health::without_copy`](super::Health::without_copy).
+    /// Like [`backup`](Self::backup), but reads any reachable copy of each shard. It needs no
+    /// majority and works after the map was superseded, but may miss the latest writes. The
+    /// `skipped` shards are left out; see [`Health::without_copy`](super::Health::without_copy).
     ///
     /// # Errors
     /// The node has no table. The stream ends with an error if no copy of a shard is reached.
@@ -108,7 +111,9 @@ impl ShardedMap {
         skipped: &[usize],
     ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
         match self.router().directory.last_table()? {
-            table if table.epoch == 0 => Err(Error::Invalid("this node has no copy yet")),
+            table if table.epoch == 0 => {
+                Err(Error::Invalid("this node has not received the shard table yet"))
+            }
             table => Ok(self.save(&table, skipped, true)),
         }
     }
@@ -121,11 +126,12 @@ impl ShardedMap {
     ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
         let (encoder, start) = Encoder::start(LINE, &header(table));
         let map = self.clone();
-        let scan = move |points| map.scan_points(points, is_local);
-        let kvs = stream::iter(points_without(table, skipped)).flat_map(scan).boxed().fuse();
+        let scan = move |slots| map.scan_slots(slots, is_local);
+        let kvs = stream::iter(slots_without(table, skipped)).flat_map(scan).boxed().fuse();
         let rest = stream::try_unfold((kvs, Some(encoder)), |(mut kvs, encoder)| async move {
             let Some(mut encoder) = encoder else { return Ok(None) };
-            let (mut part, mut size) = (Import::default(), 0);
+            let mut part = Import::default();
+            let mut size = 0;
             while size < FULL_PART
                 && let Some(kv) = kvs.try_next().await?
             {
@@ -140,15 +146,16 @@ impl ShardedMap {
         stream::iter([Ok(start)]).chain(rest).map_ok(Bytes::from)
     }
 
-    /// Creates a map from a backup, with all its shards on this node. Revisions start far ahead,
-    /// and versions anew. If it fails, nothing is left; after a crash, a map that can't be opened.
+    /// Creates a map from a backup, with all its shards on this node. Revisions start far ahead of
+    /// the old map's, and key versions restart at 1. A failed restore leaves nothing behind. A
+    /// crash during the restore leaves a map that can't be opened.
     ///
-    /// If the node is in a map of that name, shut that down first. **This node's part of it is
-    /// deleted.** Its other nodes stop when they learn of the new map, and keep their parts until
-    /// they [join](Self::join) it.
+    /// If the node already has a map with this name, shut that map down first. **This node's data
+    /// of the old map is deleted.** The other nodes of the old map stop when they learn of the new
+    /// one, and keep their data until they [join](Self::join) it.
     ///
     /// # Errors
-    /// The name is out of bounds, or the file or storage fails.
+    /// The name is invalid, the file can't be read, or storage fails.
     pub async fn restore(
         node: &Node,
         name: &str,
@@ -177,7 +184,7 @@ impl ShardedMap {
     ) -> Result<(), RestoreError> {
         let router = self.router();
         for replica in (0..self.table()?.shards.len()).filter_map(|number| router.replica(number)) {
-            // No revision that a client has from the old map may match again.
+            // Never reuse a revision that a client may have seen in the old map.
             submit(&replica.group, Op::Advance(0)).await?;
         }
         let mut parts = parts.read(router.node.runtime());

@@ -1,8 +1,8 @@
-//! The group that holds a map's table, and whose members are the map's nodes.
+//! The directory: the Raft group that stores a map's table. Its members are the map's nodes.
 //!
-//! Its state machine only compares and swaps a text. Whoever changes the table computes the next
-//! one, so the rules of placement may differ between releases. Version 1 of the rows: `epoch`, and
-//! `table` as JSON.
+//! The state machine is only a compare-and-swap register. The node that changes the table computes
+//! the new table, so placement rules can differ between releases. Row format, version 1: `epoch`,
+//! and `table` as JSON.
 
 use std::{
     collections::BTreeSet,
@@ -28,7 +28,7 @@ pub(super) struct Register;
 impl StateMachine for Register {
     /// The next epoch, and its table.
     type Command = (u64, String);
-    /// Whether that was the next epoch.
+    /// Whether the swap succeeded.
     type Reply = bool;
 
     fn apply(&self, _: &Context<'_>, (epoch, table): (u64, String), state: &mut State<'_>) -> bool {
@@ -44,16 +44,19 @@ impl StateMachine for Register {
 #[derive(Debug)]
 pub(super) struct Directory {
     pub(super) group: RaftGroup<Register>,
-    /// The table, and an index of the log through which it is current.
+    /// The log index at which the table was last read, and the parsed table.
     cached: Mutex<(u64, Arc<Table>)>,
-    /// The reports that wait for the next change, and the turn to make it.
+    /// The reports to include in the next table update, by shard number.
     reports: Mutex<Vec<(usize, Report)>>,
+    /// Held while reports are submitted, so that later reports accumulate into one batch.
     turn: tokio::sync::Mutex<()>,
 }
 
 fn read_table(snapshot: &Snapshot) -> Result<Arc<Table>, Error> {
     let table = snapshot.read(|view| view.get(TABLE))?.map(|json| serde_json::from_slice(&json));
-    let unknown = |_| SubmitError::Read { reason: "a later release wrote it".to_owned() };
+    let unknown = |_| SubmitError::Read {
+        reason: "the shard table was written by a newer release: upgrade this node".to_owned(),
+    };
     Ok(Arc::new(table.transpose().map_err(unknown)?.unwrap_or_default()))
 }
 
@@ -72,7 +75,7 @@ impl Directory {
         Ok(Arc::clone(&cached.1))
     }
 
-    /// Returns this node's copy of the table, also after the directory has stopped on it.
+    /// Like [`table`](Self::table), but also works after the directory has stopped on this node.
     pub(super) fn last_table(&self) -> Result<Arc<Table>, Error> {
         self.table().or_else(|_| read_table(&self.group.last_snapshot()?))
     }
@@ -88,17 +91,17 @@ impl Directory {
         Ok(self.group.status()?.membership.members().map(|id| peer_id(&id.node)).collect())
     }
 
-    /// Waits until the table is past an epoch or the members change, or at most for `patience`.
-    pub(super) async fn changed(&self, epoch: u64, patience: Duration) {
+    /// Waits until the table is newer than `epoch`, the members change, or `timeout` elapses.
+    pub(super) async fn changed(&self, epoch: u64, timeout: Duration) {
         let Ok(applied) = self.group.status().map(|status| status.applied) else { return };
         if self.table().is_ok_and(|table| table.epoch == epoch) {
             let changed = self.group.wait_for(|status| status.applied != applied);
-            let _ = tokio::time::timeout(patience, changed).await;
+            let _ = tokio::time::timeout(timeout, changed).await;
         }
     }
 
-    /// Enters a report on a shard, in one change with all others that wait. It may get lost, and
-    /// is then due again in the agent's next round.
+    /// Applies a report to the table, batched with all other waiting reports. A report may get
+    /// lost, in which case the agent sends it again in its next round.
     pub(super) async fn report(&self, number: usize, report: Report) -> Result<(), Error> {
         let waiting = || self.reports.lock().unwrap_or_else(PoisonError::into_inner);
         waiting().push((number, report));
@@ -124,7 +127,7 @@ impl Directory {
                 return Ok(result);
             }
             next.epoch = current.epoch + 1;
-            let text = serde_json::to_string(&next).expect("a table has a form in JSON");
+            let text = serde_json::to_string(&next).expect("a table always serializes to JSON");
             if self.group.submit(&(next.epoch, text)).await?.reply {
                 return Ok(result);
             }

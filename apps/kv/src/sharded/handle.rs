@@ -24,20 +24,19 @@ use crate::{
     store::{Options, group_name},
 };
 
-/// The prefix of the names of Raft groups that belong to sharded maps.
+/// The name prefix of the Raft groups of sharded maps.
 pub(super) const PREFIX: &str = "map/";
 
-/// A handle to a node's part in a map whose keys are spread over shards. Every node takes every
-/// call. Cloning is cheap; when the last handle is dropped, the node's shards stop until the map
-/// is opened again.
+/// A handle to a map whose keys are spread over shards. Every node accepts every call. Cloning is
+/// cheap. When the last handle is dropped, the node's shards stop until the map is reopened.
 ///
 /// **Consistency.** Linearizable per key, also while shards move and split, and an acknowledged
 /// write is synced on a majority of its shard's replicas. Keys with the same *tag*, the text
 /// between their first `{` and the next `}`, are always in one shard and can share a transaction.
 /// There are no transactions across tags, and no snapshot of the whole map.
 ///
-/// **Failures.** A call is repeated at the shard's other nodes until its time is up, and counts
-/// once. After [`Error::Unavailable`] a write's outcome is unknown.
+/// **Failures.** A call is retried on the shard's other nodes until it times out, and is applied at
+/// most once. After [`Error::Unavailable`] a write's outcome is unknown.
 #[derive(Clone, Debug)]
 pub struct ShardedMap(Arc<Inner>);
 
@@ -48,11 +47,12 @@ struct Inner {
 }
 
 impl ShardedMap {
-    /// Creates a map with all its shards on this node, or opens the node's map of that name. Nodes
-    /// that [join](Self::join) get copies until there are as many as the layout says.
+    /// Creates a map with all its shards on this node, or opens the node's existing map of that
+    /// name. Shards are replicated to nodes that [join](Self::join), up to [`Layout::replicas`]
+    /// copies.
     ///
     /// # Errors
-    /// The name or the layout is out of bounds, the map is already open, or storage fails.
+    /// The name or the layout is invalid, the map is already open, or storage fails.
     pub async fn create(
         node: &Node,
         name: &str,
@@ -66,7 +66,7 @@ impl ShardedMap {
         Self::found(node, group, Table::new(node.id(), layout), options).await
     }
 
-    /// Starts a map, with this table unless its directory has one.
+    /// Starts a map, and stores `first` as its table unless the directory already has one.
     pub(super) async fn found(
         node: &Node,
         group: RaftGroup<Register>,
@@ -85,21 +85,22 @@ impl ShardedMap {
             if directory.table()?.epoch == 0 {
                 directory.update(begin).await?;
             }
-            // Its ticket is of no use before the first shards exist.
-            let is_founded = |it: &super::Shard| it.ticket.is_some() || it.parent.is_some();
+            // Wait for the initial shards, because the map's ticket is useless until they exist.
+            let is_founded =
+                |shard: &super::Shard| shard.ticket.is_some() || shard.parent.is_some();
             map.wait_for(|table| table.shards.iter().all(is_founded)).await
         };
         found.await.map_err(|_| OpenError::Closed)?;
         Ok(map)
     }
 
-    /// Joins the map of a ticket, or opens it again. The node takes calls as soon as it has heard
-    /// from the others, and fetches its share of the shards in the background: see
+    /// Joins a map with a ticket, or reopens it. The node accepts calls as soon as it has received
+    /// the table, and fetches its share of the shards in the background; see
     /// [`Health::has_joined`](super::Health::has_joined).
     ///
-    /// If the node is in a map of that name that was [recovered](Self::recover) or
-    /// [restored](Self::restore) elsewhere, shut that down first. Its shards stay if they are still
-    /// of use, and are deleted otherwise.
+    /// If the node has a map with the same name that was [recovered](Self::recover) or
+    /// [restored](Self::restore) on another node, shut that map down first. Its shards are kept if
+    /// they are still valid, and deleted otherwise.
     ///
     /// # Errors
     /// The ticket is not for a map of this mesh, the name is taken, or storage fails.
@@ -112,7 +113,7 @@ impl ShardedMap {
     /// Opens a map that this node created or joined earlier.
     ///
     /// # Errors
-    /// The node is in no such map, the map is already open, or storage fails.
+    /// The map is not found on this node, is already open, or storage fails.
     pub async fn open(node: &Node, name: &str, options: Options) -> Result<Self, OpenError> {
         let name = group_name(PREFIX, name)?;
         Self::start(node, RaftGroup::reopen(node, &name, Register, options.group).await?, options)
@@ -127,7 +128,7 @@ impl ShardedMap {
         let router = Arc::new(Router::new(node, Directory::new(group), options));
         if router.directory.table().is_ok_and(|table| table.is_restoring) {
             let reason =
-                "restoring this map was interrupted: restore it again, in place of this one";
+                "incomplete map: a restore was interrupted; restore the backup again to replace it";
             return Err(OpenError::Invalid { reason });
         }
         agent::open_shards(&router).await?;
@@ -135,18 +136,20 @@ impl ShardedMap {
         let service = service.map_err(|error| match error {
             ServeError::Closed(_) => OpenError::Closed,
             ServeError::Taken { .. } => OpenError::Taken,
-            _ => OpenError::Invalid { reason: "the node has no room for one more service" },
+            _ => OpenError::Invalid {
+                reason: "failed to start the map: too many services on this node",
+            },
         })?;
         let mut tasks = JoinSet::new();
         tasks.spawn_on(agent::run(Arc::clone(&router)), node.runtime());
         Ok(Self(Arc::new(Inner { router, running: Mutex::new(Some((tasks, service))) })))
     }
 
-    /// Deletes a node's part of a map without telling the others, which count it as down until it
-    /// is [drained](Self::drain).
+    /// Deletes a node's data of a map without notifying the other nodes. They consider the node
+    /// down until it is [drained](Self::drain).
     ///
     /// # Errors
-    /// The node is in no such map, or has stopped.
+    /// The map is not found on this node, or the node has stopped.
     pub async fn forget(node: &Node, name: &str) -> Result<(), OpenError> {
         let name = group_name(PREFIX, name)?;
         raft::forget(node, &name).await?;
@@ -158,14 +161,18 @@ impl ShardedMap {
     /// # Errors
     /// The list can't be read, or the node has stopped.
     pub async fn list(node: &Node) -> Result<Vec<String>, OpenError> {
-        Ok(raft::list(node).await?.iter().filter_map(|it| Some(map_name(it)?.to_owned())).collect())
+        Ok(raft::list(node)
+            .await?
+            .iter()
+            .filter_map(|group| Some(map_name(group)?.to_owned()))
+            .collect())
     }
 
-    /// Returns the other nodes of the mesh that are in a map of this name. Nodes that are down or
-    /// run an older release are missed.
+    /// Returns the other nodes in the mesh that have a map with this name. Nodes that are down or
+    /// run an older release are not listed.
     ///
     /// # Errors
-    /// The name is out of bounds, or the node has stopped.
+    /// The name is invalid, or the node has stopped.
     pub async fn namesakes(node: &Node, name: &str) -> Result<Vec<PublicKey>, OpenError> {
         raft::namesakes(node, &group_name(PREFIX, name)?).await
     }
@@ -187,7 +194,7 @@ impl ShardedMap {
         &self.0.router.directory.group.name()[PREFIX.len()..]
     }
 
-    /// Returns a ticket with which other nodes join. Its holder can read and change everything.
+    /// Returns a ticket that lets other nodes join. It grants full read and write access.
     ///
     /// # Errors
     /// The node has stopped.
@@ -195,8 +202,8 @@ impl ShardedMap {
         self.0.router.directory.group.ticket(&self.0.router.node).await
     }
 
-    /// Returns this node's copy of the table. It trails the current one by a message delay, or
-    /// without bound if the node is cut off.
+    /// Returns this node's copy of the table. It lags the current table by a message delay, or
+    /// indefinitely during a partition.
     ///
     /// # Errors
     /// The node was drained, or the map has stopped on it.
@@ -205,8 +212,8 @@ impl ShardedMap {
     }
 
     /// Waits, without a timeout, until this node's table satisfies a condition, such as
-    /// [`Table::is_settled`]. The table says where shards belong, and [`health`](Self::health)
-    /// whether they are there. Cancel safe.
+    /// [`Table::is_settled`]. The table only says where shards are assigned; use
+    /// [`health`](Self::health) to check the replicas themselves. Cancel safe.
     ///
     /// # Errors
     /// The node was drained, or the map has stopped on it.
@@ -225,8 +232,8 @@ impl ShardedMap {
         matches!(self.0.router.directory.group.status(), Err(SubmitError::Removed))
     }
 
-    /// Whether this map would give way to another of its name that the node [joins](Self::join): it
-    /// was superseded, or the node has never heard from it.
+    /// Whether [joining](Self::join) another map with the same name would replace this one. That is
+    /// the case if this map was superseded, or if the node has never received data from it.
     pub fn is_replaceable(&self) -> bool {
         match self.0.router.directory.group.status() {
             Ok(status) => status.applied == 0,
@@ -234,41 +241,46 @@ impl ShardedMap {
         }
     }
 
-    /// Starts to drain a node, dead or alive, which may be this one. Its shards move to the others
-    /// one by one; then it leaves the table. Linearizable.
+    /// Starts draining a node, which may be down or may be this node. Its shards move to the other
+    /// nodes one by one, and then it is removed from the table. Linearizable.
     ///
     /// # Errors
-    /// The node is not in the map, too few would be left, or the table can't be changed now.
+    /// The node is not in the map, too few nodes would remain, or the directory is unavailable.
     pub async fn drain(&self, node: PeerId) -> Result<(), Error> {
         let directory = &self.0.router.directory;
         let drain = |table: &mut Table| {
-            // A node that has just joined counts.
+            // Include nodes that have joined since the table was last updated.
             table.nodes = directory.members()?;
             table.drain(node)
         };
         directory.update(drain).await
     }
 
-    /// Starts to split a shard in halves, and returns the number of the new one. Shards also do
-    /// this by themselves at [`Layout::split_size`]. Linearizable.
+    /// Starts splitting a shard in half, and returns the new shard's number. Shards also split
+    /// automatically at [`Layout::split_size`]. Linearizable.
     ///
     /// # Errors
-    /// The shard is being moved or split, is too narrow, or the table can't be changed now.
+    /// The shard is being moved or split or has too few hash slots, or the directory is
+    /// unavailable.
     pub async fn split(&self, shard: usize) -> Result<usize, Error> {
         self.0.router.directory.update(|table| table.split(shard)).await
     }
 
-    /// Stops this node's part, for all its handles. On return the map can be opened again.
+    /// Stops the map on this node, which affects all its handles. Afterwards the map can be
+    /// reopened.
     pub async fn shutdown(self) {
         let running = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some((mut tasks, service)) = running else { return };
-        // The agent ends by itself then, and only after its tasks.
+        // Stopping the directory makes the agent stop its per-shard tasks and then exit.
         self.0.router.directory.group.clone().shutdown().await;
         while tasks.join_next().await.is_some() {}
         let replicas = &self.0.router.replicas;
         let replicas =
             std::mem::take(&mut *replicas.write().unwrap_or_else(PoisonError::into_inner));
-        futures::future::join_all(replicas.values().map(|it| it.group.clone().shutdown())).await;
+        futures::future::join_all(
+            replicas.values().map(|replica| replica.group.clone().shutdown()),
+        )
+        .await;
         service.drain().await;
     }
 }

@@ -1,4 +1,4 @@
-//! The health of a sharded map: its table, held against what its groups report.
+//! The health of a sharded map: the table compared with the state that its groups report.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,31 +18,31 @@ use super::{
 };
 use crate::error::Error;
 
-/// The health of a sharded map at one moment, as its nodes themselves report it.
+/// A snapshot of a sharded map's health, as reported by its nodes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Health {
     /// This node's copy of the table.
     pub table: Arc<Table>,
-    /// The group that holds the table, and has all nodes as members.
+    /// The health of the directory, the group that stores the table and has all nodes as members.
     pub directory: raft::Health,
-    /// The group of each shard, by its number, if it has been founded.
+    /// The health of each shard's group, by shard number. `None` if the group doesn't exist yet.
     pub shards: Vec<Option<raft::Health>>,
 }
 
 impl Health {
-    /// Returns the directory, and the shards that have been founded.
+    /// Returns the health of the directory and of every shard group that exists.
     pub fn groups(&self) -> impl Iterator<Item = &raft::Health> {
         [&self.directory].into_iter().chain(self.shards.iter().flatten())
     }
 
-    /// Whether every key can be read and written, and the table changed.
+    /// Whether every key can be read and written, and the table can be updated.
     pub fn is_available(&self) -> bool {
         let is_covered = |shard: &Shard| shard.ticket.is_some() || shard.is_splitting;
         self.table.shards.iter().all(is_covered) && self.groups().all(raft::Health::is_available)
     }
 
-    /// Returns how many more nodes may fail, whichever they are, without stopping any group.
+    /// Returns how many more arbitrary nodes can fail before some group loses its majority.
     pub fn spare(&self) -> usize {
         self.groups().map(raft::Health::spare).min().unwrap_or(0)
     }
@@ -54,7 +54,7 @@ impl Health {
         states.max_by_key(|state| state.is_up()).unwrap_or(MemberState::Down)
     }
 
-    /// Returns the number of shards that the table gives a node, but that it has yet to fetch.
+    /// Returns the number of shards that are assigned to a node but that it hasn't fetched yet.
     pub fn missing(&self, node: &PeerId) -> usize {
         let has = |group: &raft::Health| public_key(node).is_some_and(|key| group.has_joined(&key));
         let shards = self.table.shards.iter().zip(&self.shards);
@@ -63,27 +63,27 @@ impl Health {
             .count()
     }
 
-    /// Returns the shards of which no node that answers has a copy.
+    /// Returns the shards that have no copy on any reachable node.
     pub fn without_copy(&self) -> Vec<usize> {
         let is_lost = |group: &raft::Health| group.copies.is_empty() && group.successor.is_none();
         let shards = self.shards.iter().enumerate();
         shards.filter(|(_, group)| group.as_ref().is_some_and(is_lost)).map(|(n, _)| n).collect()
     }
 
-    /// Whether the table has seen every node that has joined or left.
+    /// Whether the table's nodes match the directory's members.
     fn is_table_current(&self) -> bool {
         let members = self.directory.members.iter().map(|member| peer_id(&member.id.node));
         self.table.epoch > 0 && members.collect::<BTreeSet<_>>() == self.table.nodes
     }
 
-    /// Whether a node has its share: it has caught up with the table and with each of its shards,
-    /// and no shard is on its way to a node that is up.
+    /// Whether a node has finished joining: it has caught up with the table and with each of its
+    /// shards, and no shard is being moved to a node that is up.
     pub fn has_joined(&self, node: &PeerId) -> bool {
         let is_at_rest = |shard: &Shard| {
             let is_absent = |node: &PeerId| !self.state_of(node).is_up();
             let splitters = shard.replicas.iter().filter(|_| shard.is_splitting);
             let mut needed = shard.joining.iter().chain(&shard.recovering).chain(splitters);
-            // A shard whose other nodes are away after a recovery has no agent to finish a move.
+            // After a recovery, no agent can finish a move while the shard's other nodes are down.
             let is_led =
                 |shard: &Shard| !shard.replicas.iter().chain(&shard.leaving).any(is_absent);
             shard.is_settled() || needed.any(is_absent) || !is_led(shard)
@@ -95,14 +95,14 @@ impl Health {
             && self.missing(node) == 0
     }
 
-    /// Whether nothing is under way, and every node that answers has its share.
+    /// Whether no change is in progress and every reachable node has finished joining.
     pub fn is_settled(&self) -> bool {
         let is_done = |node| self.state_of(node) == MemberState::Down || self.has_joined(node);
         self.is_table_current() && self.table.is_settled() && self.table.nodes.iter().all(is_done)
     }
 
-    /// Whether the map goes on, and loses nothing, if a node is stopped or loses its disk now.
-    /// While shards move or split, that is said of no node.
+    /// Whether the map stays available and loses no data if a node stops or loses its disk now.
+    /// Always false while shards are moving or splitting.
     pub fn may_stop(&self, node: &PeerId) -> bool {
         let Some(key) = public_key(node) else { return true };
         self.is_table_current()
@@ -113,8 +113,8 @@ impl Health {
 }
 
 impl ShardedMap {
-    /// Asks every node about its copies. Needs no majority, and works after the map has stopped on
-    /// this node. A node that doesn't answer delays the result by two seconds.
+    /// Queries every node for the state of its replicas. Needs no majority, and works after the map
+    /// has stopped on this node. An unresponsive node delays the result by two seconds.
     ///
     /// # Errors
     /// The node has stopped, or was drained.
@@ -136,8 +136,8 @@ impl ShardedMap {
         Ok(Health { table, shards, directory: groups.next().unwrap_or_default() })
     }
 
-    /// Checks that this node is [ready](raft::RaftGroup::ready) in the directory, and in each shard
-    /// that the table counts on it for.
+    /// Checks that this node is [ready](raft::RaftGroup::ready) in the directory, and in every
+    /// shard that lists it as a replica.
     ///
     /// # Errors
     /// The node is not ready.

@@ -1,47 +1,49 @@
-//! The point of a key, and the form in which a shard stores it.
+//! Maps keys to hash slots, and converts them to and from the form in which shards store them.
 
 use aether_core::Domain;
 use bytes::Bytes;
 
 use crate::{
     error::Error,
-    machine::shard::{POINT_LEN, point_in},
+    machine::shard::{HASH_PREFIX_LEN, slot_of},
     rpc::{KeyValue, TxnRequest, TxnResponse},
 };
 
-const POINT: Domain = Domain::new("aether 2026-12 sharded map point v1");
+const SLOT: Domain = Domain::new("aether 2026-12 sharded map point v1");
 
-/// Returns what stands between the first `{` and the next `}`, unless that is nothing. Redis
-/// Cluster has the same rule.
+/// Returns a key's tag: the bytes between the first `{` and the next `}`, if there are any. Redis
+/// Cluster uses the same rule.
 pub(super) fn tag(key: &[u8]) -> Option<&[u8]> {
     let rest = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
     Some(&rest[..rest.iter().position(|byte| *byte == b'}')?]).filter(|tag| !tag.is_empty())
 }
 
-/// Returns a key as shards store it: after its point.
+/// Returns a key as shards store it, with its hash prefix prepended.
 pub(super) fn stored(key: &[u8]) -> Bytes {
-    [&POINT.hash(tag(key).unwrap_or(key)).as_bytes()[..POINT_LEN], key].concat().into()
+    [&SLOT.hash(tag(key).unwrap_or(key)).as_bytes()[..HASH_PREFIX_LEN], key].concat().into()
 }
 
-/// Takes the point off a stored key.
+/// Strips the hash prefix from a stored key.
 pub(super) fn strip(kv: &mut KeyValue) {
-    kv.key = kv.key.slice(POINT_LEN..);
+    kv.key = kv.key.slice(HASH_PREFIX_LEN..);
 }
 
-/// Turns the keys of a valid transaction into stored ones. Returns their one point.
+/// Prepends the hash prefix to every key of a validated transaction. Returns the hash slot, which
+/// all keys must share.
 pub(super) fn store_all(request: &mut TxnRequest) -> Result<u32, Error> {
     let mut keys = Vec::new();
     collect(request, &mut keys)?;
     let first = keys.first().map(|key| Bytes::clone(key));
-    let first = first.ok_or(Error::Invalid("the transaction names no key"))?;
-    // Tags are compared, not points: those of different tags are equal only by chance.
+    let first =
+        first.ok_or(Error::Invalid("invalid transaction: it must contain at least one key"))?;
+    // Compare tags rather than slots, so that a hash collision doesn't make a transaction valid.
     if keys.iter().any(|key| tag(key).unwrap_or(key) != tag(&first).unwrap_or(&first)) {
         let why =
-            "the keys of a transaction need the same tag, as {ada}/cart and {ada}/orders have";
+            "all keys in a transaction must have the same tag, like {ada}/cart and {ada}/orders";
         return Err(Error::Invalid(why));
     }
     keys.into_iter().for_each(|key| *key = stored(key));
-    Ok(point_in(&stored(&first)))
+    Ok(slot_of(&stored(&first)))
 }
 
 fn collect<'a>(request: &'a mut TxnRequest, keys: &mut Vec<&'a mut Bytes>) -> Result<(), Error> {
@@ -64,17 +66,17 @@ fn collect<'a>(request: &'a mut TxnRequest, keys: &mut Vec<&'a mut Bytes>) -> Re
             collect(nested, keys)?;
         }
     }
-    let why = "a sharded map takes single keys, without leases, past revisions, `serializable` or \
+    let why = "sharded maps don't support key ranges, leases, past revisions, `serializable` or \
                `ignore_value`";
     if is_plain { Ok(()) } else { Err(Error::Invalid(why)) }
 }
 
-/// Takes the points off the keys in a response.
+/// Strips the hash prefix from every key in a response.
 pub(super) fn strip_all(response: &mut TxnResponse) {
     for op in &mut response.responses {
-        op.response_range.iter_mut().flat_map(|it| &mut it.kvs).for_each(strip);
-        op.response_put.iter_mut().flat_map(|it| &mut it.prev_kv).for_each(strip);
-        op.response_delete_range.iter_mut().flat_map(|it| &mut it.prev_kvs).for_each(strip);
+        op.response_range.iter_mut().flat_map(|range| &mut range.kvs).for_each(strip);
+        op.response_put.iter_mut().flat_map(|put| &mut put.prev_kv).for_each(strip);
+        op.response_delete_range.iter_mut().flat_map(|delete| &mut delete.prev_kvs).for_each(strip);
         op.response_txn.iter_mut().for_each(|nested| strip_all(nested));
     }
 }
@@ -84,14 +86,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_braces_with_content_are_the_tag() {
-        let tags = ["{a}{b}", "x{a}", "{{a}}", "{}{a}", "{a", "}a{"].map(|it| tag(it.as_bytes()));
+    fn the_tag_is_the_text_in_the_first_braces() {
+        let tags = ["{a}{b}", "x{a}", "{{a}}", "{}{a}", "{a", "}a{"].map(|key| tag(key.as_bytes()));
         assert_eq!(tags, [Some(&b"a"[..]), Some(b"a"), Some(b"{a"), None, None, None]);
-        assert_eq!(point_in(&stored(b"{a}/1")), point_in(&stored(b"a")));
+        assert_eq!(slot_of(&stored(b"{a}/1")), slot_of(&stored(b"a")));
     }
 
     #[test]
-    fn points_are_those_on_the_disks() {
-        assert_eq!(point_in(&stored(b"a")), 460_564_216);
+    fn hash_slots_are_stable_across_releases() {
+        assert_eq!(slot_of(&stored(b"a")), 460_564_216);
     }
 }

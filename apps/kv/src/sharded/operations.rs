@@ -14,20 +14,23 @@ use super::{
 };
 use crate::{
     error::Error,
+    limits::MAX_REQUEST,
     machine::{
-        Command, Import, MAX_REQUEST, Op, check_id, check_key,
-        shard::{POINT_LEN, POINTS, first_key, point_in},
+        Command, Import, Op, check_id, check_key,
+        shard::{HASH_PREFIX_LEN, SLOTS, first_key, slot_of},
         validate,
     },
     rpc::{KeyValue, PutRequest, RequestOp, TxnRequest, TxnResponse},
 };
 
-/// The keys, and their bytes, at which a batch for one shard is full.
-const FULL_BATCH: (usize, usize) = (1024, 512 << 10);
+/// The maximum number of keys in a batch for one shard.
+const MAX_BATCH_KEYS: usize = 1024;
+/// The size at which a batch for one shard is full.
+const MAX_BATCH_BYTES: usize = 512 << 10;
 /// The maximum shards that one call writes to at a time.
 const MAX_BATCHES: usize = 16;
 
-#[expect(clippy::disallowed_methods, reason = "an id must differ from all other nodes'")]
+#[expect(clippy::disallowed_methods, reason = "request ids must be unique across nodes")]
 fn random_id() -> [u8; 16] {
     rand::random()
 }
@@ -41,13 +44,16 @@ fn pair(key: &[u8], value: &[u8]) -> Result<KeyValue, Error> {
     Ok(KeyValue { key: stored(key), value: Bytes::copy_from_slice(value), ..KeyValue::default() })
 }
 
-/// Keys and values. All of these fail if the request is invalid or the shard doesn't answer.
-/// Revisions are those of the key's shard: a key's never fall, but two keys' say nothing of order.
+/// Reading and writing keys. All methods fail if the request is invalid or the shard is
+/// unavailable.
+///
+/// Revisions are per shard. A key's revision never decreases, but the revisions of different keys
+/// can't be compared.
 impl ShardedMap {
     /// Returns a key with its value and revisions.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         let mut done = self.txn(TxnRequest::new([], [RequestOp::get(key)])).await?;
-        Ok(done.responses.pop().and_then(|it| it.response_range?.kvs.pop()))
+        Ok(done.responses.pop().and_then(|op| op.response_range?.kvs.pop()))
     }
 
     /// Sets a key, and returns its new revision.
@@ -58,37 +64,39 @@ impl ShardedMap {
     /// Deletes a key, and returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let done = self.txn(TxnRequest::new([], [RequestOp::delete(key)])).await?;
-        let mut deletions = done.responses.iter().flat_map(|it| &it.response_delete_range);
-        Ok(deletions.any(|it| it.deleted > 0))
+        let mut deletions = done.responses.iter().flat_map(|op| &op.response_delete_range);
+        Ok(deletions.any(|deletion| deletion.deleted > 0))
     }
 
-    /// Runs a transaction atomically. It names single keys that all have one tag, and its response
-    /// has at most 3 MiB.
+    /// Runs a transaction atomically. All its keys must have the same tag, key ranges are not
+    /// supported, and the response is limited to 3 MiB.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         self.txn_once(random_id(), request).await
     }
 
-    /// Runs a transaction at most once for an id and a tag, as
-    /// [`Store::txn_once`](crate::Store::txn_once) does, wherever its keys have moved meanwhile.
+    /// Runs a transaction at most once per request id and tag, like
+    /// [`Store::txn_once`](crate::Store::txn_once). This holds even if the keys move to another
+    /// shard between retries.
     pub async fn txn_once(
         &self,
         id: impl AsRef<[u8]>,
         mut request: TxnRequest,
     ) -> Result<TxnResponse, Error> {
-        let (writes, point) = (validate(&request)?, keys::store_all(&mut request)?);
+        let writes = validate(&request)?;
+        let slot = keys::store_all(&mut request)?;
         let mut response = match writes {
-            true => self.write(point, id.as_ref(), Op::Txn(request)).await?,
+            true => self.write(slot, id.as_ref(), Op::Txn(request)).await?,
             false => {
-                let read = Request::Read(Read { point, txn: request });
-                self.router().call(Target::Owner(point), read).await?.txn
+                let read = Request::Read(Read { slot, txn: request });
+                self.router().call(Target::Owner(slot), read).await?.txn
             }
         };
         keys::strip_all(&mut response);
         Ok(response)
     }
 
-    /// Adds bytes to the end of a key's value, at most once for an id and a tag. Creates a missing
-    /// key, and returns its new revision.
+    /// Appends to a key's value, at most once per request id and tag. Creates the key if it is
+    /// missing. Returns its new revision.
     pub async fn append_once(
         &self,
         id: impl AsRef<[u8]>,
@@ -96,59 +104,62 @@ impl ShardedMap {
         suffix: impl AsRef<[u8]>,
     ) -> Result<i64, Error> {
         let KeyValue { key, value, .. } = pair(key.as_ref(), suffix.as_ref())?;
-        let point = point_in(&key);
+        let slot = slot_of(&key);
         let append = Op::Append(PutRequest { key, value, ..PutRequest::default() });
-        Ok(self.write(point, id.as_ref(), append).await?.revision())
+        Ok(self.write(slot, id.as_ref(), append).await?.revision())
     }
 
-    /// Sets many keys, much faster than one by one. Each put is linearizable, but they are not
-    /// atomic: after an error other than an invalid pair, any of them may have taken effect.
+    /// Sets many keys, much faster than separate puts. Each put is linearizable, but the call is
+    /// not atomic: after an error, any of the puts may have been applied. If a key or value is
+    /// invalid, none is applied.
     pub async fn put_all<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), Error> {
-        let (table, mut shards) = (self.table()?, BTreeMap::<_, Vec<KeyValue>>::new());
+        let table = self.table()?;
+        let mut shards = BTreeMap::<_, Vec<KeyValue>>::new();
         for (key, value) in pairs {
             let kv = pair(key.as_ref(), value.as_ref())?;
-            shards.entry(table.owners(point_in(&kv.key)).next()).or_default().push(kv);
+            shards.entry(table.owners(slot_of(&kv.key)).next()).or_default().push(kv);
         }
         let loads: Vec<_> = shards.into_values().map(|kvs| self.load(kvs)).collect();
         stream::iter(loads).buffer_unordered(MAX_BATCHES).try_collect().await
     }
 
-    /// Puts keys in batches. Each goes to the owner of its first key, which takes what it owns.
+    /// Puts keys in batches. Each batch goes to the shard that owns its first key. That shard puts
+    /// the keys that it owns, and the rest go into the next batch.
     async fn load(&self, mut kvs: Vec<KeyValue>) -> Result<(), Error> {
         kvs.sort_by(|one, other| one.key.cmp(&other.key));
         let mut rest = &kvs[..];
         while let Some(first) = rest.first() {
             let mut len = 0;
             let fits = |kv: &&KeyValue| {
-                let has_room = len < FULL_BATCH.1;
+                let has_room = len < MAX_BATCH_BYTES;
                 len += kv.encoded_len();
                 has_room
             };
-            let kvs = rest.iter().take(FULL_BATCH.0).take_while(fits).cloned().collect();
+            let kvs = rest.iter().take(MAX_BATCH_KEYS).take_while(fits).cloned().collect();
             let load = Op::Load(Import { kvs, leases: Vec::new() });
-            let done = self.write(point_in(&first.key), &random_id(), load).await?;
+            let done = self.write(slot_of(&first.key), &random_id(), load).await?;
             rest = rest.get(done.responses.len()..).unwrap_or_default();
         }
         Ok(())
     }
 
-    async fn write(&self, point: u32, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
+    async fn write(&self, slot: u32, id: &[u8], op: Op) -> Result<TxnResponse, Error> {
         check_id(id)?;
-        let once = [&point.to_be_bytes(), id].concat().into();
+        let once = [&slot.to_be_bytes(), id].concat().into();
         let write =
-            Request::Write(Command { once, op: Some(op), point: Some(point), is_timed: false });
-        Ok(self.router().call(Target::Owner(point), write).await?.txn)
+            Request::Write(Command { once, op: Some(op), slot: Some(slot), is_timed: false });
+        Ok(self.router().call(Target::Owner(slot), write).await?.txn)
     }
 
-    /// Returns the keys with a prefix, from the start or after the last key of an earlier scan.
-    /// Keys with one tag come in ascending order, and tags in that of their hashes. Unless the
-    /// prefix has a whole tag, all keys of the map are visited.
+    /// Returns the keys with a prefix. To resume a scan, pass its last key as `after`. Keys are
+    /// ordered by the hash of their tag, and ascending within a tag. Unless the prefix contains a
+    /// complete tag, the scan visits all keys of the map.
     ///
-    /// **Consistency.** A key that exists throughout comes once, with a value that it had during
-    /// the scan. The stream ends after an error.
+    /// **Consistency.** A key that exists for the whole scan is returned exactly once, with a value
+    /// that it had during the scan. The stream ends after an error.
     pub fn scan(
         &self,
         prefix: &[u8],
@@ -158,20 +169,21 @@ impl ShardedMap {
         let start = if is_tagged { stored(prefix) } else { first_key(0).into() };
         let from =
             after.map_or_else(|| start.clone(), |key| [&stored(key)[..], &[0]].concat().into());
-        let is_past = is_tagged && from[..POINT_LEN] > start[..POINT_LEN];
-        self.pages(prefix, (!is_past).then(|| from.max(start)), POINTS, false)
+        let is_past = is_tagged && from[..HASH_PREFIX_LEN] > start[..HASH_PREFIX_LEN];
+        self.pages(prefix, (!is_past).then(|| from.max(start)), SLOTS, false)
     }
 
-    /// Scans a range of points linearizably or, if `is_local`, at any copy of each shard.
-    pub(super) fn scan_points(
+    /// Scans a range of hash slots. Linearizable, unless `is_local` allows reading any copy of a
+    /// shard.
+    pub(super) fn scan_slots(
         &self,
-        points: Range<u64>,
+        slots: Range<u64>,
         is_local: bool,
     ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
-        self.pages(b"", Some(first_key(points.start).into()), points.end, is_local)
+        self.pages(b"", Some(first_key(slots.start).into()), slots.end, is_local)
     }
 
-    /// Reads page after page from a stored key, and stops before the point `end`.
+    /// Reads pages, starting at the stored key `from` and stopping before the hash slot `end`.
     fn pages(
         &self,
         prefix: &[u8],
@@ -180,13 +192,15 @@ impl ShardedMap {
         is_local: bool,
     ) -> impl Stream<Item = Result<KeyValue, Error>> + Send + use<> {
         let is_tagged = keys::tag(prefix).is_some();
-        let is_within = move |key: &Bytes| u64::from(point_in(key)) < end;
-        let (map, prefix) = (self.clone(), Bytes::copy_from_slice(prefix));
+        let is_within = move |key: &Bytes| u64::from(slot_of(key)) < end;
+        let map = self.clone();
+        let prefix = Bytes::copy_from_slice(prefix);
         let page = move |from: Option<Bytes>| {
-            let (map, prefix) = (map.clone(), prefix.clone());
+            let map = map.clone();
+            let prefix = prefix.clone();
             async move {
                 let Some(from) = from.filter(is_within) else { return Ok(None) };
-                let owner = Target::Owner(point_in(&from));
+                let owner = Target::Owner(slot_of(&from));
                 let scan = Request::Scan(Scan { prefix, from, is_tagged, is_local });
                 let mut page = map.router().call(owner, scan).await?;
                 page.kvs.retain(|kv| is_within(&kv.key));

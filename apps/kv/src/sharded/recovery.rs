@@ -1,7 +1,7 @@
-//! Going on after the directory or some shards have lost their majority for good.
+//! Recovery after the directory or some shards have permanently lost their majority.
 //!
-//! The directory is recovered on the node that is asked. For each lost shard, the table then names
-//! the node with the best copy, whose agent founds the shard's group anew.
+//! The directory is recovered on the node that runs the recovery. For each lost shard, the table
+//! then names the node with the best copy, and that node's agent recreates the shard's group.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,20 +12,20 @@ use aether_mesh::{PeerId, identity::peer_id};
 use super::{directory::Register, handle::ShardedMap, health::Health, table::Table};
 use crate::error::Error;
 
-/// What it takes to recover a map, as [`Health::recovery`] finds it.
+/// A plan for recovering a map, returned by [`Health::recovery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
     /// Whether the directory has lost its majority. The map then gets a new ticket, with which all
     /// other nodes must join again.
     pub needs_new_ticket: bool,
-    /// The shards that go on from one copy, and the node that has it.
+    /// The shards that are recovered from a surviving copy, each with the node that has the copy.
     pub recovered: Vec<(usize, PeerId)>,
-    /// The shards of which no node that answers has a copy. They start empty.
+    /// The shards without a copy on any reachable node. They are recreated empty.
     pub emptied: Vec<usize>,
     /// The nodes that have a running copy of any recovered shard.
     survivors: BTreeSet<PeerId>,
-    /// The table that it was found for.
+    /// The table that this plan is based on.
     table: Arc<Table>,
 }
 
@@ -47,7 +47,7 @@ impl Recovery {
         !self.needs_new_ticket && self.recovered.is_empty() && self.emptied.is_empty()
     }
 
-    /// Enters the recovery in the table, but for shards that have got a new group meanwhile.
+    /// Applies the plan to the table, skipping shards whose group was recreated in the meantime.
     fn enter(&self, table: &mut Table, me: PeerId) {
         let is_unchanged =
             |table: &Table, n: usize| table.shards[n].ticket == self.table.shards[n].ticket;
@@ -65,7 +65,7 @@ impl Recovery {
 }
 
 impl Health {
-    /// Returns what a recovery on this node would do if the nodes that don't answer are lost.
+    /// Plans a recovery on this node, assuming that all unreachable nodes are permanently lost.
     pub fn recovery(&self, me: &PublicKey) -> Recovery {
         let needs_new_ticket = !self.directory.has_majority();
         let table = Arc::clone(&self.table);
@@ -91,12 +91,12 @@ impl Health {
 }
 
 impl ShardedMap {
-    /// Carries out a [`Recovery`], and returns the handle to use from then on. It returns once the
-    /// table says what is to happen; each shard works again when the node with its copy has joined.
-    /// If it is interrupted, find the recovery again and repeat it.
+    /// Carries out a [`Recovery`], and returns the handle to use from then on. Returns as soon as
+    /// the plan is recorded in the table. Each shard becomes available once the node with its copy
+    /// has joined. If the call is interrupted, plan the recovery again and repeat it.
     ///
-    /// **Acknowledged writes that had not reached the surviving copies are lost.** Revisions of the
-    /// recovered shards leap ahead and their history is compacted, so watches start over.
+    /// **Acknowledged writes that had not reached the surviving copies are lost.** The revisions of
+    /// the recovered shards jump ahead and their history is compacted, so watches must start over.
     ///
     /// # Errors
     /// Storage fails, or the directory has lost its majority meanwhile.

@@ -16,25 +16,27 @@ use tokio::{runtime::Handle, task::JoinSet};
 use super::table::{Shard, Table};
 use crate::{
     error::Error,
+    hub::{Filter, MAX_REVISION, read_history, revision_of},
     machine::{
         Command, Machine,
         meter::{Cost, Meter},
         range::live,
         rows::{Meta, Rows as _},
-        shard::{POINT_LEN, POINTS, first_key, point_in},
+        shard::{HASH_PREFIX_LEN, SLOTS, first_key, slot_of},
         txn,
     },
     maintenance,
     rpc::{Event, KeyValue, TxnRequest, TxnResponse},
-    watch::{Filter, MAX_REVISION, read_history, revision_of},
 };
 
-/// The keys visited, and the bytes found, at which a page of keys or events is full.
-const FULL_PAGE: (usize, usize) = (4096, 1 << 20);
+/// The maximum number of keys that a scan visits per page.
+const MAX_PAGE_KEYS: usize = 4096;
+/// The size at which a page of keys or events is full.
+const MAX_PAGE_BYTES: usize = 1 << 20;
 /// The maximum size of a transaction's response, which must fit in a service's reply.
 const MAX_RESPONSE: usize = 3 << 20;
 
-/// A request to a shard, with keys as it stores them. Each may be repeated.
+/// A request to a shard. Keys include their hash prefix. Every request is safe to retry.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(super) enum Request {
     #[prost(message, tag = "2")]
@@ -56,12 +58,12 @@ impl Request {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Read {
     #[prost(uint32)]
-    pub(super) point: u32,
+    pub(super) slot: u32,
     #[prost(message, required)]
     pub(super) txn: TxnRequest,
 }
 
-/// A request for some keys with a prefix.
+/// A request for a page of keys with a prefix.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Scan {
     #[prost(bytes = "bytes")]
@@ -69,43 +71,43 @@ pub(super) struct Scan {
     /// The stored key to begin at.
     #[prost(bytes = "bytes")]
     pub(super) from: Bytes,
-    /// Whether all keys with the prefix are at the point of `from`.
+    /// Whether the prefix contains a tag, so that all matching keys are in the hash slot of `from`.
     #[prost(bool)]
     pub(super) is_tagged: bool,
-    /// Whether any copy will do, however old, so that no majority is needed.
+    /// Whether any replica may answer from its local state, however stale, without a majority.
     #[prost(bool)]
     pub(super) is_local: bool,
 }
 
-/// A request for some events of the keys with a prefix.
+/// A long poll for a page of events on keys with a prefix.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Poll {
     #[prost(bytes = "bytes")]
     pub(super) prefix: Bytes,
-    /// The revision that the watch has seen, or none to ask for the current.
+    /// The last revision that the watch has seen, or `None` to only get the current revision.
     #[prost(int64, optional)]
     pub(super) after: Option<i64>,
-    /// The milliseconds to wait for a later one.
+    /// How long to wait for a newer revision.
     #[prost(uint64)]
-    pub(super) patience: u64,
+    pub(super) timeout_millis: u64,
 }
 
-/// A response, with the fields that its request calls for.
+/// The response to any [`Request`]. Only the fields for that kind of request are set.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Response {
     #[prost(message, required)]
     pub(super) txn: TxnResponse,
     #[prost(message, repeated)]
     pub(super) kvs: Vec<KeyValue>,
-    /// The stored key at which a scan goes on, unless it is complete.
+    /// The stored key at which the next page starts, or `None` if the scan is complete.
     #[prost(bytes = "bytes", optional)]
     pub(super) next: Option<Bytes>,
     #[prost(message, repeated)]
     pub(super) events: Vec<Event>,
-    /// The revision through which the events are complete.
+    /// The last revision that `events` covers.
     #[prost(int64)]
     pub(super) revision: i64,
-    /// The revision of the shard's parent that precedes them.
+    /// The revision of the parent shard that a watch must reach before it delivers `events`.
     #[prost(int64)]
     pub(super) inherited: i64,
 }
@@ -113,7 +115,7 @@ pub(super) struct Response {
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) group: RaftGroup<Machine>,
-    /// An epoch at which the table has named this group as the shard's.
+    /// The last table epoch at which this group was confirmed to be the shard's current group.
     confirmed: AtomicU64,
     runtime: Handle,
     _compaction: JoinSet<()>,
@@ -126,40 +128,40 @@ impl Replica {
         Self { group, confirmed: 0.into(), runtime: runtime.clone(), _compaction: compaction }
     }
 
-    /// Whether the table names another group as the shard's: this copy is then of a map or a shard
-    /// that was superseded, and the agent is about to delete it.
-    pub(super) fn is_rival(&self, table: &Table, number: usize) -> bool {
+    /// Whether the table lists a different group for this shard. If so, this copy belongs to a
+    /// superseded map or shard, and the agent will delete it.
+    pub(super) fn is_superseded(&self, table: &Table, number: usize) -> bool {
         if self.confirmed.load(Relaxed) == table.epoch {
             return false;
         }
         let ticket = table.shards.get(number).and_then(Shard::parsed_ticket);
-        let is_rival = ticket.is_some_and(|ticket| ticket.id() != self.group.id());
-        if !is_rival {
+        let is_superseded = ticket.is_some_and(|ticket| ticket.id() != self.group.id());
+        if !is_superseded {
             self.confirmed.store(table.epoch, Relaxed);
         }
-        is_rival
+        is_superseded
     }
 
     pub(super) fn is_sole_member(&self) -> bool {
         self.group.status().is_ok_and(|status| status.membership.members().eq([&status.me]))
     }
 
-    /// Returns the local state's summary.
+    /// Returns the [`Meta`] row of the local state.
     pub(super) fn meta(&self) -> Result<Meta, Error> {
         Ok(self.group.query_local(|_, view| view.meta())?)
     }
 
-    /// Serves a request: linearizably, unless it is local.
+    /// Serves a request. Linearizable, except for local scans.
     pub(super) async fn serve(&self, request: &Request) -> Result<Response, Error> {
         let (txn, if_large) = match request {
             Request::Write(command) => {
                 (self.group.submit(command).await?.reply?.response, Error::Unrecorded)
             }
-            Request::Read(Read { point, txn }) => {
+            Request::Read(Read { slot, txn }) => {
                 let read = |_: &_, view: &View<'_>| {
-                    // A key's size counts its bytes twice.
+                    // The limit is generous because the metered size counts each key's bytes twice.
                     let mut meter = Meter::new(Cost::PROTOBUF, 3 * MAX_RESPONSE as u64);
-                    view.meta().check_owner(*point).and_then(|()| txn::query(view, txn, &mut meter))
+                    view.meta().check_owner(*slot).and_then(|()| txn::query(view, txn, &mut meter))
                 };
                 (self.group.query(read).await??, Error::LargeResponse)
             }
@@ -190,13 +192,14 @@ impl Replica {
             let index = snapshot.index();
             drop(snapshot);
             let written = self.group.wait_for(|status| status.applied > index);
-            let _ = tokio::time::timeout(Duration::from_millis(request.patience), written).await;
+            let _ =
+                tokio::time::timeout(Duration::from_millis(request.timeout_millis), written).await;
             snapshot = self.group.local_snapshot()?;
         }
         self.read_blocking(snapshot, move |view| events(view, after, &request.prefix)).await
     }
 
-    /// Reads a snapshot on a thread that may block for long.
+    /// Runs a slow read of a snapshot on the blocking thread pool.
     pub(super) async fn read_blocking<T: Send + 'static>(
         &self,
         snapshot: Snapshot,
@@ -208,20 +211,23 @@ impl Replica {
 }
 
 fn has_prefix(stored: &[u8], prefix: &[u8]) -> bool {
-    stored[POINT_LEN..].starts_with(prefix)
+    stored[HASH_PREFIX_LEN..].starts_with(prefix)
 }
 
 fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
-    let (meta, point) = (view.meta(), point_in(&request.from));
-    meta.check_owner(point)?;
-    let end = meta.points.filter(|_| !request.is_tagged).map_or(u64::from(point) + 1, |it| it.end);
-    let is_last = request.is_tagged || end == POINTS;
-    let (mut page, mut len) = (Response::default(), 0);
+    let meta = view.meta();
+    let slot = slot_of(&request.from);
+    meta.check_owner(slot)?;
+    let end =
+        meta.slots.filter(|_| !request.is_tagged).map_or(u64::from(slot) + 1, |slots| slots.end);
+    let is_last = request.is_tagged || end == SLOTS;
+    let mut page = Response::default();
+    let mut len = 0;
     let mut meter = Meter::new(Cost::PROTOBUF, u64::MAX);
     page.next = (!is_last).then(|| first_key(end).into());
-    for (count, (key, version)) in live(view, (&request.from, &first_key(end)), 0).enumerate() {
-        if count >= FULL_PAGE.0 || len >= FULL_PAGE.1 {
-            page.next = Some(end_before_tag(&mut page.kvs, key, point));
+    for (count, (key, version)) in live(view, &request.from, &first_key(end), 0).enumerate() {
+        if count >= MAX_PAGE_KEYS || len >= MAX_PAGE_BYTES {
+            page.next = Some(end_before_tag(&mut page.kvs, key, slot));
             break;
         }
         if has_prefix(&key, &request.prefix) {
@@ -236,15 +242,16 @@ fn scan(view: &View<'_>, request: &Scan) -> Result<Response, Error> {
     Ok(page)
 }
 
-/// Takes the keys of the tag at which a page is full off the page, so that the next one reads that
-/// tag at one revision. Returns the key at which that begins. The page's first tag stays.
-fn end_before_tag(kvs: &mut Vec<KeyValue>, next: Bytes, first_point: u32) -> Bytes {
-    let point = point_in(&next);
-    if point == first_point {
+/// Removes the incomplete last tag from a full page, so that the next page reads that tag at a
+/// single revision. Returns the key at which the next page starts. The page's first tag is never
+/// removed.
+fn end_before_tag(kvs: &mut Vec<KeyValue>, next: Bytes, first_slot: u32) -> Bytes {
+    let slot = slot_of(&next);
+    if slot == first_slot {
         return next;
     }
-    kvs.truncate(kvs.partition_point(|kv| point_in(&kv.key) < point));
-    first_key(point.into()).into()
+    kvs.truncate(kvs.partition_point(|kv| slot_of(&kv.key) < slot));
+    first_key(slot.into()).into()
 }
 
 fn events(view: &View<'_>, after: i64, prefix: &[u8]) -> Result<Response, Error> {
@@ -252,10 +259,12 @@ fn events(view: &View<'_>, after: i64, prefix: &[u8]) -> Result<Response, Error>
     let all = Filter { range_end: Bytes::from_static(&[0]), ..Filter::default() };
     let mut meter = Meter::new(Cost::PROTOBUF, MAX_REVISION);
     let (found, revision) = read_history(view, after + 1..=revision, Some(&all), &mut meter)?;
-    let (mut page, mut len) = (Response { revision, inherited, ..Response::default() }, 0);
-    for event in found.iter().filter(|it| it.kv.iter().all(|kv| has_prefix(&kv.key, prefix))) {
+    let mut page = Response { revision, inherited, ..Response::default() };
+    let mut len = 0;
+    for event in found.iter().filter(|event| event.kv.iter().all(|kv| has_prefix(&kv.key, prefix)))
+    {
         let last = page.events.last().map_or(0, revision_of);
-        if len >= FULL_PAGE.1 && revision_of(event) > last {
+        if len >= MAX_PAGE_BYTES && revision_of(event) > last {
             page.revision = last;
             break;
         }

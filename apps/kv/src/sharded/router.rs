@@ -1,7 +1,6 @@
-//! Taking a request to a replica of its shard, and again until one has served it.
+//! Routes a request to a replica of its shard, and retries until a replica has served it.
 //!
-//! Between nodes a request is a call of the service `aether.map.ID`, whose argument and reply are
-//! protobuf.
+//! Between nodes, a request is a call to the service `aether.map.ID`, encoded in protobuf.
 
 use std::{
     collections::BTreeMap,
@@ -23,12 +22,15 @@ use super::{
 use crate::{error::Error, store::Options};
 
 const ENDPOINT: &str = "shard/1";
-/// The maximum calls of other nodes that a node serves at once.
+/// The maximum number of concurrent calls from other nodes.
 const MAX_CALLS: u32 = 16_384;
-/// The first pause between two rounds of attempts, and the longest.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+/// The initial delay between two rounds of attempts.
+const MIN_BACKOFF: Duration = Duration::from_millis(2);
+/// The maximum delay between two rounds of attempts.
+const MAX_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The errors that cross the wire, by their code. All others are a reason to ask another replica.
+/// The errors that are sent to the caller by code, which is the index in this array. Other errors,
+/// except `Compacted`, are sent as `UNAVAILABLE`, which makes the caller try another replica.
 const CODES: [Error; 8] = [
     Error::Moving,
     Error::NoSpace,
@@ -57,7 +59,7 @@ pub(super) enum Target {
     Shard(usize),
 }
 
-/// One node's part in a map.
+/// A node's state for one map: its directory member, its replicas, and a client for other nodes.
 #[derive(Debug)]
 pub(super) struct Router {
     pub(super) node: Node,
@@ -66,7 +68,7 @@ pub(super) struct Router {
     /// The shards that are open on this node. Only the agent changes them.
     pub(super) replicas: RwLock<BTreeMap<usize, Arc<Replica>>>,
     pub(super) client: Client,
-    /// The node that last served each shard, after another had failed to.
+    /// For each shard, the node that last served it after the first choice had failed.
     fallbacks: Mutex<BTreeMap<usize, PeerId>>,
 }
 
@@ -97,7 +99,8 @@ impl Router {
     pub(super) fn new(node: &Node, directory: Directory, options: Options) -> Self {
         let id = directory.group.id().to_string();
         let client = node.client(&format!("aether.map.{}", &id[..id.len().min(26)]));
-        let (replicas, fallbacks) = (RwLock::default(), Mutex::default());
+        let replicas = RwLock::default();
+        let fallbacks = Mutex::default();
         Self { node: node.clone(), options, directory, replicas, client, fallbacks }
     }
 
@@ -105,13 +108,14 @@ impl Router {
         self.replicas.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
     }
 
-    /// Returns the service by which the map's other nodes reach this node's replicas.
+    /// Returns the service through which other nodes call this node's replicas.
     pub(super) fn service(self: &Arc<Self>) -> Service {
         let router = Arc::downgrade(self);
         Service::new().concurrency(MAX_CALLS).endpoint(ENDPOINT, move |call: Call<Bytes>| {
             let router = router.upgrade();
             async move {
-                let router = router.ok_or_else(|| unavailable("the map is closed there"));
+                let router =
+                    router.ok_or_else(|| unavailable("the map is closed on the remote node"));
                 let served = async { router?.serve_peer(call).await };
                 let response = served.await.map_err(|error| to_failure(&error))?;
                 Ok(Bytes::from(response.encode_to_vec()))
@@ -120,25 +124,32 @@ impl Router {
     }
 
     async fn serve_peer(&self, call: Call<Bytes>) -> Result<Response, Error> {
-        // Only a holder of the ticket gets into the table.
+        // This check authorizes the caller: a node needs the map's ticket to get into the table.
         if !self.directory.last_table()?.nodes.contains(&call.caller) {
-            return Err(unavailable("this node is not known as one of the map's"));
+            return Err(unavailable(
+                "the remote node doesn't know this node as a member of the map",
+            ));
         } else if !self.node.may_write(&call.caller) {
-            return Err(unavailable("this node has the role reader, and a map needs writers"));
+            return Err(unavailable(
+                "this node has the reader role, but maps require the writer role",
+            ));
         }
         let Envelope { shard, request } = Envelope::decode(call.value).map_err(unavailable)?;
-        let request = request.ok_or_else(|| unavailable("the other node needs an upgrade"))?;
+        let request =
+            request.ok_or_else(|| unavailable("unsupported request: upgrade the remote node"))?;
         self.serve(usize::try_from(shard).map_err(unavailable)?, &request).await
     }
 
     async fn serve(&self, number: usize, request: &Request) -> Result<Response, Error> {
-        let replica = self.replica(number).ok_or_else(|| unavailable("its copy has moved"))?;
+        let replica = self
+            .replica(number)
+            .ok_or_else(|| unavailable("the replica has moved to another node"))?;
         if replica.is_rival(&*self.table_for(request).map_err(unavailable)?, number) {
-            return Err(unavailable("its copy is superseded"));
+            return Err(unavailable("the replica was superseded by a recovery or restore"));
         }
         match replica.group.status() {
             Ok(status) if status.membership.contains(&status.me) => {}
-            Ok(_) => return Err(unavailable("its copy is still being fetched")),
+            Ok(_) => return Err(unavailable("the replica is still catching up")),
             Err(_) if request.is_local() => {}
             Err(stopped) => return Err(unavailable(stopped)),
         }
@@ -149,13 +160,14 @@ impl Router {
         })
     }
 
-    /// Returns the table. A local request is served also by a map that has stopped on this node.
+    /// Returns the table to route a request with. Requests that accept stale data work even after
+    /// the map has stopped on this node.
     fn table_for(&self, request: &Request) -> Result<Arc<Table>, Error> {
         if request.is_local() { self.directory.last_table() } else { self.directory.table() }
     }
 
-    /// The time that one replica gets. Within a call's time, a majority of five can be tried.
-    pub(super) fn patience(&self) -> Duration {
+    /// The timeout of one attempt. A call has time for three attempts, a majority of five replicas.
+    pub(super) fn attempt_timeout(&self) -> Duration {
         self.options.group.timeout / 3
     }
 
@@ -165,30 +177,37 @@ impl Router {
         number: usize,
         request: &Request,
     ) -> Result<Response, Error> {
-        let silent = |_| unavailable("no majority of its nodes was reached in time");
+        let timed_out = |_| unavailable("timed out waiting for a majority of the shard's replicas");
         if node == self.node.id() {
-            return timeout(self.patience(), self.serve(number, request)).await.map_err(silent)?;
+            return timeout(self.attempt_timeout(), self.serve(number, request))
+                .await
+                .map_err(timed_out)?;
         }
         let envelope = Envelope { shard: number as u64, request: Some(request.clone()) };
         let call = self.client.call::<Bytes>(ENDPOINT, &Bytes::from(envelope.encode_to_vec()));
-        let reply = call.peer(&node).deadline(self.patience()).await.map_err(from_failure)?;
+        let reply =
+            call.peer(&node).deadline(self.attempt_timeout()).await.map_err(from_failure)?;
         Response::decode(reply).map_err(unavailable)
     }
 
     /// Returns the nodes to ask for a shard, best first.
     fn candidates(&self, number: usize, shard: &Shard) -> Vec<PeerId> {
         let fallbacks = self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner);
-        let (fallback, leader) = (fallbacks.get(&number).copied(), preferred_leader(number, shard));
+        let fallback = fallbacks.get(&number).copied();
+        let leader = preferred_leader(number, shard);
         let mut nodes: Vec<PeerId> = shard.replicas.iter().copied().collect();
-        nodes.sort_by_key(|it| (Some(*it) != fallback, *it != self.node.id(), Some(*it) != leader));
+        nodes.sort_by_key(|node| {
+            (Some(*node) != fallback, *node != self.node.id(), Some(*node) != leader)
+        });
         nodes.extend(shard.leaving.iter().chain(&shard.joining));
         nodes
     }
 
-    /// Asks a shard's nodes in turn, until one answers. `failure` keeps the last error.
+    /// Tries a shard's nodes in order until one answers. Stores the last error in `failure`.
     async fn ask(
         &self,
-        (number, shard): (usize, &Shard),
+        number: usize,
+        shard: &Shard,
         request: &Request,
         failure: &mut Option<Error>,
     ) -> Option<Result<Response, Error>> {
@@ -208,25 +227,27 @@ impl Router {
         None
     }
 
-    /// Forgets which nodes have failed, so that calls return to the nearest.
-    pub(super) fn forgive(&self) {
+    /// Clears the fallback nodes, so that calls go to the nearest replica again.
+    pub(super) fn clear_fallbacks(&self) {
         self.fallbacks.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// Has a request served, within the time of a call.
+    /// Sends a request to its shard, retrying until it is served or the call times out.
     pub(super) async fn call(&self, target: Target, request: Request) -> Result<Response, Error> {
-        let (mut failure, mut backoff) = (None, BACKOFF.0);
+        let mut failure = None;
+        let mut backoff = MIN_BACKOFF;
         let rounds = async {
             loop {
                 let table = self.table_for(&request)?;
                 let numbers: Vec<usize> = match target {
-                    Target::Owner(point) => table.owners(point).collect(),
+                    Target::Owner(slot) => table.owners(slot).collect(),
                     Target::Shard(number) => vec![number],
                 };
                 for number in numbers {
-                    match self.ask((number, &table.shards[number]), &request, &mut failure).await {
+                    match self.ask(number, &table.shards[number], &request, &mut failure).await {
                         None | Some(Err(Error::Moving)) => {}
-                        // An attempt that failed may still find room.
+                        // An earlier attempt that got no reply may still be applied, so the outcome
+                        // is unknown.
                         Some(Err(error @ (Error::NoSpace | Error::TooLarge)))
                             if failure.is_some() =>
                         {
@@ -236,20 +257,20 @@ impl Router {
                     }
                 }
                 sleep(backoff).await;
-                backoff = BACKOFF.1.min(2 * backoff);
+                backoff = MAX_BACKOFF.min(2 * backoff);
             }
         };
         match timeout(self.options.group.timeout, Box::pin(rounds)).await {
             Ok(answer) => answer,
-            Err(_) if self.table_for(&request)?.epoch == 0 => {
-                Err(unavailable("this node has not heard from the map's other nodes yet"))
-            }
+            Err(_) if self.table_for(&request)?.epoch == 0 => Err(unavailable(
+                "this node has not received the shard table from the other nodes yet",
+            )),
             Err(_) => Err(failure.unwrap_or_else(|| unavailable(Error::Moving))),
         }
     }
 }
 
-/// Returns the replica that is to lead a shard, so that leaders are spread like replicas.
+/// Returns the replica that should lead a shard, chosen to spread leaders across the nodes.
 pub(super) fn preferred_leader(number: usize, shard: &Shard) -> Option<PeerId> {
     shard.replicas.iter().nth(number.checked_rem(shard.replicas.len())?).copied()
 }

@@ -1,4 +1,4 @@
-//! The table of shards, and the decisions on where they go. Pure.
+//! The shard table, and the planner that assigns shards to nodes. No I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,29 +10,30 @@ use aether_consensus::raft::{OpenError, Ticket};
 use aether_mesh::PeerId;
 use serde::{Deserialize, Serialize};
 
-use crate::{error::Error, machine::shard::POINTS};
+use crate::{error::Error, machine::shard::SLOTS};
 
 /// The maximum number of shards in a map.
 pub const MAX_SHARDS: u32 = 256;
-/// The fewest points of a shard. A narrower one would only chase a single large tag.
-const MIN_POINTS: u64 = 1 << 16;
-/// The maximum shards that a node fetches or hands over at a time.
+/// The minimum number of hash slots in a shard. Splitting further would only isolate one large tag.
+const MIN_SLOTS: u64 = 1 << 16;
+/// The maximum number of shards that a node fetches or hands over at a time.
 const MAX_MOVES: usize = 2;
 
-/// The shape of a new map.
+/// The initial configuration of a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     /// The number of shards at the start, from 1 to [`MAX_SHARDS`]. Default: 16.
     pub shards: u32,
     /// The number of nodes that hold each shard, from 1 to 9. Default: 3.
     pub replicas: u8,
-    /// The bytes of current keys and values at which a shard splits by itself. Default: 1 GiB.
+    /// The size of live keys and values at which a shard splits automatically, in bytes. Default: 1
+    /// GiB.
     pub split_size: u64,
 }
 
 impl Layout {
     pub(super) fn check(&self) -> Result<(), OpenError> {
-        let reason = "a map has 1 to 256 shards, and a size above 0 at which they split";
+        let reason = "invalid layout: expected 1 to 256 shards and a split size above 0";
         let is_valid = (1..=MAX_SHARDS).contains(&self.shards) && self.split_size > 0;
         is_valid.then_some(()).ok_or(OpenError::Invalid { reason })
     }
@@ -48,19 +49,20 @@ impl Default for Layout {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Table {
-    /// The number of changes so far. It is 0 on a node that has yet to hear from the others.
+    /// The table's version, incremented by each change. It is 0 until this node has received the
+    /// table.
     pub epoch: u64,
-    /// The number of nodes that are to hold each shard.
+    /// The target number of replicas per shard.
     pub replicas: u8,
     /// The size at which a shard splits.
     pub split_size: u64,
     /// The nodes, including those that are being drained.
     pub nodes: BTreeSet<PeerId>,
-    /// The nodes that hand over their shards, and then leave.
+    /// The nodes that are handing over their shards in order to leave the map.
     pub draining: BTreeSet<PeerId>,
     /// The shards. An index here is a shard's number, which never changes.
     pub shards: Vec<Shard>,
-    /// Whether the map holds only a part of a backup.
+    /// Whether a restore from a backup has started but not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_restoring: bool,
 }
@@ -69,26 +71,26 @@ pub struct Table {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Shard {
-    /// Its part of the 2³² points that keys are hashed to.
+    /// The shard's range of the 2³² hash slots.
     pub points: Range<u64>,
-    /// The nodes that have it, and are to keep it.
+    /// The nodes that have a copy of the shard and will keep it.
     pub replicas: BTreeSet<PeerId>,
-    /// The nodes that are fetching it.
+    /// The nodes that are fetching a copy of the shard.
     pub joining: BTreeSet<PeerId>,
-    /// The nodes that leave its group once those have caught up.
+    /// The nodes that will leave the shard's group once the `joining` nodes have caught up.
     pub leaving: BTreeSet<PeerId>,
-    /// The shard that it was split from.
+    /// The shard that this shard was split from.
     pub parent: Option<usize>,
-    /// Whether it is still taking over keys from that.
+    /// Whether the shard is still taking over keys from its parent.
     pub is_splitting: bool,
-    /// The node that is to found its group anew, after it has lost its majority.
+    /// The node that will recreate the shard's group, if the group has lost its majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovering: Option<PeerId>,
-    /// The ticket of its group, once that is founded.
+    /// The ticket of the shard's group, once the group exists.
     pub(super) ticket: Option<Secret>,
 }
 
-/// A text that stays out of logs.
+/// A string that is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Secret(pub(super) String);
 
@@ -98,18 +100,19 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A node's news of a shard. It may be late, or repeated.
+/// A node's progress report on a shard. Reports may be delayed or duplicated.
 #[derive(Debug)]
 pub(super) enum Report {
-    /// The node has founded a group for it.
+    /// The node has created the shard's group.
     Founded(PeerId, Secret),
-    /// The node has founded a new group from its copy.
+    /// The node has recreated the shard's group from its own copy.
     Recovered(PeerId, Secret),
-    /// The node has caught up with it.
+    /// The node has caught up with the shard.
     Fetched(PeerId),
-    /// It has all keys of its points, and its parent none.
+    /// The split is complete: the shard has all keys of its hash slots, and its parent has deleted
+    /// them.
     Filled,
-    /// Its group has only the replicas of this entry as members.
+    /// The move is complete: the group's members are exactly the `replicas` of this table entry.
     Moved(Shard),
 }
 
@@ -136,7 +139,7 @@ impl Shard {
         self.ticket.as_ref()?.0.parse().ok()
     }
 
-    /// Whether a node has the shard or is fetching it, and is to keep it.
+    /// Whether the shard is assigned to a node, which either has a copy or is fetching one.
     pub(super) fn wants(&self, node: &PeerId) -> bool {
         self.replicas.contains(node) || self.joining.contains(node)
     }
@@ -146,7 +149,7 @@ impl Shard {
         self.wants(node) || self.leaving.contains(node)
     }
 
-    /// Whether the shard is neither being founded or recovered, nor moved, nor filled by a split.
+    /// Whether the shard is not being created, recovered, moved, or filled by a split.
     pub fn is_settled(&self) -> bool {
         let is_moving = !self.joining.is_empty() || !self.leaving.is_empty();
         self.ticket.is_some() && self.recovering.is_none() && !is_moving && !self.is_splitting
@@ -166,25 +169,28 @@ impl Shard {
 }
 
 impl Table {
-    /// Returns the table of a map whose only node has yet to found all shards.
+    /// Returns the initial table: all shards are assigned to `founder`, and their groups don't
+    /// exist yet.
     pub(super) fn new(founder: PeerId, layout: Layout) -> Self {
         let Layout { shards, replicas, split_size } = layout;
-        let start = |number: u32| POINTS * u64::from(number) / u64::from(shards);
+        let start = |number: u32| SLOTS * u64::from(number) / u64::from(shards);
         let shard = |number| Shard {
             points: start(number)..start(number + 1),
             joining: [founder].into(),
             ..Shard::default()
         };
-        let (nodes, shards) = ([founder].into(), (0..shards).map(shard).collect());
+        let nodes = [founder].into();
+        let shards = (0..shards).map(shard).collect();
         Self { replicas, split_size, nodes, shards, ..Self::default() }
     }
 
-    /// Returns the shards that may own a point: the one that is to, and its source in a split.
-    pub(super) fn owners(&self, point: u32) -> impl Iterator<Item = usize> {
-        let owner = self.shards.iter().position(|it| it.points.contains(&point.into()));
-        let splitting = owner.map(|it| &self.shards[it]).filter(|it| it.is_splitting);
-        let founded = owner.filter(|it| self.shards[*it].ticket.is_some());
-        founded.into_iter().chain(splitting.and_then(|it| it.parent))
+    /// Returns the shards that may own a hash slot: the assigned shard and, during a split, its
+    /// parent.
+    pub(super) fn owners(&self, slot: u32) -> impl Iterator<Item = usize> {
+        let owner = self.shards.iter().position(|shard| shard.points.contains(&slot.into()));
+        let splitting = owner.map(|number| &self.shards[number]).filter(|shard| shard.is_splitting);
+        let founded = owner.filter(|number| self.shards[*number].ticket.is_some());
+        founded.into_iter().chain(splitting.and_then(|shard| shard.parent))
     }
 
     /// Returns the number of shards that a node has or is fetching.
@@ -192,57 +198,65 @@ impl Table {
         self.shards.iter().filter(|shard| shard.wants(node)).count()
     }
 
-    /// Whether nothing is under way, and every node has its share.
+    /// Whether no change is in progress and the shards are balanced across the nodes.
     pub fn is_settled(&self) -> bool {
         let is_quiet = self.draining.is_empty() && self.shards.iter().all(Shard::is_settled);
         self.epoch > 0 && is_quiet && self.next_move().is_none()
     }
 
-    /// Returns the shards that take part in a split, and stay on their nodes meanwhile.
+    /// Returns the parents and children of all running splits. These shards must not be moved.
     fn in_splits(&self) -> BTreeSet<usize> {
-        let children = self.shards.iter().enumerate().filter(|(_, it)| it.is_splitting);
+        let children = self.shards.iter().enumerate().filter(|(_, shard)| shard.is_splitting);
         children.flat_map(|(number, child)| [Some(number), child.parent]).flatten().collect()
     }
 
-    /// Gives the lower half of a shard's points to a new one on the same nodes. Returns its number.
+    /// Assigns the lower half of a shard's hash slots to a new shard on the same nodes. Returns the
+    /// new shard's number.
     pub(super) fn split(&mut self, number: usize) -> Result<usize, Error> {
-        let parent = self.shards.get(number).ok_or(Error::Invalid("the map has no such shard"))?;
+        let parent = self.shards.get(number).ok_or(Error::Invalid("shard not found"))?;
         let Range { start, end } = parent.points;
-        if self.shards.len() >= MAX_SHARDS as usize || end - start < 2 * MIN_POINTS {
-            return Err(Error::Invalid("the shard is too narrow to split, or the map has 256"));
+        if self.shards.len() >= MAX_SHARDS as usize || end - start < 2 * MIN_SLOTS {
+            let why =
+                "can't split: the shard has too few hash slots, or the map already has 256 shards";
+            return Err(Error::Invalid(why));
         }
         if !parent.is_settled() || self.in_splits().contains(&number) {
-            return Err(Error::Invalid("the shard is being moved or split: try again afterwards"));
+            return Err(Error::Invalid("the shard is being moved or split: try again later"));
         }
-        let (middle, joining) = (start.midpoint(end), parent.replicas.clone());
+        let middle = start.midpoint(end);
+        let joining = parent.replicas.clone();
         self.shards[number].points.start = middle;
-        let (points, parent) = (start..middle, Some(number));
+        let points = start..middle;
+        let parent = Some(number);
         self.shards.push(Shard { points, joining, parent, is_splitting: true, ..Shard::default() });
         Ok(self.shards.len() - 1)
     }
 
-    /// Splits a shard that has grown too large, if it can be split now. Hashes fill shards evenly,
-    /// so one that is far narrower than others owes its size to a few tags, and is left alone.
+    /// Splits an oversized shard if possible, and returns whether it did. Hashing spreads keys
+    /// evenly, so an oversized shard with far fewer slots than another must hold a few large tags.
+    /// Splitting it wouldn't help, so it is left alone.
     pub(super) fn split_large(&mut self, number: usize) -> bool {
         let width = |shard: &Shard| shard.points.end - shard.points.start;
-        let is_skewed = self.shards.iter().any(|it| width(it) >= 8 * width(&self.shards[number]));
+        let is_skewed =
+            self.shards.iter().any(|shard| width(shard) >= 8 * width(&self.shards[number]));
         !is_skewed && self.split(number).is_ok()
     }
 
-    /// Marks a node for draining, unless too few would be left.
+    /// Marks a node for draining. Fails if fewer nodes than `replicas` would remain.
     pub(super) fn drain(&mut self, node: PeerId) -> Result<(), Error> {
         if !self.nodes.contains(&node) {
-            return Err(Error::Invalid("that node is not in the map"));
+            return Err(Error::Invalid("the node is not in the map"));
         }
-        if self.staying().filter(|it| *it != node).count() < self.replicas.into() {
-            let why = "too few nodes would be left for the replicas of a shard: join another first";
+        if self.staying().filter(|other| *other != node).count() < self.replicas.into() {
+            let why = "draining would leave fewer nodes than replicas per shard: add a node first";
             return Err(Error::Invalid(why));
         }
         self.draining.insert(node);
         Ok(())
     }
 
-    /// Has a shard that has lost its majority go on from one node's copy. The `others` fetch it.
+    /// Marks a shard that has lost its majority for recovery from the copy on node `from`. Those of
+    /// `others` that the shard is assigned to will fetch it again.
     pub(super) fn recover(&mut self, number: usize, from: PeerId, others: &BTreeSet<PeerId>) {
         let shard = &mut self.shards[number];
         let is_kept = |node: &&PeerId| **node != from && shard.wants(node);
@@ -252,8 +266,8 @@ impl Table {
         shard.recovering = Some(from);
     }
 
-    /// Has a shard of which no copy is left start empty: on `node`, or beside the shard that it is
-    /// being split from.
+    /// Marks a shard without any surviving copy to be recreated empty: on `node`, or on its
+    /// parent's nodes if it is in the middle of a split.
     pub(super) fn start_empty(&mut self, number: usize, node: PeerId) {
         let Shard { points, parent, is_splitting, .. } = self.shards[number].clone();
         let joining = match parent.filter(|_| is_splitting) {
@@ -269,12 +283,15 @@ impl Table {
         self.nodes.difference(&self.draining).copied()
     }
 
-    /// Returns a node that is being drained, and has handed over everything.
+    /// Returns a draining node that has handed over all its shards.
     pub(super) fn drained(&self) -> Option<PeerId> {
-        self.draining.iter().copied().find(|node| !self.shards.iter().any(|it| it.involves(node)))
+        self.draining
+            .iter()
+            .copied()
+            .find(|node| !self.shards.iter().any(|shard| shard.involves(node)))
     }
 
-    /// Takes the directory's members as the nodes, and starts the moves that can start now.
+    /// Updates the nodes to match the directory's members, and starts every move that can start.
     pub(super) fn plan(&mut self, members: &BTreeSet<PeerId>) {
         self.nodes.clone_from(members);
         self.draining.retain(|node| members.contains(node));
@@ -283,17 +300,20 @@ impl Table {
         }
     }
 
-    /// Returns a shard with a node to leave it, a node to join it, or both.
+    /// Returns the next move: a shard's number, the node to remove from it, and the node to add. At
+    /// least one of the two nodes is set.
     pub(super) fn next_move(&self) -> Option<(usize, Option<PeerId>, Option<PeerId>)> {
         let loads: BTreeMap<PeerId, usize> =
-            self.staying().map(|it| (it, self.load(&it))).collect();
+            self.staying().map(|node| (node, self.load(&node))).collect();
         let mut moves = BTreeMap::<PeerId, usize>::new();
-        for node in self.shards.iter().flat_map(|it| it.joining.iter().chain(&it.leaving)) {
+        for node in self.shards.iter().flat_map(|shard| shard.joining.iter().chain(&shard.leaving))
+        {
             *moves.entry(*node).or_default() += 1;
         }
         let is_free = |node: &PeerId| moves.get(node).is_none_or(|count| *count < MAX_MOVES);
         let is_going = |node: &&PeerId| !loads.contains_key(node);
-        let (mut balancing, in_splits) = (None, self.in_splits());
+        let mut balancing = None;
+        let in_splits = self.in_splits();
         for (number, shard) in self.shards.iter().enumerate() {
             if shard.ticket.is_none() || shard.recovering.is_some() || in_splits.contains(&number) {
                 continue;
@@ -301,11 +321,12 @@ impl Table {
             let others = loads.iter().filter(|(node, _)| !shard.wants(node));
             let lightest = others.min_by_key(|(node, load)| (**load, !is_free(node)));
             let new = lightest.map(|(node, _)| *node);
-            // A node that may be dead would hold up the shard for ever.
+            // Don't wait for a draining or removed node to fetch the shard: it may be dead.
             if let Some(old) = shard.joining.iter().find(is_going) {
                 return Some((number, Some(*old), new));
             }
-            let Some((new, load)) = lightest.filter(|it| is_free(it.0) && shard.is_settled())
+            let Some((new, load)) =
+                lightest.filter(|(node, _)| is_free(node) && shard.is_settled())
             else {
                 continue;
             };
@@ -322,9 +343,10 @@ impl Table {
             let old = old.filter(|old| loads[old] > load + 1 && is_free(old));
             balancing = balancing.or(old.map(|old| (number, Some(*old), Some(*new))));
         }
-        // Missing replicas and drains come first, and even out the load by themselves.
-        let is_short = |it: &Shard| it.replicas.len() < loads.len().min(self.replicas.into());
-        let is_urgent = |it: &Shard| it.is_settled() && is_short(it);
+        // Rebalance only when no replica is missing and no node is draining. Those moves have
+        // priority, and they even out the load too.
+        let is_short = |shard: &Shard| shard.replicas.len() < loads.len().min(self.replicas.into());
+        let is_urgent = |shard: &Shard| shard.is_settled() && is_short(shard);
         balancing.filter(|_| self.draining.is_empty() && !self.shards.iter().any(is_urgent))
     }
 }

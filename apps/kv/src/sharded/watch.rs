@@ -14,20 +14,21 @@ use super::{
 };
 use crate::{error::Error, rpc::Event};
 
-/// The longest wait of one poll.
-const MAX_PATIENCE: Duration = Duration::from_secs(2);
-/// The pause after a poll that found only other keys' events, so that a busy shard isn't chased.
+/// The maximum time that one poll waits for events.
+const MAX_POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay after a poll without matching events, so that a busy shard isn't polled in a tight
+/// loop.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A position in a map's history: a revision of each shard. It can be stored, and used on any node
-/// of the map for as long as the history is kept, also after shards have moved and split.
+/// A position in a map's history, with one revision per shard. It can be stored, and used on any
+/// node of the map until the history is compacted. It stays valid when shards move or split.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor(Vec<i64>);
 
-/// The changes of the keys with a prefix, each once and none missing.
+/// The changes to the keys with a prefix, without gaps or duplicates.
 ///
-/// **Consistency.** The events of one tag come in their order, and those of one transaction
-/// together. Between tags there is no order.
+/// **Consistency.** The events of one tag arrive in order, and the events of one transaction arrive
+/// together. There is no order between tags.
 #[derive(Debug)]
 pub struct Watch {
     map: ShardedMap,
@@ -36,7 +37,8 @@ pub struct Watch {
     /// The number of shards that are being polled or have answered.
     started: usize,
     polls: JoinSet<(usize, Result<Response, Error>)>,
-    /// The answers that wait for earlier events of their shard's parent.
+    /// Poll responses that are held back until the earlier events of the parent shard are
+    /// delivered.
     answers: BTreeMap<usize, Response>,
 }
 
@@ -45,12 +47,14 @@ impl ShardedMap {
     /// follow keys without a gap, take a cursor, scan them, and watch from the cursor.
     ///
     /// # Errors
-    /// A shard doesn't answer.
+    /// A shard is unavailable.
     pub async fn cursor(&self) -> Result<Cursor, Error> {
         let table = self.router().directory.current().await?;
         let mut revisions = vec![0; table.shards.len()];
-        // Children come first. Otherwise a key's old event could be seen without its newer one.
-        for (number, _) in table.shards.iter().enumerate().rev().filter(|it| it.1.ticket.is_some())
+        // Read children before their parents. Otherwise the watch could deliver a key's older event
+        // but miss a newer one.
+        for (number, _) in
+            table.shards.iter().enumerate().rev().filter(|(_, shard)| shard.ticket.is_some())
         {
             let poll = Request::Poll(Poll::default());
             revisions[number] = self.router().call(Target::Shard(number), poll).await?.revision;
@@ -60,7 +64,8 @@ impl ShardedMap {
 
     /// Watches the keys with a prefix, from a cursor on.
     pub fn watch(&self, prefix: impl AsRef<[u8]>, cursor: Cursor) -> Watch {
-        let (map, prefix) = (self.clone(), Bytes::copy_from_slice(prefix.as_ref()));
+        let map = self.clone();
+        let prefix = Bytes::copy_from_slice(prefix.as_ref());
         Watch { map, prefix, cursor, started: 0, polls: JoinSet::new(), answers: BTreeMap::new() }
     }
 }
@@ -74,14 +79,14 @@ impl Watch {
     /// Waits for one or more events of one shard. Cancel safe.
     ///
     /// # Errors
-    /// The next events were compacted: take a new cursor, and scan again. After any other error,
-    /// such as a shard that doesn't answer, the watch can go on.
+    /// The next events were compacted: take a new cursor and scan again. After any other error,
+    /// such as an unavailable shard, the watch can continue.
     pub async fn next(&mut self) -> Result<Vec<Event>, Error> {
         loop {
             let table = self.map.table()?;
             self.cursor.0.resize(table.shards.len().max(self.cursor.0.len()), 0);
-            // A shard can be asked only once it is founded.
-            while table.shards.get(self.started).is_some_and(|it| it.ticket.is_some()) {
+            // A shard can be polled only once its group exists.
+            while table.shards.get(self.started).is_some_and(|shard| shard.ticket.is_some()) {
                 self.poll(self.started, Duration::ZERO);
                 self.started += 1;
             }
@@ -90,7 +95,9 @@ impl Watch {
                 seen.is_none_or(|seen| seen >= self.answers[number].inherited)
             };
             let due = self.answers.keys().copied().find(is_due);
-            if let Some((number, mut answer)) = due.and_then(|it| self.answers.remove_entry(&it)) {
+            if let Some((number, mut answer)) =
+                due.and_then(|number| self.answers.remove_entry(&number))
+            {
                 self.cursor.0[number] = answer.revision;
                 self.poll(number, if answer.events.is_empty() { PAUSE } else { Duration::ZERO });
                 answer.events.iter_mut().flat_map(|event| &mut event.kv).for_each(keys::strip);
@@ -101,7 +108,7 @@ impl Watch {
             }
             let polled = tokio::select! {
                 Some(polled) = self.polls.join_next() => polled,
-                () = self.map.router().directory.changed(table.epoch, MAX_PATIENCE) => continue,
+                () = self.map.router().directory.changed(table.epoch, MAX_POLL_TIMEOUT) => continue,
             };
             match polled.map_err(|_| aether_consensus::SubmitError::Closed)? {
                 (number, Ok(answer)) => _ = self.answers.insert(number, answer),
@@ -115,9 +122,13 @@ impl Watch {
 
     fn poll(&mut self, number: usize, delay: Duration) {
         let router = std::sync::Arc::clone(self.map.router());
-        let patience = MAX_PATIENCE.min(router.patience() / 2).as_millis().try_into().unwrap_or(0);
-        let poll =
-            Poll { prefix: self.prefix.clone(), after: Some(self.cursor.0[number]), patience };
+        let timeout_millis =
+            MAX_POLL_TIMEOUT.min(router.attempt_timeout() / 2).as_millis().try_into().unwrap_or(0);
+        let poll = Poll {
+            prefix: self.prefix.clone(),
+            after: Some(self.cursor.0[number]),
+            timeout_millis,
+        };
         let poll = async move {
             tokio::time::sleep(delay).await;
             (number, router.call(Target::Shard(number), Request::Poll(poll)).await)

@@ -27,7 +27,8 @@ async fn a_restored_store_has_the_same_keys_and_later_revisions() {
     store.delete("d").await.unwrap();
     let file = store.backup().await.unwrap().try_collect::<Vec<Bytes>>().await.unwrap().concat();
     let all = async |store: &Store| store.range(RangeRequest::prefix("")).await.unwrap().kvs;
-    let (before, later) = (all(&store).await, store.put("lost", "").await.unwrap());
+    let before = all(&store).await;
+    let later = store.put("lost", "").await.unwrap();
 
     let node = node().await;
     let restore =
@@ -44,7 +45,7 @@ async fn a_restored_store_has_the_same_keys_and_later_revisions() {
     restored.txn(TxnRequest::new([], [RequestOp::put_leased("e", "", lease.id())])).await.unwrap();
     assert!(matches!(restore(&file).await, Err(RestoreError::Open(_))));
 
-    // The clock's resolution is a millisecond, which stands for a hundred revisions.
+    // The revision clock ticks once per millisecond, by a hundred revisions.
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     let again = Store::restore(&node, ("again", 1), Cursor::new(file), options()).await.unwrap();
     assert!(is_compacted(&again, restored.status().unwrap().revision + 1));

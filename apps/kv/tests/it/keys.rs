@@ -15,19 +15,22 @@ use crate::support::{cluster, node, options, single, text, until};
 
 type Keys = BTreeMap<u8, KeyValue>;
 
-/// Makes a random transaction, and applies it to the keys.
+/// Builds a random transaction, and applies it to the model in `keys`.
 fn change(draw: &mut Draw, keys: &mut Keys, revision: i64) -> TxnRequest {
-    let (start, end) = (draw.below(6) as u8 + 1, draw.below(6) as u8 + 2);
+    let start = draw.below(6) as u8 + 1;
+    let end = draw.below(6) as u8 + 2;
     if draw.chance(0.3) {
         keys.retain(|key, _| !(start..end).contains(key));
-        let (key, range_end) = (vec![start].into(), vec![end].into());
+        let key = vec![start].into();
+        let range_end = vec![end].into();
         return TxnRequest::new([], [DeleteRangeRequest { key, range_end, prev_kv: true }.into()]);
     }
     let put = |key: u8| {
         let new =
             KeyValue { key: vec![key].into(), create_revision: revision, ..Default::default() };
         let kv = keys.entry(key).or_insert(new);
-        (kv.mod_revision, kv.version) = (revision, kv.version + 1);
+        kv.mod_revision = revision;
+        kv.version += 1;
         kv.value = revision.to_string().into();
         RequestOp::put([key], &kv.value)
     };
@@ -35,10 +38,12 @@ fn change(draw: &mut Draw, keys: &mut Keys, revision: i64) -> TxnRequest {
 }
 
 #[tokio::test]
-async fn every_retained_revision_reads_as_it_was_and_compaction_frees_the_rest() {
-    let (store, mut draw) = (single().await, Draw::new(1));
+async fn retained_revisions_are_readable_and_compaction_frees_the_rest() {
+    let store = single().await;
+    let mut draw = Draw::new(1);
     // The state at each revision, from 0.
-    let (mut states, mut compacted) = (vec![Keys::new(); 2], 1);
+    let mut states = vec![Keys::new(); 2];
+    let mut compacted = 1;
     for round in 1..=300 {
         let mut keys = states.last().unwrap().clone();
         let done = store.txn(change(&mut draw, &mut keys, states.len() as i64)).await.unwrap();
@@ -98,7 +103,7 @@ async fn filters_and_sorting_come_before_the_limit() {
 }
 
 #[tokio::test]
-async fn comparisons_see_the_state_before_and_operations_each_other() {
+async fn comparisons_see_the_old_state_and_operations_see_earlier_writes() {
     let store = single().await;
     let nested = TxnRequest::new([Compare::created_at("a", 0)], [RequestOp::get("a")]);
     let done = store.txn(TxnRequest::new([], [RequestOp::put("a", "1"), nested.into()])).await;
@@ -145,9 +150,10 @@ async fn a_transaction_that_fails_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_with_an_id_counts_once_through_any_member() {
+async fn a_request_with_an_id_is_applied_once_through_any_member() {
     let members = cluster(2, options()).await;
-    let (one, other) = (&members[0].1, &members[1].1);
+    let one = &members[0].1;
+    let other = &members[1].1;
     let (first, again) =
         tokio::join!(one.append_once("1", "log", "a"), other.append_once("1", "log", "a"));
     assert_eq!(first.unwrap(), again.unwrap());
@@ -162,7 +168,7 @@ async fn a_request_with_an_id_counts_once_through_any_member() {
 }
 
 #[tokio::test]
-async fn a_full_store_takes_deletions_and_then_makes_room_by_itself() {
+async fn a_full_store_accepts_deletions_and_frees_space_automatically() {
     let store = single().await;
     store.set_quota(100_000).await.unwrap();
     let mut count = 0;
@@ -170,7 +176,7 @@ async fn a_full_store_takes_deletions_and_then_makes_room_by_itself() {
         count += 1;
     }
     assert!(matches!(store.put("more", vec![0; 9000]).await, Err(Error::NoSpace)));
-    // One revision, after which no put can make another.
+    // Delete in a single revision. The store is still full, so no put can create a later one.
     let deletions = (0..count).map(|key| RequestOp::delete(format!("k{key}")));
     store.txn(TxnRequest::new([], deletions)).await.unwrap();
     until("there is room", async || store.put("more", vec![0; 50_000]).await.is_ok()).await;
@@ -189,7 +195,8 @@ async fn history_is_compacted_as_it_ages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_setting_is_typed_watched_and_updated_atomically() {
     let store = single().await;
-    let (mut watched, setting) = (store.setting::<u32>("limit"), store.setting::<u32>("limit"));
+    let mut watched = store.setting::<u32>("limit");
+    let setting = store.setting::<u32>("limit");
     assert_eq!(watched.changed().await.unwrap(), None);
     let add = || setting.update(|old| Some(old.unwrap_or(0) + 1));
     futures::future::try_join_all((0..10).map(|_| add())).await.unwrap();
@@ -239,7 +246,7 @@ async fn one_transaction_replaces_all_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_descending_sort_has_equal_keys_in_ascending_order() {
+async fn a_descending_sort_breaks_ties_by_ascending_key() {
     let store = single().await;
     let puts = [("a", "1"), ("b", "1"), ("c", "1"), ("d", "0"), ("e", "1"), ("f", "2")];
     let puts = puts.map(|(key, value)| RequestOp::put(key, value));

@@ -15,10 +15,10 @@ async fn contenders(store: &Store) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_end_with_their_lease_in_one_revision() {
+async fn keys_are_deleted_with_their_lease_in_one_revision() {
     let store = single().await;
-    let (kept, dropped) =
-        (store.lease(TIMEOUT).await.unwrap(), store.lease(Duration::ZERO).await.unwrap());
+    let kept = store.lease(TIMEOUT).await.unwrap();
+    let dropped = store.lease(Duration::ZERO).await.unwrap();
     let put = |key| RequestOp::put_leased(key, "", dropped.id());
     store.txn(TxnRequest::new([], ["a", "b", "moved"].map(put))).await.unwrap();
     store.txn(TxnRequest::new([], [RequestOp::put_leased("moved", "", kept.id())])).await.unwrap();
@@ -45,13 +45,14 @@ async fn holders_of_a_lock_take_turns_with_growing_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_cut_off_is_told_and_fenced() {
+async fn a_partitioned_lock_holder_is_notified_and_fenced() {
     let members = cluster(4, options()).await;
-    let (store, absent) = (&members[0].1, &members[3].1);
+    let store = &members[0].1;
+    let absent = &members[3].1;
     let old = absent.campaign("job", "old", Duration::from_secs(5)).await.unwrap();
     assert_eq!(store.leader("job").await.unwrap().unwrap().value, "old");
     absent.clone().shutdown().await;
-    soon("the news", old.lost()).await;
+    soon("the loss of the lock", old.lost()).await;
 
     let new = soon("the election", store.campaign("job", "new", TIMEOUT)).await.unwrap();
     let write = async |fence| store.fenced(fence, [RequestOp::put("a", "")]).await;
@@ -63,8 +64,10 @@ async fn a_leader_that_is_cut_off_is_told_and_fenced() {
     write(new.fence()).await.unwrap();
     new.proclaim("newer").await.unwrap();
     assert_eq!(store.leader("job").await.unwrap().unwrap().value, "newer");
-    let (_, ()) =
-        soon("the news", async { tokio::join!(store.delete(&new.fence().key), new.lost()) }).await;
+    let (_, ()) = soon("the loss of the lock", async {
+        tokio::join!(store.delete(&new.fence().key), new.lost())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +75,7 @@ async fn a_waiter_that_gives_up_leaves_the_queue() {
     let store = single().await;
     let holder = store.lock("job", 10 * TIMEOUT).await.unwrap();
     tokio::select! {
-        _ = store.lock("job", 10 * TIMEOUT) => panic!("it is held"),
+        _ = store.lock("job", 10 * TIMEOUT) => panic!("acquired a lock that is already held"),
         () = until("it waits", async || contenders(&store).await == 2) => {}
     }
     until("it has left", async || contenders(&store).await == 1).await;

@@ -1,12 +1,12 @@
 //! Stores on real nodes, over loopback.
 
-#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod backups;
-#[cfg(feature = "door")]
-mod door;
 mod keys;
 mod leases;
+#[cfg(feature = "door")]
+mod server;
 mod sharded;
 mod support;
 mod watches;

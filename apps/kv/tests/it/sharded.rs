@@ -1,4 +1,4 @@
-//! Maps in shards.
+//! Sharded maps.
 
 use std::{collections::BTreeMap, pin::pin};
 
@@ -22,14 +22,16 @@ fn layout(shards: u32, replicas: u8) -> Layout {
 }
 
 async fn join(map: &ShardedMap) -> Member {
-    let (node, ticket) = (node().await, map.ticket().await.unwrap());
+    let node = node().await;
+    let ticket = map.ticket().await.unwrap();
     let map = ShardedMap::join(&node, &ticket, options()).await.unwrap();
     (node, map)
 }
 
 async fn settled(map: &ShardedMap, nodes: usize, shards: usize) {
-    let holds =
-        |it: &Table| (it.nodes.len(), it.shards.len()) == (nodes, shards) && it.is_settled();
+    let holds = |table: &Table| {
+        table.nodes.len() == nodes && table.shards.len() == shards && table.is_settled()
+    };
     soon("it settles", map.wait_for(holds)).await.unwrap();
 }
 
@@ -50,11 +52,14 @@ fn pairs(count: usize) -> impl Iterator<Item = (String, String)> {
     (0..count).map(|number| (format!("key/{number}"), number.to_string()))
 }
 
-/// Appends to some keys in turn until `work` is done, and checks that each append counted once.
+/// Keeps appending to several keys until `work` is done, and checks that each append was applied
+/// exactly once.
 async fn append_during(map: &ShardedMap, work: impl Future<Output = ()>) {
     let work = work.shared();
     let append = async |client: usize| {
-        let (key, mut expected, mut revision) = (format!("log/{client}"), String::new(), 0);
+        let key = format!("log/{client}");
+        let mut expected = String::new();
+        let mut revision = 0;
         while work.peek().is_none() {
             let suffix = format!("{},", expected.len());
             let first = map.append_once(&suffix, &key, &suffix).await?;
@@ -70,9 +75,10 @@ async fn append_during(map: &ShardedMap, work: impl Future<Output = ()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_takes_every_call() {
+async fn every_node_serves_every_call() {
     let members = cluster(2, layout(4, 1)).await;
-    let (one, other) = (&members[0].1, &members[1].1);
+    let one = &members[0].1;
+    let other = &members[1].1;
     assert_eq!(one.table().unwrap().load(&members[1].0.id()), 2);
     one.put_all(pairs(3000).chain([("key/7".into(), "last".into())])).await.unwrap();
     assert_eq!(other.get("key/7").await.unwrap().unwrap().value, "last");
@@ -104,7 +110,8 @@ async fn every_node_takes_every_call() {
 #[tokio::test(flavor = "multi_thread")]
 async fn shards_move_to_a_new_node_and_off_a_drained_one_while_clients_write() {
     let members = cluster(3, layout(4, 3)).await;
-    let ((first, drained), map) = (&members[0], &members[1].1);
+    let (first, drained) = &members[0];
+    let map = &members[1].1;
     map.put_all(pairs(500)).await.unwrap();
     assert!(matches!(map.drain(first.id()).await, Err(Error::Invalid(_))));
     let new = join(map).await;
@@ -122,7 +129,7 @@ async fn shards_move_to_a_new_node_and_off_a_drained_one_while_clients_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_go_around_a_dead_node_which_is_then_drained() {
+async fn calls_avoid_a_dead_node_and_it_can_be_drained() {
     let mut members = cluster(4, layout(4, 3)).await;
     let (dead, stopped) = members.remove(0);
     let map = &members[0].1;
@@ -141,15 +148,19 @@ async fn calls_go_around_a_dead_node_which_is_then_drained() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_split_keeps_keys_revisions_request_ids_and_the_order_of_events() {
     let members = cluster(2, layout(1, 2)).await;
-    let (map, other) = (&members[0].1, &members[1].1);
+    let map = &members[0].1;
+    let other = &members[1].1;
     map.put_all(pairs(5000)).await.unwrap();
-    // One point with more than a part of a piece holds, in either half.
-    let large =
-        (0..24).map(|it| (format!("{{{}}}/{it}", ["a", "b", "c", "d"][it % 4]), vec![7; 500_000]));
+    // In both halves of the shard, a single hash slot holds more data than fits in one handoff
+    // batch.
+    let large = (0..24).map(|index| {
+        (format!("{{{}}}/{index}", ["a", "b", "c", "d"][index % 4]), vec![7; 500_000])
+    });
     map.put_all(large).await.unwrap();
     let append = async |key: usize| other.append_once("id", format!("once/{key}"), "x").await;
     let first = try_join_all((0..20).map(append)).await.unwrap();
-    let (before, cursor) = (scan(map, "").await, map.cursor().await.unwrap());
+    let before = scan(map, "").await;
+    let cursor = map.cursor().await.unwrap();
 
     let splits = async {
         for (parent, shards) in [(0, 2), (1, 3), (0, 4)] {
@@ -163,12 +174,14 @@ async fn a_split_keeps_keys_revisions_request_ids_and_the_order_of_events() {
         scan(other, "").await.into_iter().partition(|kv| kv.key.starts_with(b"log/"));
     assert!(after == before);
 
-    // Moving keys makes no events, and a watch may stop and resume anywhere.
-    let (mut cursor, mut versions) = (cursor, BTreeMap::new());
+    // Moving keys produces no events, and a watch can resume from any cursor.
+    let mut cursor = cursor;
+    let mut versions = BTreeMap::new();
     while logs.iter().any(|kv| versions.get(&kv.key) != Some(&kv.version)) {
         let mut watch = other.watch("", cursor);
         for event in soon("an event", watch.next()).await.unwrap() {
-            let (kind, kv) = (event.kind(), event.kv.unwrap());
+            let kind = event.kind();
+            let kv = event.kv.unwrap();
             assert!(kind == EventType::Put && kv.key.starts_with(b"log/"), "{:?}", kv.key);
             assert_eq!(versions.insert(kv.key, kv.version).unwrap_or(0) + 1, kv.version);
         }
@@ -191,13 +204,13 @@ async fn a_watch_follows_keys_into_a_shard_that_split_by_itself() {
     let write = async {
         map.put_all(pairs(2500)).await.unwrap();
         settled(map, 1, 2).await;
-        map.put_all((0..20).map(|it| (format!("a/{it}"), ""))).await.unwrap();
+        map.put_all((0..20).map(|index| (format!("a/{index}"), ""))).await.unwrap();
     };
     soon("all events", async { tokio::join!(follow, write) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_map_works_with_the_most_shards_and_gets_no_more() {
+async fn a_map_works_at_the_shard_limit_and_rejects_more() {
     let (_node, map) = cluster(1, layout(MAX_SHARDS, 1)).await.remove(0);
     assert!(matches!(map.split(0).await, Err(Error::Invalid(_))));
     map.put_all(pairs(1000)).await.unwrap();
@@ -205,12 +218,12 @@ async fn a_map_works_with_the_most_shards_and_gets_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_split_goes_on_after_each_stop() {
+async fn a_split_resumes_after_each_restart() {
     let (node, mut map) = cluster(1, layout(1, 1)).await.remove(0);
     map.put_all(pairs(8000)).await.unwrap();
     map.split(0).await.unwrap();
-    for patience in (0..).map(|round| std::time::Duration::from_millis(10 * round)) {
-        if tokio::time::timeout(patience, pin!(settled(&map, 1, 2))).await.is_ok() {
+    for timeout in (0..).map(|round| std::time::Duration::from_millis(10 * round)) {
+        if tokio::time::timeout(timeout, pin!(settled(&map, 1, 2))).await.is_ok() {
             break;
         }
         map.shutdown().await;
@@ -223,19 +236,22 @@ async fn a_split_goes_on_after_each_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_split_outlives_any_one_node() {
+async fn a_split_survives_the_loss_of_any_node() {
     for victim in 0..3 {
         let mut members = cluster(3, layout(1, 3)).await;
         let (dead, stopped) = members.remove(victim);
         let map = &members[0].1;
         map.put_all(pairs(6000)).await.unwrap();
         map.split(0).await.unwrap();
-        // The first is lost before the new shard has it, and the others while keys move.
-        let has_begun = |it: &Table| victim == 0 || it.shards[1].joining.is_empty();
-        soon("it begins", map.wait_for(has_begun)).await.unwrap();
+        // The first victim stops before it has joined the new shard. The others stop while keys are
+        // moving.
+        let has_begun = |table: &Table| victim == 0 || table.shards[1].joining.is_empty();
+        soon("the start of the split", map.wait_for(has_begun)).await.unwrap();
         stopped.shutdown().await;
         let new = join(map).await;
-        soon("it is in", map.wait_for(|it| it.nodes.len() == 4)).await.unwrap();
+        soon("the new node in the table", map.wait_for(|table| table.nodes.len() == 4))
+            .await
+            .unwrap();
         map.drain(dead.id()).await.unwrap();
         settled(map, 3, 2).await;
         assert_eq!(scan(&new.1, "").await.len(), 6000);
@@ -243,9 +259,10 @@ async fn a_split_outlives_any_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_comes_back_after_losing_its_part_and_after_a_drain() {
+async fn a_node_rejoins_after_losing_its_data_and_after_a_drain() {
     let mut members = cluster(4, layout(4, 3)).await;
-    let ((node, lost), map) = (members.remove(3), &members[0].1);
+    let (node, lost) = members.remove(3);
+    let map = &members[0].1;
     map.put_all(pairs(100)).await.unwrap();
     let ticket = map.ticket().await.unwrap();
     let rejoin = async |old: ShardedMap| {

@@ -23,26 +23,28 @@ pub(crate) async fn single() -> Store {
     Store::create(&node().await, "test", 1, options()).await.unwrap()
 }
 
-/// Returns the members of a store with three voters. Further ones are learners.
+/// Starts a store with up to three voters. Additional members are learners.
 pub(crate) async fn cluster(members: usize, options: Options) -> Vec<(Node, Store)> {
     let first = node().await;
     let founder = Store::create(&first, "test", 3, options).await.unwrap();
     let ticket = founder.ticket(&first).await.unwrap();
     let mut all = vec![(first, founder)];
     while all.len() < members {
-        let (node, voters) = (node().await, 3.min(all.len() + 1));
+        let node = node().await;
+        let voters = 3.min(all.len() + 1);
         let store = Store::join(&node, &ticket, options).await.unwrap();
-        let joined = store
-            .wait_for(|it| it.membership.contains(&it.me) && it.membership.voters.len() == voters);
-        soon("it has joined", joined).await.unwrap();
+        let joined = store.wait_for(|status| {
+            status.membership.contains(&status.me) && status.membership.voters.len() == voters
+        });
+        soon("the new member to join", joined).await.unwrap();
         all.push((node, store));
     }
     all
 }
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(TIMEOUT, Box::pin(future)).await;
-    came.unwrap_or_else(|_| panic!("{what}: it didn't come about"))
+    let result = tokio::time::timeout(TIMEOUT, Box::pin(future)).await;
+    result.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {

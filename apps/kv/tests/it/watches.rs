@@ -12,7 +12,7 @@ fn revision(event: &Event) -> i64 {
     event.kv.as_ref().unwrap().mod_revision
 }
 
-/// Reads events through a revision, and checks that no revision is split between batches.
+/// Reads events up to a revision, and checks that no revision is split across batches.
 async fn read(watch: &mut Watch, through: i64) -> Vec<Event> {
     let mut all = Vec::new();
     while all.last().map_or(0, revision) < through {
@@ -26,10 +26,12 @@ async fn read(watch: &mut Watch, through: i64) -> Vec<Event> {
 #[tokio::test(flavor = "multi_thread")]
 async fn early_late_and_slow_watches_see_the_same_events() {
     let members = cluster(2, options()).await;
-    let (writer, store) = (&members[0].1, &members[1].1);
+    let writer = &members[0].1;
+    let store = &members[1].1;
     let watch =
         || store.watch(RangeRequest { revision: 2, ..RangeRequest::prefix("in/") }).unwrap();
-    let (mut early, mut slow) = (watch(), watch());
+    let mut early = watch();
+    let mut slow = watch();
     // More events than the cache holds.
     let write = |round: usize| {
         let put = |key: usize| {
@@ -63,7 +65,7 @@ async fn a_watch_starts_at_the_compacted_revision_but_not_before() {
     let deletion = read(&mut from(3).unwrap(), 3).await.remove(0);
     assert_eq!((deletion.kind(), &*text(&deletion.prev_kv)), (EventType::Delete, "a=1"));
     assert_eq!(text(&read(&mut fresh, 4).await[0].kv), "a=2");
-    // It may still be served from the cache, but never with a gap.
+    // The watch may still be served from the cache, but must never skip events.
     match overtaken.next().await {
         Ok(events) => assert_eq!(revision(&events[0]), 2),
         Err(error) => assert!(matches!(error, Error::Compacted { revision: 3 })),

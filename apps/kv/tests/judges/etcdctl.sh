@@ -24,7 +24,7 @@ check_keys() {
     lines 'mod("/k/a") = "2"' '' 'put /k/c twice' '' 'get /k/c' '' >request
     expect "$(lines FAILURE '' /k/c won)" ctl txn <request
 
-    launch watch etcdctl --endpoints "${doors[node2]}" watch --prefix /k/ --rev 4
+    launch watch etcdctl --endpoints "${etcd_urls[node2]}" watch --prefix /k/ --rev 4
     expect 2 ctl del --prefix /k/
     eventually prints "$(lines PUT /k/a 3 PUT /k/c won DELETE /k/b '' DELETE /k/a '' DELETE /k/c)" \
         cat watch.log
@@ -59,9 +59,9 @@ put_briefly() { ctl put /brief 1 --lease "$(grant 2)"; }
 
 # contend COMMAND NAME ARGUMENT...: a second contender gets its turn only when the first gives up.
 contend() {
-    launch first etcdctl --endpoints "${doors[node1]}" "$@"
+    launch first etcdctl --endpoints "${etcd_urls[node1]}" "$@"
     eventually grep "^$2/" first.log
-    launch second etcdctl --endpoints "${doors[node2]}" "$@"
+    launch second etcdctl --endpoints "${etcd_urls[node2]}" "$@"
     eventually prints 2 json .count get --prefix "$2/"
     expect '' cat second.log
     end TERM first
@@ -80,7 +80,7 @@ check_cluster() {
     expect '' ctl alarm list
     ctl defrag >defrag.log 2>&1
     refused 'aether kv join' ctl member add other --peer-urls http://127.0.0.1:1
-    refused 'no users or roles' ctl role add reader
+    refused 'users and roles are not supported' ctl role add reader
     eventually lead node2
 
     expect OK ctl put /saved yes
@@ -109,22 +109,22 @@ judge_tls() {
     local leaf=(-addext basicConstraints=CA:FALSE) trust=(--cacert ca.pem)
     local issued=("${leaf[@]}" -CA ca.pem -CAkey ca.key)
     certificate ca
-    certificate door "${issued[@]}" -addext subjectAltName=IP:127.0.0.1
+    certificate server "${issued[@]}" -addext subjectAltName=IP:127.0.0.1
     certificate client "${issued[@]}" -addext extendedKeyUsage=clientAuth
     certificate stranger "${leaf[@]}" -addext extendedKeyUsage=clientAuth
-    export AETHER_KV__CERTIFICATE=$PWD/door.pem AETHER_KV__KEY=$PWD/door.key
+    export AETHER_KV__CERTIFICATE=$PWD/server.pem AETHER_KV__KEY=$PWD/server.key
     export AETHER_KV__CLIENT_CA=$PWD/ca.pem
     start_store
 
-    local client=("${trust[@]}" --cert client.pem --key client.key) door=${doors[node1]}
+    local client=("${trust[@]}" --cert client.pem --key client.key) server=${etcd_urls[node1]}
     local put=(timeout 60 etcdctl --dial-timeout 2s --command-timeout 2s put /secret changed)
     expect OK at node1 "${client[@]}" put /secret kept
-    refused 'deadline exceeded' "${put[@]}" --endpoints "$door" "${trust[@]}"
-    refused 'deadline exceeded' "${put[@]}" --endpoints "$door" "${trust[@]}" \
+    refused 'deadline exceeded' "${put[@]}" --endpoints "$server" "${trust[@]}"
+    refused 'deadline exceeded' "${put[@]}" --endpoints "$server" "${trust[@]}" \
         --cert stranger.pem --key stranger.key
-    refused 'deadline exceeded' "${put[@]}" --endpoints "http://${door#https://}"
+    refused 'deadline exceeded' "${put[@]}" --endpoints "http://${server#https://}"
     expect kept at node2 "${client[@]}" get /secret --print-value-only
     expect '[true,true,true]' json '[.[].health]' "${client[@]}" endpoint health
-    at node1 "${client[@]}" member list | grep -F "$door" >/dev/null
-    curl -sSf -m 60 "${client[@]}" "$door/health" | jq -e '.health == "true"' >/dev/null
+    at node1 "${client[@]}" member list | grep -F "$server" >/dev/null
+    curl -sSf -m 60 "${client[@]}" "$server/health" | jq -e '.health == "true"' >/dev/null
 }

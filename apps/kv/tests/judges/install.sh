@@ -6,8 +6,9 @@ declare -A conda=(
     [kubernetes]=kubernetes-server=1.34.3 [traefik]=traefik=3.7.1 [coredns]=coredns=1.8.4
 )
 
-# debian PACKAGE...: unpacks packages here. A release of Debian has one version of each, and that is
-# the pin. A fresh machine has no lists of packages, and only root could write the system's.
+# debian PACKAGE...: unpacks packages into the current folder. The Debian release pins their
+# versions. Uses its own package lists, because a fresh machine has none and only root can update
+# the system's.
 debian() {
     local apt=(timeout 300 apt-get -qq -o Acquire::Retries=3)
     if ! "${apt[@]}" download "$@"; then
@@ -62,7 +63,8 @@ install_one() {
     esac
 }
 
-# install_all PACKAGE...: installs side by side those that the cache lacks, or has from other pins.
+# install_all PACKAGE...: installs, in parallel, the packages that are missing from the cache or
+# were cached with other pinned versions.
 install_all() {
     local package pins broken=()
     local -A installing=()

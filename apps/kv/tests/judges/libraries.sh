@@ -3,18 +3,18 @@
 
 judge_npm() {
     start_store
-    NODE_PATH=$cache/npm/node_modules timeout 120 node "$here/use.cjs" "${doors[@]}"
+    NODE_PATH=$cache/npm/node_modules timeout 120 node "$here/use.cjs" "${etcd_urls[@]}"
 }
 
-# verdict LOG PASSES KNOWN: compares the tests in the file `failed` with the first word of each
-# known line. Any other failure is a bug, and so is a known one that passes or a test that is lost.
+# verdict LOG PASSES KNOWN: compares the tests in the file `failed` with the first word of each line
+# of KNOWN. An unexpected failure, an unexpected pass and a missing test are all errors.
 verdict() {
     local passed
     passed=$(wc -l <passed)
     echo "$passed tests passed, $(wc -l <failed) failed"
     if ! diff <(awk 'NF { print $1 }' <<<"$3" | sort) <(sort failed) >verdict.log; then
         cat "$1" >&2
-        fail "other tests failed (>) than the known ones (<)"
+        fail "the failed tests (>) differ from the known failures (<)"
     fi
     ((passed == $2)) || fail "$2 tests should pass"
 }
@@ -31,13 +31,13 @@ TestAlarms::test_disarm_alarm                  by design: alarms are not raised 
 
 judge_python() {
     start_store
-    local door=${doors[node2]}
+    local endpoint=${etcd_urls[node2]}
     cp -r "$cache/suite/source" suite
-    sed -i -E "s/etcd3\.client\((\)|timeout)/etcd3.client('127.0.0.1', ${door##*:}, \1/" \
+    sed -i -E "s/etcd3\.client\((\)|timeout)/etcd3.client('127.0.0.1', ${endpoint##*:}, \1/" \
         suite/tests/test_etcd3.py
     # Two are left out: they stop whichever processes on the machine are named like etcd's members,
     # and fail against etcd too if there are none.
-    PYTHON_ETCD_HTTP_URL=$door timeout 900 env -C suite "$cache/suite/bin/python" -m pytest -rA \
+    PYTHON_ETCD_HTTP_URL=$endpoint timeout 900 env -C suite "$cache/suite/bin/python" -m pytest -rA \
         --tb=short --show-capture=no -k 'not test_get_key_serializable and not test_get_prefix_serializable' \
         tests >pytest.log 2>&1 || [[ $? == 1 ]]
     sed -nE 's/^PASSED [^:]*::([^ ]*).*/\1/p' pytest.log >passed
@@ -56,8 +56,8 @@ test_user                                          by design: no users or roles
 
 judge_rust() {
     start_store
-    local crate=$cache/crate/source protoc=$cache/protoc/usr door=${doors[node1]}
-    sed -i -E "s/(const DEFAULT_TEST_ENDPOINT: &str = )\".*\"/\1\"${door#http://}\"/" \
+    local crate=$cache/crate/source protoc=$cache/protoc/usr endpoint=${etcd_urls[node1]}
+    sed -i -E "s/(const DEFAULT_TEST_ENDPOINT: &str = )\".*\"/\1\"${endpoint#http://}\"/" \
         "$crate/tests/testing.rs"
     local cargo=(
         env -C "$crate" RUSTC_WORKSPACE_WRAPPER= CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0
@@ -66,7 +66,7 @@ judge_rust() {
         --test client --test namespace
     )
     timeout 1800 nice "${cargo[@]}" --no-run >build.log 2>&1
-    # The others insist on a leader, so the one that moves it comes last.
+    # The other tests require a leader, so the test that transfers leadership runs last.
     timeout 300 "${cargo[@]}" -- --test-threads 1 --skip test_move_leader >cargo.log 2>&1 ||
         [[ $? == 101 ]]
     timeout 300 "${cargo[@]}" -- test_move_leader >>cargo.log 2>&1 || [[ $? == 101 ]]

@@ -1,8 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # Sourced by run.sh: the store's nodes, and the processes around them.
 
-# The process of each name that must still be running, and the door and the peer id of each node.
-declare -A pids=() doors=() peers=()
+# The process id of each program that must keep running, and each node's etcd URL and peer id.
+declare -A pids=() etcd_urls=() peers=()
 
 # launch NAME COMMAND...: starts a program that must keep running, with its output in NAME.log.
 launch() {
@@ -30,8 +30,8 @@ refused() {
     grep -qE "$1" refused.log || fail "failed without '$1': ${*:2}"
 }
 
-# Prints a free port, for programs that can't tell which one they got. It lies below those that the
-# kernel hands out, so that no connection takes it meanwhile.
+# Prints a free port, for programs that can't report the port they bound. It is below the ephemeral
+# range, so that no outgoing connection takes it in the meantime.
 free_port() { python3 "$here/free_port.py"; }
 
 # on NODE ARGUMENT...: runs a command against a node.
@@ -46,30 +46,31 @@ start_node() {
     peers[$1]=$(on "$1" status -o json | jq -er .peer)
 }
 
-door_of() { on "$1" kv status -o json | jq -er '.doors[0]'; }
+endpoint_of() { on "$1" kv status -o json | jq -er '.doors[0]'; }
 
 # add_node NODE MEMBER OPTION...: starts a node that joins the store of a member.
 add_node() {
     start_node "$1" --seed "$(on "$2" status -o json | jq -er '.addresses[0]')"
     on "$1" kv join "$(on "$2" kv ticket)" --timeout 120s "${@:3}" >join.log 2>&1
-    doors[$1]=$(door_of "$1")
+    etcd_urls[$1]=$(endpoint_of "$1")
     eventually is_settled "$1"
 }
 
-# Succeeds if the node knows of no members but voters that are up, and as many as have doors.
+# Succeeds if all members that the node knows are voters that are up, one per started node (up to
+# 3).
 is_settled() {
-    on "$1" kv status -o json | jq -e --argjson count "$((${#doors[@]} < 3 ? ${#doors[@]} : 3))" \
+    on "$1" kv status -o json | jq -e --argjson count "$((${#etcd_urls[@]} < 3 ? ${#etcd_urls[@]} : 3))" \
         '.members | length == $count and all(.is_voter and .is_up) and any(.is_leader)'
 }
 
-# Starts node1 to node3 with one store, and leaves their doors in $endpoints.
+# Starts node1 to node3 with one store, and puts their etcd URLs in $endpoints.
 start_store() {
     start_node node1
     on node1 kv create >/dev/null 2>create.log
-    doors[node1]=$(door_of node1)
+    etcd_urls[node1]=$(endpoint_of node1)
     add_node node2 node1
     add_node node3 node1
-    endpoints=${doors[node1]},${doors[node2]},${doors[node3]}
+    endpoints=${etcd_urls[node1]},${etcd_urls[node2]},${etcd_urls[node3]}
 }
 
 # leader NODE: prints the node that leads, as this one sees it.
@@ -79,9 +80,9 @@ leader() {
     for node in "${!peers[@]}"; do [[ ${peers[$node]} != "$peer" ]] || echo "$node"; done
 }
 
-# etcdctl at some doors, at one node's, and at the first three.
+# Run etcdctl against the given endpoints, against one node, and against the first three nodes.
 ctl_at() { timeout 120 etcdctl --dial-timeout 30s --command-timeout 30s --endpoints "$@"; }
-at() { ctl_at "${doors[$1]}" "${@:2}"; }
+at() { ctl_at "${etcd_urls[$1]}" "${@:2}"; }
 ctl() { ctl_at "$endpoints" "$@"; }
 
 # lead NODE: makes it the leader. jq would round the member's id.

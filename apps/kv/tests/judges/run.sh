@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Has unchanged programs that know only etcd use a store of three nodes.
+# Runs unmodified etcd clients ("judges") against a store of three nodes.
 #
 #   run.sh            the quick judges
 #   run.sh all        also the clients' own test suites, which take minutes
 #   run.sh JUDGE...   some of them
 #
 # Needs Debian with curl, jq and openssl, Python 3.11 or later with venv, npm, and cargo. The judges
-# from conda-forge are skipped without micromamba. Exits with 0 if all is as it should be, 77 if
-# something that it needs is missing. All traffic is on loopback, apart from what is installed.
+# from conda-forge are skipped without micromamba. Exits with 0 on success, and with 77 if a
+# prerequisite is missing. All traffic is on loopback, except for installation.
 #
 # AETHER_BUILT names a folder with an `aether` that is built already. JUDGES_CACHE names a folder,
 # outside any cargo workspace, in which the judges stay installed for the next run.
@@ -44,7 +44,7 @@ alone=() together=()
 declare -A packages=([etcdctl]=1)
 for judge; do
     [[ -n $judge && -v needs[$judge] ]] ||
-        fail "no judge '$judge': choose from ${quick[*]} ${services[*]} ${slow[*]}, or all"
+        fail "unknown judge '$judge': choose from ${quick[*]} ${services[*]} ${slow[*]}, or all"
     if [[ -v conda[$judge] ]] && ! command -v micromamba >/dev/null; then
         echo "$judge: skipped, micromamba is needed"
         continue

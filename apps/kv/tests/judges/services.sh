@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154
-# Sourced by run.sh: programs that keep running. start_NAME starts one with the first three doors,
-# and `check_NAME ROUND` shows that it works with what is written in that round.
+# Sourced by run.sh: long-running programs. start_NAME starts one with the first three endpoints,
+# and `check_NAME ROUND` checks that it works with the data written in that round.
 
 round() {
     local service
@@ -17,9 +17,9 @@ judge_services() {
     for service; do "start_$service"; done
     round "at the start"
 
-    # Patroni keeps to one door, so that is the one to lose.
-    for node in "${!doors[@]}"; do
-        if grep -qsxF "the primary uses ${doors[$node]}" patroni.log; then eventually lead "$node"; fi
+    # Patroni sticks to one endpoint, so make that node the one that fails.
+    for node in "${!etcd_urls[@]}"; do
+        if grep -qsxF "the primary uses ${etcd_urls[$node]}" patroni.log; then eventually lead "$node"; fi
     done
     eventually leader node1
     dead=$(<"$scratch/attempt.log")
@@ -31,7 +31,7 @@ judge_services() {
     add_node node4 "$survivor" --replace "${peers[$dead]}"
     round "after it was replaced"
 
-    # This one goes on running, and its door is still among those that the programs know.
+    # This node keeps running, and the programs still have its endpoint in their lists.
     add_node node5 "$survivor" --replace "${peers[${others[1]}]}"
     round "after a running member was replaced"
     [[ ! -v pids[patroni] ]] || hand_over_patroni
@@ -121,7 +121,7 @@ start_kubernetes() {
         "$kube_url$maps?watch=true&resourceVersion=0"
 }
 
-# write_objects ROUND: ten calls in a row must succeed, so one door in three may not keep failing.
+# write_objects ROUND: ten calls in a row must succeed, so even one failing endpoint is noticed.
 write_objects() {
     local index
     name=round$1-$SECONDS-$RANDOM

@@ -1,4 +1,4 @@
-// Uses a store by the package etcd3. The arguments are its doors.
+// Tests a store with the npm package etcd3. The arguments are its endpoints.
 const assert = require("node:assert/strict");
 const { on, once } = require("node:events");
 const { Etcd3, EtcdLockFailedError } = require("etcd3");

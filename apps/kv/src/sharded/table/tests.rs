@@ -1,4 +1,4 @@
-//! The planner, against nodes that finish their moves in a seeded order.
+//! Tests of the planner, with simulated nodes that finish their moves in a seeded random order.
 
 use aether_core::SecretKey;
 use aether_mesh::identity::peer_id;
@@ -25,7 +25,7 @@ impl World {
         Self { members: table.nodes.clone(), table, dead: BTreeSet::new(), draw }
     }
 
-    /// Plans, and lets one shard take one step. Returns the copies that were fetched.
+    /// Runs the planner and advances one random shard. Returns the number of copies fetched.
     fn step(&mut self) -> usize {
         if let Some(drained) = self.table.drained() {
             self.members.remove(&drained);
@@ -53,13 +53,13 @@ impl World {
             fetched += self.step();
             if self.table.is_settled() {
                 let loads = || self.members.iter().map(|node| self.table.load(node));
-                assert!(loads().max() <= loads().min().map(|it| it + 1), "{:?}", self.table);
+                assert!(loads().max() <= loads().min().map(|min| min + 1), "{:?}", self.table);
                 let wanted = self.members.len().min(3);
-                assert!(self.table.shards.iter().all(|it| it.replicas.len() == wanted));
+                assert!(self.table.shards.iter().all(|shard| shard.replicas.len() == wanted));
                 return fetched;
             }
         }
-        panic!("it doesn't settle: {:?}", self.table);
+        panic!("the table did not settle: {:?}", self.table);
     }
 }
 
@@ -90,15 +90,16 @@ fn any_order_of_joins_deaths_drains_and_splits_settles() {
             (0..world.draw.below(20)).for_each(|_| _ = world.step());
         }
         world.settle();
-        let mut ranges: Vec<_> = world.table.shards.iter().map(|it| it.points.clone()).collect();
+        let mut ranges: Vec<_> =
+            world.table.shards.iter().map(|shard| shard.points.clone()).collect();
         ranges.sort_by_key(|range| range.start);
-        let end = ranges.iter().try_fold(0, |end, it| (it.start == end).then_some(it.end));
-        assert_eq!(end, Some(POINTS), "seed {seed}");
+        let end = ranges.iter().try_fold(0, |end, range| (range.start == end).then_some(range.end));
+        assert_eq!(end, Some(SLOTS), "seed {seed}");
     }
 }
 
 #[test]
-fn a_drain_leaves_enough_nodes_and_a_split_waits_for_the_last() {
+fn drains_need_enough_nodes_and_splits_of_a_shard_do_not_overlap() {
     let mut world = World::new(Layout { shards: 1, ..Layout::default() }, 0);
     world.members.extend((1..4).map(node));
     world.settle();
@@ -110,7 +111,7 @@ fn a_drain_leaves_enough_nodes_and_a_split_waits_for_the_last() {
     assert!([0, 1, 2].iter().all(|number| world.table.split(*number).is_err()));
     assert_eq!(world.table.owners(0).collect::<Vec<_>>(), [0]);
     world.settle();
-    assert_eq!([0, u32::MAX].map(|it| world.table.owners(it).collect::<Vec<_>>()), [[1], [0]]);
+    assert_eq!([0, u32::MAX].map(|slot| world.table.owners(slot).collect::<Vec<_>>()), [[1], [0]]);
 }
 
 #[test]
@@ -124,13 +125,13 @@ fn one_large_tag_causes_few_splits() {
 }
 
 #[test]
-fn a_recovering_shard_stays_where_it_is_until_its_node_has_founded_it() {
+fn a_recovering_shard_is_not_moved_until_its_group_is_recreated() {
     let mut world = World::new(Layout { shards: 1, ..Layout::default() }, 0);
     world.members.extend([node(1), node(2)]);
     world.settle();
     let mut table = world.table;
     table.recover(0, node(1), &[node(1), node(2)].into());
-    // After a recovery of the directory, the node with the copy is no member yet.
+    // Right after the directory is recovered, the node with the copy has not rejoined it yet.
     table.plan(&[node(0)].into());
     let shard = &mut table.shards[0];
     assert_eq!((&shard.replicas, &shard.joining), (&[node(1)].into(), &[node(2)].into()));

@@ -1,4 +1,4 @@
-//! The services `Lock` and `Election`.
+//! etcd's `Lock` and `Election` services.
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,14 +13,14 @@ use crate::{
     lock::{Fence, contender, proclamation},
     rpc::{
         RangeRequest, SortOrder,
-        door::{
+        server::{
             CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderResponse, LockResponse,
             ProclaimRequest, UnlockRequest,
         },
     },
 };
 
-/// The time to live of the lease that a request without one gets, in seconds, as in etcd.
+/// The time to live of the lease that is granted if a request has none, in seconds, as in etcd.
 const DEFAULT_TTL: i64 = 60;
 
 async fn acquire(caller: &Caller, request: CampaignRequest) -> Result<LeaderKey, Status> {
@@ -29,7 +29,7 @@ async fn acquire(caller: &Caller, request: CampaignRequest) -> Result<LeaderKey,
         lease = caller.store.grant(0, DEFAULT_TTL).await?.0.id;
     }
     let Fence { key, token } = match caller.store.acquire(&name, &value, lease).await {
-        // These services of etcd pass the error on without its code.
+        // etcd's lock and election services report this error with the code `Unknown`.
         Err(Error::LeaseNotFound) => return Err(etcd(Code::Unknown, "requested lease not found")),
         claim => claim?.keep(),
     };
@@ -82,13 +82,14 @@ pub(super) async fn leader(
     Ok(LeaderResponse { header: caller.header()?, kv })
 }
 
-/// Reports each leader and each value that it proclaims, in order.
+/// Streams every change of the leader or of its published value, in order.
 pub(super) fn observe(
     caller: Caller,
     requests: Messages<CampaignRequest>,
 ) -> Messages<LeaderResponse> {
     let leaders = move |CampaignRequest { name, .. }| {
-        // The state is the revision at which the last report was read, and what it reported.
+        // `at` is the revision that was read last, and `reported` is the `mod_revision` of the
+        // leader key that was sent last.
         stream::try_unfold(
             (caller.clone(), name, 0, 0),
             |(caller, name, mut at, reported)| async move {
@@ -101,7 +102,7 @@ pub(super) fn observe(
                         let events = watch.next().await?;
                         at = events
                             .first()
-                            .and_then(|it| it.kv.as_ref())
+                            .and_then(|event| event.kv.as_ref())
                             .map_or(at, |kv| kv.mod_revision);
                     }
                     let mut found =
@@ -110,7 +111,8 @@ pub(super) fn observe(
                         at = found.header.map_or(1, |header| header.revision);
                     }
                     if let Some(kv) = found.kvs.pop().filter(|kv| kv.mod_revision != reported) {
-                        let (header, reported) = (caller.header_at(at), kv.mod_revision);
+                        let header = caller.header_at(at);
+                        let reported = kv.mod_revision;
                         let response = LeaderResponse { header, kv: Some(kv) };
                         return Ok::<_, Status>(Some((response, (caller, name, at, reported))));
                     }

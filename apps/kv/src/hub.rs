@@ -1,17 +1,18 @@
-//! The index of all watches on a member, and the task that follows the history for them.
+//! The index of all watches on a member, and the task that matches new events against them.
 
 use std::{
+    borrow::Borrow,
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::{Bound, RangeInclusive},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use aether_consensus::raft::{RaftGroup, Snapshot};
+use aether_mesh::memory::Exhausted;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Notify;
 
-use super::{Filter, covers, cut_before, revision_of};
 use crate::{
     error::Error,
     machine::{
@@ -19,43 +20,101 @@ use crate::{
         meter::{Cost, Meter},
         rows::Rows,
     },
-    rpc::{Event, EventType},
+    rpc::{Event, EventType, covers},
 };
 
-/// The records, and their bytes, after which a read of the history stops at the next revision.
-const FULL_READ: (usize, u64) = (1024, 4 << 20);
-/// The maximum events, and their bytes, in the cache.
-const MAX_CACHED: (usize, usize) = (8192, 16 << 20);
+/// The number of records after which a history read stops at the next revision boundary.
+const MAX_READ_RECORDS: usize = 1024;
+/// The bytes after which a history read stops at the next revision boundary.
+const MAX_READ_BYTES: u64 = 4 << 20;
+/// The maximum number of events in the cache.
+const MAX_CACHED_EVENTS: usize = 8192;
+/// The maximum size of the cache.
+const MAX_CACHED_BYTES: usize = 16 << 20;
+/// The maximum size of one revision's events for one watch, in bytes.
+pub(crate) const MAX_REVISION: u64 = 256 << 20;
 
-/// A watch: the number of its watcher, and its id there.
-pub(super) type WatchKey = (u64, i64);
+/// Identifies a watch: the id of its watcher, and its id within that watcher.
+pub(crate) type WatchKey = (u64, i64);
 
-/// Events, and the revision through which they are complete.
+/// A batch of events, and the last revision that it covers.
 type Events = (Vec<Arc<Event>>, i64);
 
-/// Reads some of the events in a range of revisions, for one watch or for the cache.
+/// Selects the events that a watch receives.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Filter {
+    pub(crate) key: Bytes,
+    pub(crate) range_end: Bytes,
+    /// The first revision to report.
+    pub(crate) start: i64,
+    pub(crate) skips_puts: bool,
+    pub(crate) skips_deletes: bool,
+    pub(crate) prev_kv: bool,
+}
+
+impl Filter {
+    pub(crate) fn wants(&self, event: &Event) -> bool {
+        let is_put = event.kind() == EventType::Put;
+        let is_skipped = if is_put { self.skips_puts } else { self.skips_deletes };
+        let is_covered = event.kv.as_ref().is_some_and(|kv| self.covers(&kv.key));
+        is_covered && !is_skipped && revision_of(event) >= self.start
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        covers(&self.key, &self.range_end, key)
+    }
+}
+
+/// Returns the revision at which an event happened.
+pub(crate) fn revision_of(event: &Event) -> i64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+/// Truncates a batch before a revision that doesn't fit in memory. Returns the batch and the last
+/// revision that it covers. A revision that can never fit is reported as compacted, so that the
+/// client reloads the state.
+pub(crate) fn cut_before<E: Borrow<Event>>(
+    mut events: Vec<E>,
+    revision: i64,
+    error: Error,
+) -> Result<(Vec<E>, i64), Error> {
+    events.truncate(events.partition_point(|event| revision_of(event.borrow()) < revision));
+    match error {
+        _ if !events.is_empty() => Ok((events, revision - 1)),
+        Error::Memory(Exhausted::Busy { .. }) => Err(error),
+        _ => Err(Error::Compacted { revision: revision + 1 }),
+    }
+}
+
+/// Reads a batch of events from the start of a revision range, for one watch or for the cache.
 pub(crate) fn read_history(
     rows: &impl Rows,
     revisions: RangeInclusive<i64>,
     filter: Option<&Filter>,
     meter: &mut Meter,
 ) -> Result<Events, Error> {
-    let (from, through, compacted) = (*revisions.start(), *revisions.end(), rows.meta().compacted);
+    let from = *revisions.start();
+    let through = *revisions.end();
+    let compacted = rows.meta().compacted;
     if from < compacted {
         return Err(Error::Compacted { revision: compacted });
     }
-    let (mut events, mut last, mut scanned, mut loaded) = (Vec::new(), from, 0, 0);
+    let mut events = Vec::new();
+    let mut last = from;
+    let mut scanned = 0;
+    let mut loaded = 0;
     for (count, record) in rows.records((from, 0), through + 1).enumerate() {
         let revision = record.version.mod_revision;
-        if revision > last && (count >= FULL_READ.0 || scanned.max(loaded) >= FULL_READ.1) {
+        if revision > last && (count >= MAX_READ_RECORDS || scanned.max(loaded) >= MAX_READ_BYTES) {
             return Ok((events, revision - 1));
         }
-        (last, scanned) = (revision, scanned + record.version.size);
-        if record.version.is_moved() || filter.is_some_and(|it| !it.covers(&record.key)) {
+        last = revision;
+        scanned += record.version.size;
+        if record.version.is_moved() || filter.is_some_and(|filter| !filter.covers(&record.key)) {
             continue;
         }
-        let previous =
-            record.previous.filter(|it| it.is_live() && filter.is_none_or(|it| it.prev_kv));
+        let wants_previous = filter.is_none_or(|filter| filter.prev_kv);
+        let previous = record.previous.filter(|version| version.is_live() && wants_previous);
         let size = record.version.size + previous.map_or(0, |version| version.size);
         loaded += size;
         if let Err(error) = meter.add(size) {
@@ -74,18 +133,19 @@ pub(crate) struct Hub(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The revision through which every watch with events is pending, or has read them.
+    /// The last dispatched revision. Every watch with unread events up to here is in `pending`.
     revision: i64,
-    /// The watches of single keys, and of ranges by their start and end.
+    /// The watches of single keys.
     keys: BTreeMap<Bytes, BTreeSet<WatchKey>>,
+    /// The watches of ranges, by start key and then by end key.
     ranges: BTreeMap<Bytes, BTreeMap<Bytes, BTreeSet<WatchKey>>>,
     watchers: BTreeMap<u64, Arc<Notify>>,
     last_watcher: u64,
-    /// The first revision that a watch has yet to read.
+    /// For each watch that may have unread events, the first revision to read.
     pending: BTreeMap<WatchKey, i64>,
     /// The watchers to wake at the next revision, even without events.
     awaiting: BTreeSet<u64>,
-    /// All events after `uncached`, through `revision`.
+    /// All events after revision `uncached`, up to and including `revision`.
     cache: VecDeque<Arc<Event>>,
     uncached: i64,
     cached_bytes: usize,
@@ -93,7 +153,7 @@ struct State {
 
 impl State {
     fn set_pending(&mut self, watch: WatchKey, from: i64) {
-        self.pending.entry(watch).and_modify(|it| *it = from.min(*it)).or_insert(from);
+        self.pending.entry(watch).and_modify(|first| *first = from.min(*first)).or_insert(from);
         if let Some(wake) = self.watchers.get(&watch.0) {
             wake.notify_one();
         }
@@ -107,7 +167,7 @@ impl State {
         ranges.chain(self.keys.get(key)).flatten().copied().collect()
     }
 
-    fn dispatch(&mut self, (events, through): Events) {
+    fn dispatch(&mut self, events: Vec<Arc<Event>>, through: i64) {
         for event in events {
             for watch in event.kv.as_ref().map(|kv| self.watches_of(&kv.key)).unwrap_or_default() {
                 self.set_pending(watch, revision_of(&event));
@@ -115,7 +175,7 @@ impl State {
             self.cached_bytes += event.encoded_len();
             self.cache.push_back(event);
         }
-        while (self.cache.len() > MAX_CACHED.0 || self.cached_bytes > MAX_CACHED.1)
+        while (self.cache.len() > MAX_CACHED_EVENTS || self.cached_bytes > MAX_CACHED_BYTES)
             && let Some(event) = self.cache.pop_front()
         {
             self.cached_bytes -= event.encoded_len();
@@ -124,20 +184,26 @@ impl State {
         self.advance(through);
     }
 
-    /// Jumps to a revision without reading. Watches, if there are any, must read by themselves.
+    /// Skips to a revision without reading events. All watches become pending, and read the skipped
+    /// events from the history.
     fn skip_to(&mut self, revision: i64) {
         let watches = self.keys.values().chain(self.ranges.values().flat_map(BTreeMap::values));
         for watch in watches.flatten().copied().collect::<Vec<_>>() {
             self.set_pending(watch, self.revision + 1);
         }
-        (self.cache, self.uncached, self.cached_bytes) = (VecDeque::new(), revision, 0);
+        self.cache = VecDeque::new();
+        self.uncached = revision;
+        self.cached_bytes = 0;
         self.advance(revision);
     }
 
     fn advance(&mut self, revision: i64) {
         self.revision = revision;
         let awaiting = std::mem::take(&mut self.awaiting);
-        awaiting.iter().filter_map(|it| self.watchers.get(it)).for_each(|wake| wake.notify_one());
+        awaiting
+            .iter()
+            .filter_map(|watcher| self.watchers.get(watcher))
+            .for_each(|wake| wake.notify_one());
     }
 }
 
@@ -146,10 +212,11 @@ impl Hub {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Follows the history until the member stops.
+    /// Dispatches new events until the member stops.
     pub(crate) async fn run(self: Arc<Self>, group: RaftGroup<Machine>) {
         while let Ok(snapshot) = group.local_snapshot() {
-            let (index, is_done) = (snapshot.index(), self.step(&snapshot));
+            let index = snapshot.index();
+            let is_done = self.step(&snapshot);
             drop(snapshot);
             match is_done {
                 Some(false) => tokio::task::yield_now().await,
@@ -159,41 +226,46 @@ impl Hub {
         self.lock().watchers.values().for_each(|wake| wake.notify_one());
     }
 
-    /// Dispatches some new events, and returns whether those were all.
+    /// Dispatches a batch of new events, and returns whether the hub has caught up. Returns `None`
+    /// if there was no new revision or the snapshot can't be read.
     fn step(&self, snapshot: &Snapshot) -> Option<bool> {
         let newest = snapshot.read(|view| view.meta().revision).ok()?;
         let state = self.lock();
-        let (from, is_idle) =
-            (state.revision + 1, state.keys.is_empty() && state.ranges.is_empty());
+        let from = state.revision + 1;
+        let is_idle = state.keys.is_empty() && state.ranges.is_empty();
         drop(state);
         if from > newest {
             return None;
         }
-        let mut meter = Meter::new(Cost::FREE, MAX_CACHED.1 as u64);
+        let mut meter = Meter::new(Cost::FREE, MAX_CACHED_BYTES as u64);
         let mut read =
             || snapshot.read(|view| read_history(view, from..=newest, None, &mut meter)).ok()?.ok();
-        let (events, mut state) = (if is_idle { None } else { read() }, self.lock());
+        // Read without holding the lock. Without watches, nobody needs the events.
+        let events = if is_idle { None } else { read() };
+        let mut state = self.lock();
         match events {
-            Some(events) => state.dispatch(events),
+            Some((events, through)) => state.dispatch(events, through),
             None => state.skip_to(newest),
         }
         Some(state.revision == newest)
     }
 
-    pub(super) fn register(&self) -> (u64, Arc<Notify>) {
-        let (mut state, wake) = (self.lock(), Arc::new(Notify::new()));
+    pub(crate) fn register(&self) -> (u64, Arc<Notify>) {
+        let mut state = self.lock();
+        let wake = Arc::new(Notify::new());
         state.last_watcher += 1;
         let number = state.last_watcher;
         state.watchers.insert(number, Arc::clone(&wake));
         (number, wake)
     }
 
-    pub(super) fn deregister(&self, watcher: u64) {
+    pub(crate) fn deregister(&self, watcher: u64) {
         self.lock().watchers.remove(&watcher);
     }
 
-    pub(super) fn subscribe(&self, watch: WatchKey, filter: &Filter) {
-        let (mut state, Filter { key, range_end, start, .. }) = (self.lock(), filter.clone());
+    pub(crate) fn subscribe(&self, watch: WatchKey, filter: &Filter) {
+        let mut state = self.lock();
+        let Filter { key, range_end, start, .. } = filter.clone();
         let watches = match range_end.is_empty() {
             true => state.keys.entry(key).or_default(),
             false => state.ranges.entry(key).or_default().entry(range_end).or_default(),
@@ -204,9 +276,12 @@ impl Hub {
         }
     }
 
-    pub(super) fn unsubscribe(&self, watch: WatchKey, Filter { key, range_end, .. }: &Filter) {
+    pub(crate) fn unsubscribe(&self, watch: WatchKey, Filter { key, range_end, .. }: &Filter) {
         let remove = |index: &mut BTreeMap<Bytes, BTreeSet<WatchKey>>, key: &Bytes| {
-            if index.get_mut(key).is_some_and(|it| it.remove(&watch) && it.is_empty()) {
+            if index
+                .get_mut(key)
+                .is_some_and(|watches| watches.remove(&watch) && watches.is_empty())
+            {
                 index.remove(key);
             }
             index.is_empty()
@@ -220,9 +295,10 @@ impl Hub {
         }
     }
 
-    /// Returns a watcher's next pending watch after `served`, and the revision to read from. If
-    /// there is none, returns the revision through which all its watches are complete.
-    pub(super) fn next_pending(
+    /// Returns the id of a watcher's next pending watch after `served`, and the revision to read
+    /// from. If no watch is pending, returns `Err` with the revision that all its watches have
+    /// reached.
+    pub(crate) fn next_pending(
         &self,
         watcher: u64,
         served: i64,
@@ -239,9 +315,9 @@ impl Hub {
         next.ok_or(state.revision)
     }
 
-    /// Returns a watch's cached events from a revision on. If the cache doesn't reach back that
-    /// far, returns the revision through which to read the history instead.
-    pub(super) fn read_cached(&self, from: i64, filter: &Filter) -> Result<Events, i64> {
+    /// Returns a watch's cached events, starting at revision `from`. If the cache doesn't reach
+    /// back that far, returns `Err` with the last revision to read from the history instead.
+    pub(crate) fn read_cached(&self, from: i64, filter: &Filter) -> Result<Events, i64> {
         let state = self.lock();
         if from <= state.uncached {
             return Err(state.revision);
@@ -251,9 +327,9 @@ impl Hub {
         Ok((wanted.cloned().collect(), state.revision))
     }
 
-    /// Notes that a pending watch has read everything before a revision. It stays pending if the
-    /// hub is that far already, as it may have matched meanwhile.
-    pub(super) fn resume(&self, watch: WatchKey, from: i64) {
+    /// Records that a watch has read everything before revision `from`. The watch stays pending if
+    /// the hub has already dispatched `from`, since newer events may have matched in the meantime.
+    pub(crate) fn resume(&self, watch: WatchKey, from: i64) {
         let mut state = self.lock();
         if from <= state.revision {
             state.pending.insert(watch, from);

@@ -1,7 +1,7 @@
-//! Probes: etcd's `/health`, `/livez` and `/readyz`, and gRPC's health service.
+//! Health probes: etcd's `/health`, `/livez` and `/readyz`, and the gRPC health service.
 //!
-//! Only `/health` and `/readyz` need a majority, unless they are told otherwise. A probe that
-//! restarts members must not: it would stop the survivors of an outage.
+//! Only `/health` and `/readyz` require a majority, and query parameters can turn that off. A
+//! liveness probe must not require one, or it would restart the surviving members during an outage.
 
 use aether_consensus::SubmitError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -15,7 +15,7 @@ use super::{
     responses::json_response,
 };
 use crate::{
-    rpc::door::{HealthRequest, HealthResponse},
+    rpc::server::{HealthRequest, HealthResponse},
     store::Store,
 };
 
@@ -23,10 +23,10 @@ use crate::{
 const SERVING: i32 = 1;
 const SERVICE_UNKNOWN: i32 = 3;
 
-/// What a probe asks for, besides that the member hasn't stopped.
+/// The conditions that a probe checks, in addition to the member still running.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Probe {
-    /// A node without a store is alive: it may be waiting to join one.
+    /// False for liveness probes, because a healthy node may still be waiting to join a store.
     needs_store: bool,
     needs_space: bool,
     needs_majority: bool,
@@ -70,7 +70,7 @@ impl Probe {
         response
     }
 
-    /// Returns the reason for a failure. Those in capitals are etcd's.
+    /// Runs the probe. Failure reasons in upper case are the same as etcd's.
     async fn check(self, store: &Store) -> Result<(), String> {
         let group = &store.0.group;
         if !self.needs_store {
@@ -87,20 +87,22 @@ impl Probe {
             return Err("RAFT NO LEADER".to_owned());
         }
         group.snapshot().await.map(drop).map_err(|error| match error {
-            SubmitError::Expired => "RANGE ERROR:no majority of the voters has answered".to_owned(),
+            SubmitError::Expired => {
+                "RANGE ERROR:timed out waiting for a majority of voters".to_owned()
+            }
             error => format!("RANGE ERROR:{error}"),
         })
     }
 }
 
-/// Says that the member serves, with or without a majority. As in etcd, the only service is the
-/// server as a whole, whose name is empty.
+/// Reports `SERVING` while the member runs, with or without a majority. As in etcd, the only known
+/// service name is the empty one, which stands for the whole server.
 pub(super) async fn check(
     caller: Caller,
     HealthRequest { service }: HealthRequest,
 ) -> Result<HealthResponse, Status> {
     if !service.is_empty() {
-        return Err(Status::not_found("unknown service: ask for the empty name"));
+        return Err(Status::not_found("unknown service: use an empty service name"));
     }
     caller.store.status()?;
     Ok(HealthResponse { status: SERVING })

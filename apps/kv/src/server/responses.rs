@@ -1,4 +1,4 @@
-//! Encoding the messages of a call. Their memory stays reserved until they are sent.
+//! Encodes the responses of a call. Their memory stays reserved until they are sent.
 
 use std::convert::Infallible;
 
@@ -15,7 +15,7 @@ use super::{
     status::http_status,
 };
 
-/// The size up to which gRPC messages that are ready share a frame.
+/// The frame size up to which ready gRPC messages are batched, in bytes.
 const FULL_FRAME: usize = 32 << 10;
 
 fn with_type(body: Body, content_type: &'static str) -> Response<Body> {
@@ -24,13 +24,13 @@ fn with_type(body: Body, content_type: &'static str) -> Response<Body> {
     response
 }
 
-/// Appends a gRPC message: a byte that says that it is not compressed, its length, and itself.
+/// Appends a gRPC message: the compression flag (0), the length, and the encoded message.
 fn push_message(frame: &mut Vec<u8>, message: &impl Wire) {
     let len = message.encoded_len();
     frame.reserve(5 + len);
     frame.push(0);
-    frame.extend(u32::try_from(len).expect("a response has at most 1 GiB").to_be_bytes());
-    message.encode(frame).expect("a vector grows");
+    frame.extend(u32::try_from(len).expect("responses are limited to 1 GiB").to_be_bytes());
+    message.encode(frame).expect("encoding into a Vec can't run out of space");
 }
 
 /// Waits for messages and encodes them. Also returns the call's status, if it has ended.
@@ -48,7 +48,8 @@ async fn next_frame<R: Wire>(messages: &mut Messages<R>) -> (Vec<u8>, Option<Sta
     }
 }
 
-/// Encodes gRPC's frames. Tonic's encoder would keep a buffer as large as the largest message.
+/// Encodes a gRPC response. Tonic's encoder is avoided because it keeps a buffer as large as the
+/// largest message.
 pub(super) fn grpc<R: Wire>(
     messages: impl Stream<Item = Result<R, Status>> + Send + 'static,
     memory: CallMemory,

@@ -1,4 +1,4 @@
-//! The door, by JSON. etcd's own clients judge it in `tests/judges`.
+//! The etcd-compatible API over JSON. `tests/judges` tests it with real etcd clients.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use crate::support::{cluster, node, options, single, soon, until};
 
 struct Client {
     address: std::net::SocketAddr,
-    _door: JoinSet<std::convert::Infallible>,
+    _server: JoinSet<std::convert::Infallible>,
 }
 
 impl Client {
-    async fn new(door: Door) -> Self {
-        let (listener, mut tasks) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    async fn new(server: Door) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut tasks = JoinSet::new();
         let address = listener.local_addr().unwrap();
-        tasks.spawn(door.run(listener));
-        Self { address, _door: tasks }
+        tasks.spawn(server.run(listener));
+        Self { address, _server: tasks }
     }
 
     /// Sends a request by HTTP/1.0, whose responses are not chunked. Returns its status and body.
@@ -45,7 +45,8 @@ impl Client {
 
     /// Returns the status and the response without its header.
     async fn call(&self, path: &str, body: &str) -> (u16, Value) {
-        let ((status, mut stream), mut text) = (self.send(path, "", body).await, String::new());
+        let (status, mut stream) = self.send(path, "", body).await;
+        let mut text = String::new();
         soon("a body", stream.read_to_string(&mut text)).await.unwrap();
         let mut value: Value = serde_json::from_str(&text).unwrap();
         value.as_object_mut().unwrap().remove("header");
@@ -53,7 +54,7 @@ impl Client {
     }
 }
 
-/// Returns the status of a probe, which is the same for GET and HEAD, and the reason it gives.
+/// Returns a probe's HTTP status and reason. Checks that GET and HEAD give the same status.
 async fn probe(client: &Client, path: &str) -> (u16, String) {
     let (status, mut stream) = client.request(&format!("GET {path}"), "", "").await;
     assert_eq!(client.request(&format!("HEAD {path}"), "", "").await.0, status);
@@ -63,7 +64,7 @@ async fn probe(client: &Client, path: &str) -> (u16, String) {
     (status, body["reason"].as_str().unwrap().to_owned())
 }
 
-/// Returns the first message of a method of gRPC's health service, with its prefix.
+/// Calls a method of the gRPC health service, and returns the first message with its length prefix.
 async fn grpc_health(client: &Client, method: &str) -> [u8; 7] {
     let path = format!("/grpc.health.v1.Health/{method}");
     let mut stream = client.send(&path, "Content-Type: application/grpc\r\n", "\0\0\0\0\0").await.1;
@@ -81,7 +82,7 @@ async fn next(stream: &mut BufReader<TcpStream>) -> Value {
 }
 
 #[tokio::test]
-async fn calls_have_the_shapes_of_etcds_gateway() {
+async fn json_calls_match_the_etcd_gateway() {
     let client = Client::new(Door::new(single().await)).await;
     let kv = json!({
         "key": "YQ==", "create_revision": "2", "mod_revision": "2", "version": "1", "lease": "7",
@@ -106,7 +107,12 @@ async fn calls_have_the_shapes_of_etcds_gateway() {
         ("lease/leases", "", 200, json!({"leases": [{"ID": "7"}]})),
         ("lease/revoke", r#"{"ID": 8}"#, 404, error(5, "etcdserver: requested lease not found")),
         ("kv/put", "{}", 400, error(3, "etcdserver: key is not provided")),
-        ("kv/put", r#"{"key": "a b"}"#, 400, error(3, "key: keys and values are sent in base64")),
+        (
+            "kv/put",
+            r#"{"key": "a b"}"#,
+            400,
+            error(3, "key: invalid base64: keys and values must be base64-encoded"),
+        ),
         (
             "kv/txn",
             r#"{"success": [{"request_txn": {}}]}"#,
@@ -167,7 +173,7 @@ async fn a_watch_stream_reports_events_refusals_and_progress() {
 }
 
 #[tokio::test]
-async fn a_door_without_a_store_says_why() {
+async fn a_server_without_a_store_returns_the_lookup_error() {
     let client = Client::new(Door::to(|| Err("not yet".to_owned()))).await;
     let (status, body) = client.call("/v3/kv/range", "{}").await;
     assert_eq!((status, &body["message"]), (503, &json!("etcdserver: not yet")));
@@ -221,7 +227,7 @@ async fn without_a_majority_a_member_is_alive_but_not_ready_and_ends_its_streams
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_member_counts_the_time_that_a_lease_has_used() {
+async fn a_restarted_member_reports_the_remaining_lease_time() {
     let node = node().await;
     let store = Store::create(&node, "test", 1, options()).await.unwrap();
     let client = Client::new(Door::new(store.clone())).await;
@@ -236,7 +242,7 @@ async fn a_restarted_member_counts_the_time_that_a_lease_has_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_call_leaves_the_lock_to_its_retry() {
+async fn a_cancelled_lock_call_does_not_release_the_lock_of_its_retry() {
     let store = single().await;
     let client = Client::new(Door::new(store.clone())).await;
     let holder = store.lock("a", crate::support::TIMEOUT).await.unwrap();
@@ -244,10 +250,11 @@ async fn a_cancelled_call_leaves_the_lock_to_its_retry() {
     let ask = || client.call("/v3/lock/lock", r#"{"name": "YQ==", "lease": 7}"#);
     let has_version =
         async |version| store.get("a/7").await.unwrap().is_some_and(|kv| kv.version == version);
-    let (mut first, mut retry) = (Box::pin(ask()), Box::pin(ask()));
+    let mut first = Box::pin(ask());
+    let mut retry = Box::pin(ask());
     for (call, version) in [(&mut first, 1), (&mut retry, 2)] {
         tokio::select! {
-            _ = call => panic!("it is held"),
+            _ = call => panic!("acquired a lock that is already held"),
             () = until("it waits", async || has_version(version).await) => {}
         }
     }
@@ -259,12 +266,12 @@ async fn a_cancelled_call_leaves_the_lock_to_its_retry() {
 }
 
 #[tokio::test]
-async fn a_stop_ends_watches_and_waits_for_locks_as_unavailable() {
+async fn shutdown_fails_watches_and_pending_locks_as_unavailable() {
     let store = single().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = Client { address: listener.local_addr().unwrap(), _door: JoinSet::new() };
+    let client = Client { address: listener.local_addr().unwrap(), _server: JoinSet::new() };
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let door = Door::new(store.clone()).run_until(listener, async { drop(stopped.await) });
+    let server = Door::new(store.clone()).run_until(listener, async { drop(stopped.await) });
     let _holder = store.lock("a", crate::support::TIMEOUT).await.unwrap();
     let calls = async {
         client.call("/v3/lease/grant", r#"{"TTL": 600, "ID": 7}"#).await;
@@ -281,7 +288,7 @@ async fn a_stop_ends_watches_and_waits_for_locks_as_unavailable() {
         soon("the end", watch.read_to_string(&mut rest)).await.unwrap();
         assert_eq!(serde_json::from_str::<Value>(&rest).unwrap()["error"]["grpc_code"], 14);
     };
-    tokio::join!(Box::pin(door), Box::pin(calls));
+    tokio::join!(Box::pin(server), Box::pin(calls));
 }
 
 /// Returns an HTTP/2 frame.
@@ -291,7 +298,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thousands_of_renewals_in_a_frame_each_are_all_answered() {
+async fn thousands_of_renewals_in_separate_frames_are_all_answered() {
     const RENEWALS: usize = 4000;
     let [data, headers, settings, goaway, window_update] = [0, 1, 4, 7, 8];
     let client = Client::new(Door::new(single().await)).await;
@@ -327,7 +334,7 @@ async fn thousands_of_renewals_in_a_frame_each_are_all_answered() {
         if head[3] == data {
             bytes.extend(payload);
         }
-        // An answer is shorter than 256 bytes, so the last byte of its prefix is its length.
+        // A response is shorter than 256 bytes, so the last byte of the length prefix is enough.
         while bytes.get(4).is_some_and(|len| bytes.len() >= 5 + usize::from(*len)) {
             bytes.drain(..5 + usize::from(bytes[4]));
             answers += 1;

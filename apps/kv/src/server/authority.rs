@@ -1,9 +1,10 @@
-//! Mends requests whose `:authority` is no authority.
+//! Works around HTTP/2 requests with an invalid `:authority` header.
 //!
-//! etcd's Go client sends `http://HOST:PORT` there for maintenance calls until 3.4, and
-//! `#initially=[...]` for all calls in 3.5.0. etcd doesn't look, but `h2` resets such streams. So
-//! the field is renamed before `h2` sees it, to a name of the same length, which keeps both sides'
-//! HPACK tables alike. It is Go's last pseudo-header, so a regular header may take its place.
+//! etcd's Go client sends `http://HOST:PORT` as the authority of maintenance calls up to 3.4, and
+//! `#initially=[...]` for all calls in 3.5.0. etcd ignores the header, but `h2` resets such
+//! streams. So the header is renamed before `h2` sees it. The new name has the same length, which
+//! keeps the HPACK tables of both sides in sync. Go sends `:authority` as the last pseudo-header,
+//! so a regular header is valid in its place.
 
 use std::{
     io,
@@ -15,17 +16,20 @@ use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncRead, ReadBuf};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The size of a frame's head, and of the largest frame that is held back to be mended.
+/// The size of a frame header.
 const HEAD: usize = 9;
+/// The largest frame payload that is buffered for rewriting.
 const MAX_FRAME: usize = 16 << 10;
-/// The type of a frame with headers, and its flags that put other things before them.
+/// The frame type `HEADERS`.
 const HEADERS: u8 = 1;
+/// The flags of a `HEADERS` frame that put extra fields before the header block.
 const PADDED_OR_PRIORITY: u8 = 0x28;
-/// HPACK's first byte of a new table entry named `:authority`, and of one named `set-cookie`.
+/// The first byte of an HPACK literal with incremental indexing that is named `:authority`.
 const AUTHORITY: u8 = 0x41;
+/// The same for the name `set-cookie`, which the server ignores.
 const IGNORED: u8 = 0x77;
 
-/// Takes an HPACK integer that starts in the low `bits` of the first byte.
+/// Consumes an HPACK integer that starts in the low `bits` of the first byte.
 fn integer(bytes: &mut &[u8], bits: u32) -> Option<usize> {
     let max = (1 << bits) - 1;
     let mut value = usize::from(bytes.try_get_u8().ok()?) & max;
@@ -42,7 +46,7 @@ fn integer(bytes: &mut &[u8], bits: u32) -> Option<usize> {
     None
 }
 
-/// Takes an HPACK string. Returns whether it starts with `http://` or `#`.
+/// Consumes an HPACK string, and returns whether it starts with `http://` or `#`.
 fn string(bytes: &mut &[u8]) -> Option<bool> {
     let is_huffman = *bytes.first()? >= 0x80;
     let len = integer(bytes, 7)?;
@@ -54,11 +58,13 @@ fn string(bytes: &mut &[u8]) -> Option<bool> {
     })
 }
 
-/// Returns the position of a wrong authority in a block of headers.
+/// Returns the offset of an invalid `:authority` field in a header block.
 fn find(block: &[u8]) -> Option<usize> {
     let mut rest = block;
     loop {
-        let (position, first) = (block.len() - rest.len(), *rest.first()?);
+        let position = block.len() - rest.len();
+        let first = *rest.first()?;
+        // RFC 7541, section 6: indexed field, indexed literal, table size update, other literal.
         let (bits, has_value) = match first {
             0x80.. => (7, false),
             0x40.. => (6, true),
@@ -74,21 +80,22 @@ fn find(block: &[u8]) -> Option<usize> {
     }
 }
 
-/// What a client sends, mended.
-pub(super) struct Mended<R> {
+/// A reader that renames invalid `:authority` headers in a client's byte stream.
+pub(super) struct FixAuthority<R> {
     inner: R,
     held: BytesMut,
-    /// The number of bytes that may pass as they are, whether they have arrived or not.
+    /// How many of the next bytes can pass through unchanged, including bytes not yet received.
     cleared: usize,
     is_http2: bool,
 }
 
-impl<R> Mended<R> {
+impl<R> FixAuthority<R> {
     pub(super) fn new(inner: R) -> Self {
         Self { inner, held: BytesMut::new(), cleared: 0, is_http2: false }
     }
 
-    /// Mends the next frame and returns its size, unless too little of it has arrived.
+    /// Rewrites the next frame if needed, and returns its size. Returns `None` if more bytes are
+    /// needed.
     fn clear(&mut self) -> Option<usize> {
         if !self.is_http2 {
             self.is_http2 = self.held.starts_with(PREFACE);
@@ -107,13 +114,14 @@ impl<R> Mended<R> {
     }
 }
 
-impl<R: AsyncRead + Unpin> AsyncRead for Mended<R> {
+impl<R: AsyncRead + Unpin> AsyncRead for FixAuthority<R> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, start) = (self.get_mut(), out.filled().len());
+        let this = self.get_mut();
+        let start = out.filled().len();
         loop {
             if this.cleared == 0 {
                 this.cleared = this.clear().unwrap_or(0);
@@ -147,10 +155,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_wrong_authority_changes_however_the_bytes_arrive() {
+    async fn only_an_invalid_authority_is_rewritten_for_any_chunking() {
         let field = |name: u8, value: &[u8]| [&[0x83, name, value.len() as u8], value].concat();
-        let (wrong, right) =
-            (field(AUTHORITY, b"http://a:1"), frame(HEADERS, &field(AUTHORITY, b"a:1")));
+        let wrong = field(AUTHORITY, b"http://a:1");
+        let right = frame(HEADERS, &field(AUTHORITY, b"a:1"));
         let stream =
             |first: &[u8]| [PREFACE, &frame(HEADERS, first), &frame(0, &wrong), &right].concat();
         let plain = [b"POST / HTTP/1.1\r\n", &stream(&wrong)[..]].concat();
@@ -158,9 +166,10 @@ mod tests {
             [(stream(&wrong), stream(&field(IGNORED, b"http://a:1"))), (plain.clone(), plain)]
         {
             for cut in 0..sent.len() {
-                let (mut read, (front, back)) = (Vec::new(), sent.split_at(cut));
+                let mut read = Vec::new();
+                let (front, back) = sent.split_at(cut);
                 let pieces = AsyncReadExt::chain(front, back);
-                Mended::new(pieces).read_to_end(&mut read).await.unwrap();
+                FixAuthority::new(pieces).read_to_end(&mut read).await.unwrap();
                 assert_eq!(read, expected, "cut at {cut}");
             }
         }

@@ -1,11 +1,11 @@
-//! The messages that only etcd's clients use.
+//! Messages that are used only by the etcd-compatible API.
 
 use bytes::Bytes;
 
 use super::{Event, KeyValue, ResponseHeader, messages};
 
 messages! {
-    /// Any request whose fields don't matter here.
+    /// A request whose fields are all ignored.
     pub(crate) Empty {}
 
     /// Any response that has only a header.

@@ -1,4 +1,4 @@
-//! The table of calls.
+//! Routes HTTP requests to the handlers of etcd's methods.
 
 use std::net::SocketAddr;
 
@@ -19,11 +19,11 @@ use super::{
 };
 use crate::{
     machine::meter::Cost,
-    rpc::door::{Done, Empty},
+    rpc::server::{Done, Empty},
     store::Store,
 };
 
-/// The release of etcd that the door claims to be. From 3.5.13 on, kube-apiserver trusts progress
+/// The etcd version that the server reports. From 3.5.13 on, kube-apiserver trusts progress
 /// notifications and serves consistent lists from its cache.
 pub(super) const VERSION: &str = "3.5.21";
 
@@ -83,15 +83,19 @@ fn method_of(path: &str, is_grpc: bool) -> Option<&str> {
 
 pub(super) async fn route(
     store: Result<Store, String>,
-    (scheme, local): (&str, SocketAddr),
+    scheme: &str,
+    local: SocketAddr,
     accepted: Accepted,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
     let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-    let is_grpc = text("content-type").is_some_and(|it| it.starts_with("application/grpc"));
+    let is_grpc = text("content-type").is_some_and(|value| value.starts_with("application/grpc"));
     if head.headers.contains_key(header::ORIGIN) {
-        return refusal(Status::permission_denied("requests from web pages are refused"), is_grpc);
+        return refusal(
+            Status::permission_denied("requests from web pages are not allowed"),
+            is_grpc,
+        );
     }
     let path = head.uri.path();
     if path == "/version" {
@@ -103,15 +107,14 @@ pub(super) async fn route(
     }
     let Some(method) = method_of(path, is_grpc) else {
         let code = if is_grpc { Code::Unimplemented } else { Code::NotFound };
-        let text =
-            format!("{} {path} is no call of etcd's v3 API that is offered here", head.method);
+        let text = format!("unknown or unsupported etcd v3 endpoint: {} {path}", head.method);
         return refusal(Status::new(code, text), is_grpc);
     };
     if head.method != Method::POST {
         return wrong_method(&head.method, is_grpc);
     }
     if let Some(name) = text("grpc-encoding").filter(|name| is_grpc && *name != "identity") {
-        let text = format!("messages compressed with {name} are not accepted: send them plain");
+        let text = format!("unsupported grpc-encoding {name}: disable compression");
         return refusal(Status::unimplemented(text), is_grpc);
     }
     let store = match store {
@@ -121,14 +124,17 @@ pub(super) async fn route(
     let needs_leader = text("hasleader").or_else(|| text("grpc-metadata-hasleader"))
         == Some("true")
         && !method.starts_with("Health");
-    if needs_leader && store.0.group.status().is_ok_and(|it| it.leader.is_none()) {
+    if needs_leader && store.0.group.status().is_ok_and(|status| status.leader.is_none()) {
         return refusal(no_leader(), is_grpc);
     }
-    // Go's client puts names of its own there, which nobody can dial.
+    // etcd's Go client sends made-up authorities that can't be dialed, so use the local address
+    // unless the authority has a port.
     let url = method.starts_with("Member").then(|| {
-        let host = head.uri.authority().map(|it| it.as_str()).or_else(|| text("host"));
         let host =
-            host.filter(|it| it.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok()));
+            head.uri.authority().map(|authority| authority.as_str()).or_else(|| text("host"));
+        let has_port =
+            |host: &&str| host.rsplit(':').next().is_some_and(|port| port.parse::<u16>().is_ok());
+        let host = host.filter(has_port);
         format!("{scheme}://{}", host.map_or_else(|| local.to_string(), str::to_owned))
     });
     let once = head.headers.get("idempotency-key").cloned();
@@ -139,7 +145,7 @@ pub(super) async fn route(
 }
 
 fn wrong_method(method: &Method, is_grpc: bool) -> Response<Body> {
-    let text = format!("{method} is not allowed: send calls by POST");
+    let text = format!("method {method} not allowed: use POST");
     let mut response = refusal(Status::unimplemented(text), is_grpc);
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
@@ -176,21 +182,21 @@ async fn call(method: &str, exchange: Exchange) -> Response<Body> {
         "MoveLeader" => exchange.unary(cluster::move_leader).boxed(),
         "HealthCheck" => exchange.unary(health::check).boxed(),
         "HealthWatch" => exchange.streaming(health::watch).boxed(),
-        // The engine reclaims space by itself, and authentication is always off.
+        // The storage engine reclaims space automatically, and authentication is always off.
         "Defragment" => exchange.unary(|_, _: Empty| async { Ok(Done::default()) }).boxed(),
         "AuthStatus" => exchange.unary(cluster::done).boxed(),
         "Authenticate" => {
             return refuse(exchange, Code::FailedPrecondition, "authentication is not enabled");
         }
         "MemberAdd" | "MemberUpdate" | "MemberPromote" => {
-            let text = "members join by `aether kv join`, and are promoted as voters are needed";
+            let text = "not supported: add members with `aether kv join`; promotion is automatic";
             return refuse(exchange, Code::Unimplemented, text);
         }
-        _ if ["Auth", "User", "Role"].iter().any(|it| method.starts_with(it)) => {
-            let text = "there are no users or roles here: use client certificates";
+        _ if ["Auth", "User", "Role"].iter().any(|prefix| method.starts_with(prefix)) => {
+            let text = "users and roles are not supported: use client certificates";
             return refuse(exchange, Code::Unimplemented, text);
         }
-        _ => return refuse(exchange, Code::Unimplemented, "this call is not offered here"),
+        _ => return refuse(exchange, Code::Unimplemented, "this method is not supported"),
     };
     answer.await
 }

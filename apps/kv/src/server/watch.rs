@@ -1,4 +1,4 @@
-//! The service `Watch`: many watches on one stream.
+//! etcd's `Watch` service, which multiplexes many watches on one stream.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,43 +15,45 @@ use tonic::Status;
 use super::exchange::{Caller, Messages};
 use crate::{
     error::Error,
-    machine::{MAX_KEY, MAX_REQUEST},
+    hub::Filter,
+    limits::{MAX_KEY, MAX_REQUEST},
     rpc::{
         Event,
-        door::{WatchCreateRequest, WatchRequest, WatchResponse},
+        server::{WatchCreateRequest, WatchRequest, WatchResponse},
     },
-    watch::{Filter, Update, Watcher},
+    watch::{Update, Watcher},
 };
 
-/// The id in responses that concern no single watch.
+/// The watch id in responses that don't belong to a particular watch.
 const NO_WATCH: i64 = -1;
 /// The filters that leave out puts and deletions.
 const NO_PUT: i32 = 0;
 const NO_DELETE: i32 = 1;
 /// The maximum watches on one stream.
 const MAX_WATCHES: usize = 100_000;
-/// The interval at which watches that asked for it are told how far they are. etcd's default is ten
-/// minutes, and Kubernetes sets five seconds.
+/// The interval between progress notifications, for watches that request them. etcd's default is
+/// ten minutes, and Kubernetes sets five seconds.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The memory that a watch takes besides its keys.
+/// The memory overhead of a watch, in addition to its keys.
 const WATCH_OVERHEAD: usize = 512;
 
-/// The memory for all watches. They last, so they are kept apart from the memory for requests.
+/// The memory budget for all watches. It is separate from the budget for requests, because watches
+/// are long-lived.
 static WATCHES: LazyLock<Budget> = LazyLock::new(|| Budget::new(Budget::global().capacity() / 4));
 
-/// What the stream knows of a watch besides its filter.
+/// The stream's state for one watch, apart from its filter.
 struct Settings {
     start: i64,
     wants_progress: bool,
     wants_fragments: bool,
-    /// Whether it has had events since the last interval.
+    /// Whether the watch has had events since the last progress interval.
     has_events: bool,
     _memory: Reservation,
 }
 
 struct Session {
     caller: Caller,
-    /// `None` once the client has closed its side, which ends no watch.
+    /// `None` once the client has half-closed the stream. Its watches keep running.
     requests: Option<Messages<WatchRequest>>,
     watcher: Watcher,
     watches: BTreeMap<i64, Settings>,
@@ -60,8 +62,10 @@ struct Session {
     /// The memory of the events in `responses`.
     memory: Reservation,
     ticks: Interval,
-    /// Whether progress is due for the whole stream, and for the watches that want it regularly.
-    progress: (bool, bool),
+    /// Whether the client has requested a progress notification for the whole stream.
+    is_stream_progress_due: bool,
+    /// Whether the periodic progress notifications for individual watches are due.
+    is_watch_progress_due: bool,
 }
 
 pub(super) fn serve(caller: Caller, requests: Messages<WatchRequest>) -> Messages<WatchResponse> {
@@ -77,7 +81,8 @@ pub(super) fn serve(caller: Caller, requests: Messages<WatchRequest>) -> Message
         responses: VecDeque::new(),
         memory: Reservation::default(),
         ticks,
-        progress: (false, false),
+        is_stream_progress_due: false,
+        is_watch_progress_due: false,
     };
     let next =
         |mut session: Box<Session>| async move { Ok(Some((session.next().await?, session))) };
@@ -100,8 +105,8 @@ impl Session {
                     None => self.requests = None,
                 },
                 update = self.watcher.next() => self.on_update(update?)?,
-                _ = self.ticks.tick() => if self.watches.values().any(|it| it.wants_progress) {
-                    self.progress.1 = true;
+                _ = self.ticks.tick() => if self.watches.values().any(|watch| watch.wants_progress) {
+                    self.is_watch_progress_due = true;
                     self.watcher.request_progress()?;
                 },
             }
@@ -122,13 +127,14 @@ impl Session {
                 self.responses.push_back(WatchResponse { canceled: true, ..response });
             }
         } else if request.progress_request.is_some() {
-            self.progress.0 = true;
+            self.is_stream_progress_due = true;
             self.watcher.request_progress()?;
         }
         Ok(())
     }
 
-    /// Returns the memory for a new watch, or the reason to refuse it.
+    /// Validates a new watch and reserves its memory. The error is the cancel reason for the
+    /// client.
     fn admit(&self, request: &WatchCreateRequest) -> Result<Reservation, &'static str> {
         let WatchCreateRequest { key, range_end: end, watch_id, .. } = request;
         if !matches!(end[..], [] | [0]) && key >= end {
@@ -136,12 +142,12 @@ impl Session {
         } else if *watch_id != 0 && self.watches.contains_key(watch_id) {
             Err("mvcc: duplicate watch ID provided on the WatchStream")
         } else if key.len().max(end.len()) > MAX_KEY {
-            Err("a key has at most 32,768 bytes")
+            Err("key too long: the limit is 32,768 bytes")
         } else if self.watches.len() >= MAX_WATCHES {
-            Err("a stream has at most 100,000 watches")
+            Err("too many watches: the limit is 100,000 per stream")
         } else {
             let memory = WATCHES.reserve(WATCH_OVERHEAD + key.len() + end.len());
-            memory.map_err(|_| "this node has no memory for more watches: ask another")
+            memory.map_err(|_| "not enough memory for more watches: try another member")
         }
     }
 
@@ -167,11 +173,11 @@ impl Session {
             self.next_id = id + 1;
         }
         let [skips_puts, skips_deletes] =
-            [NO_PUT, NO_DELETE].map(|it| request.filters.contains(&it));
+            [NO_PUT, NO_DELETE].map(|kind| request.filters.contains(&kind));
         let filter = Filter { key, range_end, start, skips_puts, skips_deletes, prev_kv };
         let added = self.watcher.add(id, filter);
         let revision =
-            added.clone().or_else(|_| self.caller.store.status().map(|it| it.revision))?;
+            added.clone().or_else(|_| self.caller.store.status().map(|status| status.revision))?;
         self.responses.push_back(WatchResponse { created: true, ..self.response(id, revision) });
         match added {
             Err(Error::Compacted { revision }) => {
@@ -179,7 +185,8 @@ impl Session {
             }
             added => added?,
         };
-        let (wants_progress, wants_fragments) = (request.progress_notify, request.fragment);
+        let wants_progress = request.progress_notify;
+        let wants_fragments = request.fragment;
         let start = if start > 0 { start } else { revision + 1 };
         self.watches.insert(
             id,
@@ -212,7 +219,8 @@ impl Session {
         let Some(settings) = self.watches.get_mut(&id) else { return };
         settings.has_events = true;
         let max = if settings.wants_fragments { MAX_REQUEST } else { usize::MAX };
-        let (mut response, mut len) = (self.response(id, revision), 0);
+        let mut response = self.response(id, revision);
+        let mut len = 0;
         for event in events {
             len += event.encoded_len();
             if len > max && !response.events.is_empty() {
@@ -225,9 +233,11 @@ impl Session {
         self.responses.push_back(response);
     }
 
-    /// Reports progress, except to a watch that starts later: its client would resume from there.
+    /// Sends the progress notifications that are due. Watches that start at a future revision get
+    /// none, because their client would resume from the reported revision after a reconnect.
     fn on_progress(&mut self, revision: i64) {
-        let (for_stream, for_watches) = std::mem::take(&mut self.progress);
+        let for_stream = std::mem::take(&mut self.is_stream_progress_due);
+        let for_watches = std::mem::take(&mut self.is_watch_progress_due);
         let has_begun = |settings: &Settings| settings.start <= revision + 1;
         if for_stream && self.watches.values().all(has_begun) {
             self.responses.push_back(self.response(NO_WATCH, revision));

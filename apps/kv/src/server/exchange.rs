@@ -1,4 +1,4 @@
-//! One call, in either encoding: streams of messages in and out.
+//! Handles one call, in gRPC or JSON, as a stream of requests and a stream of responses.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -29,14 +29,14 @@ use crate::{
     store::Store,
 };
 
-/// The time without a leader after which a stream that asked for one ends.
+/// How long a stream that requires a leader survives without one.
 const LEADERLESS: Duration = Duration::from_secs(3);
-/// The interval at which that is checked.
+/// How often such a stream checks for a leader.
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
-/// A message that both encodings can carry.
+/// A message that can be encoded as both protobuf and JSON.
 pub(super) trait Wire: Message + Json + Send + 'static {}
 
 impl<T: Message + Json + Send + 'static> Wire for T {}
@@ -55,18 +55,19 @@ impl CallMemory {
     }
 }
 
-/// The store that a call is for, and what the client said about itself.
+/// The context of a call: the store, and the client's connection and request headers.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
     pub(super) store: Store,
     pub(super) accepted: Accepted,
-    /// The URL by which the client came.
+    /// The URL that the client used to reach this server.
     pub(super) url: Option<String>,
-    /// Whether the client would rather try another member than wait for a leader.
+    /// Whether the call should fail if there is no leader, so that the client can try another
+    /// member.
     pub(super) needs_leader: bool,
-    /// The id under which the client may repeat the request: its `Idempotency-Key`.
+    /// The request id that makes retries safe, from the `Idempotency-Key` header.
     pub(super) once: Option<HeaderValue>,
-    /// What the encoding of responses costs.
+    /// The memory cost of encoding responses.
     pub(super) cost: Cost,
     pub(super) memory: CallMemory,
 }
@@ -87,7 +88,8 @@ impl Caller {
     pub(super) fn header_at(&self, revision: i64) -> Option<ResponseHeader> {
         let group = &self.store.0.group;
         let cluster_id = self.store.0.cluster_id;
-        let (member_id, raft_term) = group.status().map(|it| (it.me.incarnation, it.term)).ok()?;
+        let (member_id, raft_term) =
+            group.status().map(|status| (status.me.incarnation, status.term)).ok()?;
         Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
     }
 
@@ -96,12 +98,13 @@ impl Caller {
         Ok(self.header_at(self.store.status()?.revision))
     }
 
-    /// Completes a header that has only a revision.
+    /// Fills in the other fields of a header that has only a revision.
     pub(super) fn complete(&self, header: &mut Option<ResponseHeader>) {
-        *header = self.header_at(header.as_ref().map_or(0, |it| it.revision));
+        *header = self.header_at(header.as_ref().map_or(0, |header| header.revision));
     }
 
-    /// Waits until the door or the member stops, and returns the status that sends a client on.
+    /// Waits until the server or the member stops. Returns a status that makes the client fail
+    /// over.
     async fn stopped(&self) -> Status {
         tokio::select! {
             () = self.store.stopped() => {}
@@ -110,17 +113,19 @@ impl Caller {
         Error::Group(SubmitError::Closed).into()
     }
 
-    /// Waits until a stream must end, as the member has stopped or lacks the leader it needs.
+    /// Waits until a stream must end: on shutdown, or when a required leader is missing for too
+    /// long.
     async fn ending(self) -> Status {
         let mut ticks = tokio::time::interval(LEADER_CHECK);
         let mut leaderless = Duration::ZERO;
         loop {
-            // Polled, since the status changes with every write.
+            // Poll instead of subscribing, because the group's status changes with every write.
             tokio::select! {
                 status = self.stopped() => return status,
                 _ = ticks.tick(), if self.needs_leader => {}
             }
-            let has_leader = self.store.0.group.status().is_ok_and(|it| it.leader.is_some());
+            let has_leader =
+                self.store.0.group.status().is_ok_and(|status| status.leader.is_some());
             leaderless = if has_leader { Duration::ZERO } else { leaderless + LEADER_CHECK };
             if leaderless > LEADERLESS {
                 return no_leader();
@@ -129,7 +134,7 @@ impl Caller {
     }
 }
 
-/// A call whose messages are yet to be read.
+/// A call whose request body has not been read yet.
 pub(super) struct Exchange {
     pub(super) caller: Caller,
     pub(super) is_grpc: bool,
@@ -148,7 +153,7 @@ impl Exchange {
             let received = CallMemory::default();
             let mut requests = requests::read(body, is_grpc, received.clone());
             let request = requests.try_next().await?;
-            let request = request.ok_or_else(|| Status::internal("the request has no message"))?;
+            let request = request.ok_or_else(|| Status::internal("missing request message"))?;
             // Reading to the end keeps an HTTP/1.1 connection usable.
             requests.try_next().await?;
             drop(requests);
@@ -161,7 +166,8 @@ impl Exchange {
         }
     }
 
-    /// Like [`unary`](Self::unary), for a call that may wait without end, and so ends at a stop.
+    /// Like [`unary`](Self::unary), for a call that may block indefinitely. The call fails when the
+    /// server or the member stops.
     pub(super) async fn waiting<Q: Wire, R: Wire, F: Future<Output = Result<R, Status>>>(
         self,
         handle: impl FnOnce(Caller, Q) -> F,
@@ -174,7 +180,7 @@ impl Exchange {
         }
     }
 
-    /// Answers a call with streams. The responses end with the first error.
+    /// Answers a streaming call. The response stream ends at the first error.
     pub(super) async fn streaming<Q: Wire, R: Wire>(
         self,
         handle: impl FnOnce(Caller, Messages<Q>) -> Messages<R>,
@@ -183,7 +189,7 @@ impl Exchange {
         let received = CallMemory::default();
         let requests = requests::read(body, is_grpc, received.clone());
         let mut requests = requests.inspect(move |_| drop(received.take())).boxed();
-        // As in etcd, a JSON call whose first message is bad fails as a whole.
+        // As in etcd, an invalid first message fails a JSON call with an HTTP error status.
         if !is_grpc {
             match requests.try_next().await {
                 Ok(first) => requests = stream::iter(first.map(Ok)).chain(requests).boxed(),

@@ -1,4 +1,4 @@
-//! etcd's door: its v3 API by gRPC and by JSON, on one port.
+//! The server for the etcd-compatible API: etcd v3 over gRPC and JSON, on one port.
 
 mod authority;
 mod cluster;
@@ -26,18 +26,18 @@ use tokio_rustls::rustls::ServerConfig;
 
 use crate::store::Store;
 
-/// The maximum concurrent calls on one connection, which includes each waiting lock.
+/// The maximum number of concurrent calls on one connection. Each waiting lock counts as a call.
 const MAX_STREAMS: u32 = 16_384;
-/// The length of the preface with which an HTTP/2 client begins.
+/// The length of the HTTP/2 client connection preface.
 const PREFACE_LEN: usize = 24;
 
 type Lookup = dyn Fn() -> Result<Store, String> + Send + Sync;
 
-/// A server through which programs that were written for etcd use a store.
+/// A server that exposes a store through an etcd-compatible API.
 ///
-/// It keeps no state, so any member's door answers alike. It has no users or passwords: whoever can
-/// connect can do everything, unless [TLS](Self::tls) asks for client certificates. Requests from
-/// web pages are refused.
+/// The server is stateless, so clients can use the server of any member. It has no users or
+/// passwords: anyone who can connect has full access, unless [TLS](Self::tls) requires client
+/// certificates. Requests from web pages are rejected.
 #[derive(Clone)]
 pub struct Door {
     store: Arc<Lookup>,
@@ -51,24 +51,24 @@ impl fmt::Debug for Door {
 }
 
 impl Door {
-    /// Creates a door to a store.
+    /// Creates a server for a store.
     pub fn new(store: Store) -> Self {
         Self::to(move || Ok(store.clone()))
     }
 
-    /// Creates a door that looks up its store for each call. While that fails, gRPC clients
-    /// can't connect, and JSON calls are refused with the error's text.
+    /// Creates a server that looks up its store for each call. While the lookup fails, gRPC clients
+    /// can't connect, and JSON calls fail with the lookup's error message.
     pub fn to(store: impl Fn() -> Result<Store, String> + Send + Sync + 'static) -> Self {
         Self { store: Arc::new(store), tls: None }
     }
 
-    /// Makes the door speak TLS.
+    /// Enables TLS.
     #[must_use]
     pub fn tls(self, config: ServerConfig) -> Self {
         self.reloading_tls(tokio::sync::watch::channel(Arc::new(config)).1)
     }
 
-    /// Makes the door speak TLS by a configuration that can be replaced while it runs.
+    /// Enables TLS with a configuration that can be replaced while the server runs.
     #[must_use]
     pub fn reloading_tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
@@ -80,8 +80,8 @@ impl Door {
         pending().await
     }
 
-    /// Serves until `stop` completes. Streams and waits for locks then end as unavailable, so that
-    /// clients move on, and other calls get five seconds to finish.
+    /// Serves until `stop` completes. Streams and pending lock requests then fail as unavailable,
+    /// so that clients switch to another member. Other calls get five seconds to finish.
     pub async fn run_until(self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let mut listener = Listener::new("etcd", listener);
         if self.tls.is_none() {
@@ -117,17 +117,18 @@ impl Door {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let service = service_fn(|request| {
             accepted.set_established();
-            let answer = routes::route((self.store)(), (scheme, local), accepted.clone(), request);
+            let answer = routes::route((self.store)(), scheme, local, accepted.clone(), request);
             async move { Ok::<_, Infallible>(answer.await) }
         });
         let (reader, writer) = io::split(stream);
         let reader = await_preface(reader, accepted).await.ok()?;
-        // gRPC clients leave a member only if they can't connect. Others are told the reason.
+        // gRPC clients fail over only if they can't connect, so HTTP/2 is disabled while there is
+        // no running store. HTTP/1 clients get an error message.
         let store = (self.store)().ok().filter(|store| store.0.group.status().is_ok());
         if store.is_none() {
             builder = builder.http1_only();
         }
-        let stream = TokioIo::new(io::join(authority::Mended::new(reader), writer));
+        let stream = TokioIo::new(io::join(authority::FixAuthority::new(reader), writer));
         let stop = async {
             tokio::select! {
                 () = accepted.stopping() => {}
@@ -137,12 +138,15 @@ impl Door {
         let connection = builder.serve_connection(stream, service);
         let served =
             aether_listener::http::drive(connection, stop, |open| open.graceful_shutdown());
-        served.await.inspect_err(|error| tracing::debug!(%error, "a client of the door left")).ok()
+        served
+            .await
+            .inspect_err(|error| tracing::debug!(%error, "etcd client connection failed"))
+            .ok()
     }
 }
 
-/// Counts HTTP/2's preface as a greeting, since gRPC clients connect long before their first call.
-/// Returns the whole input.
+/// Marks the connection as established once the HTTP/2 preface arrives, because gRPC clients
+/// connect long before their first call. Returns a reader that replays the consumed bytes.
 async fn await_preface<R: AsyncRead + Unpin>(
     mut reader: R,
     accepted: &Accepted,

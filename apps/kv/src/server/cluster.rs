@@ -1,4 +1,4 @@
-//! The services `Cluster` and `Maintenance`.
+//! etcd's `Cluster` and `Maintenance` services.
 
 use aether_consensus::raft::proto::ReplicaId;
 use aether_core::{Domain, PublicKey};
@@ -15,25 +15,27 @@ use super::{
 use crate::{
     error::Error,
     machine::{range::live, rows::Rows as _},
-    rpc::door::{
+    rpc::server::{
         AlarmMember, AlarmRequest, AlarmResponse, Done, Empty, HashResponse, Member,
         MemberListResponse, MemberRemoveRequest, MoveLeaderRequest, RevisionRequest,
         SnapshotResponse, StatusResponse,
     },
+    store,
 };
 
 const CONTENT: Domain = Domain::new("aether 2026-12 kv content v1");
-/// The alarm that says that the quota is reached.
+/// etcd's alarm type `NOSPACE`.
 const NO_SPACE: i32 = 1;
-/// The action that would raise an alarm.
+/// etcd's alarm action `ACTIVATE`.
 const ACTIVATE: i32 = 1;
 
 pub(super) async fn done(caller: Caller, _: Empty) -> Result<Done, Status> {
     Ok(Done { header: caller.header()? })
 }
 
-/// Lists the members. Only this one has a client URL: the others' doors may be on their loopback.
-/// It is never called a learner, since clients would then leave it, though it serves every call.
+/// Lists the members. Only this member has a client URL, because the others may listen on loopback
+/// only. This member is never reported as a learner: clients avoid learners, but here a learner
+/// serves every call.
 pub(super) async fn member_list(caller: Caller, _: Empty) -> Result<MemberListResponse, Status> {
     let group = caller.store.status()?.group;
     let member = |id: &ReplicaId| Member {
@@ -72,7 +74,8 @@ pub(super) async fn move_leader(
 
 pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, Status> {
     let status = caller.store.status()?;
-    let (group, signed) = (&status.group, |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX));
+    let group = &status.group;
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let errors = group.leader.is_none().then(|| "etcdserver: no leader".to_owned());
     Ok(StatusResponse {
         header: caller.header_at(status.revision),
@@ -89,14 +92,14 @@ pub(super) async fn status(caller: Caller, _: Empty) -> Result<StatusResponse, S
 }
 
 /// Whether the alarm `NOSPACE` is raised.
-pub(super) const fn is_full(status: &crate::Status) -> bool {
+pub(super) const fn is_full(status: &store::Status) -> bool {
     status.size > status.quota / 16 * 15
 }
 
-/// Reports whether the store is nearly full. That alarm ends by itself when there is room.
+/// Reports the `NOSPACE` alarm if the store is nearly full. The alarm clears automatically.
 pub(super) async fn alarm(caller: Caller, request: AlarmRequest) -> Result<AlarmResponse, Status> {
     if request.action == ACTIVATE {
-        return Err(etcd(Code::Unimplemented, "alarms can't be raised by hand here"));
+        return Err(etcd(Code::Unimplemented, "activating alarms manually is not supported"));
     }
     let status = caller.store.status()?;
     let full = AlarmMember { member_id: status.group.me.incarnation, alarm: NO_SPACE };
@@ -109,9 +112,10 @@ pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<Has
     let snapshot = caller.store.0.group.snapshot().await.map_err(Error::from)?;
     let read = caller.store.read_blocking(snapshot, move |snapshot| {
         snapshot.read(|view| {
-            let (meta, mut hasher) = (view.meta(), CONTENT.hasher());
+            let meta = view.meta();
+            let mut hasher = CONTENT.hasher();
             meta.check(request.revision)?;
-            for (key, version) in live(view, (&[0], &[0]), request.revision) {
+            for (key, version) in live(view, &[0], &[0], request.revision) {
                 hasher.update(&view.load(key, &version).encode_length_delimited_to_vec());
             }
             Ok((meta, hasher.finish()))
@@ -126,7 +130,7 @@ pub(super) async fn hash(caller: Caller, request: RevisionRequest) -> Result<Has
     })
 }
 
-/// Streams a [backup](crate::Store::backup): without a majority, of this member's copy.
+/// Streams a [backup](crate::Store::backup). Without a majority, falls back to the local copy.
 pub(super) fn snapshot(caller: Caller, _: Messages<Empty>) -> Messages<SnapshotResponse> {
     let backup = async move {
         let agreed = caller.store.backup().await.map(Either::Left);

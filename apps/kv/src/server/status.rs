@@ -1,4 +1,4 @@
-//! Errors as etcd reports them. Clients compare the texts.
+//! Converts errors to etcd's status codes and messages. Clients match on the exact messages.
 
 use aether_consensus::SubmitError;
 use http::StatusCode;

@@ -1,4 +1,4 @@
-//! Reading the messages of a call, with memory that is reserved as their bytes arrive.
+//! Decodes the requests of a call, reserving memory as their bytes arrive.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::error::Error;
 
 /// The maximum size of a gRPC message from a client, as in etcd.
 const MAX_MESSAGE: usize = 2 << 20;
-/// The same in JSON, where values are in base64.
+/// The maximum size of a JSON message. It is larger because values are in base64.
 const MAX_JSON: usize = 2 * MAX_MESSAGE;
-/// The copies that are made of a request until it is in the log.
+/// How often a request is copied before it is in the log.
 const COPIES: usize = 4;
-/// The time for which the rest of a refused body is discarded. Closing before would reset the
-/// connection, and the client could miss the reason.
+/// How long the rest of a rejected body is read and discarded. Closing earlier would reset the
+/// connection, and the client could miss the error.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// Returns the messages of a body. The caller releases `memory` when it is done with them.
@@ -49,7 +49,7 @@ fn grpc<Q: Wire>(body: Incoming, memory: CallMemory) -> Messages<Q> {
     messages.map_err(too_large).boxed()
 }
 
-/// Returns the memory that a piece of JSON takes once it is parsed.
+/// Estimates the memory that a chunk of JSON needs once it is parsed.
 fn parsed_size(text: &[u8]) -> usize {
     let size = |byte: &u8| match byte {
         b'{' => 768,
@@ -77,7 +77,7 @@ impl JsonReader {
     async fn next(&mut self) -> Result<Option<Value>, Status> {
         loop {
             let mut values = serde_json::Deserializer::from_slice(&self.buffer).into_iter();
-            // Parsing starts over with each chunk, so it waits for one that could end an object.
+            // Each attempt parses the whole buffer, so only try when it could end with an object.
             let may_be_whole = self.buffer.trim_ascii_end().ends_with(b"}");
             if let Some(Ok(value)) = may_be_whole.then(|| values.next()).flatten() {
                 self.buffer.drain(..values.byte_offset());
@@ -106,14 +106,14 @@ impl JsonReader {
         Ok(())
     }
 
-    /// Fails unless the body has ended after a whole value.
+    /// Checks that no incomplete value is left at the end of the body.
     fn end(&self) -> Result<(), Status> {
         if self.buffer.trim_ascii().is_empty() {
             return Ok(());
         }
         let error = serde_json::from_slice::<Value>(&self.buffer).err();
         let why = error.map_or("expected an object".to_owned(), |error| error.to_string());
-        Err(Status::invalid_argument(format!("the body is no request: {why}")))
+        Err(Status::invalid_argument(format!("invalid request body: {why}")))
     }
 
     async fn discard(&mut self) {

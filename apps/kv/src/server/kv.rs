@@ -1,4 +1,4 @@
-//! The services `KV` and `Lease`.
+//! etcd's `KV` and `Lease` services.
 
 use aether_consensus::View;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::{
     rpc::{
         DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
         RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
-        door::{
+        server::{
             Done, Empty, LeaseGrantRequest, LeaseLeasesResponse, LeaseRequest, LeaseResponse,
             RevisionRequest,
         },
@@ -31,7 +31,7 @@ pub(super) async fn range(caller: Caller, request: RangeRequest) -> Result<Range
 
 pub(super) async fn put(caller: Caller, request: PutRequest) -> Result<PutResponse, Status> {
     let mut done = caller.txn(TxnRequest::new([], [request.into()])).await?;
-    let mut response = *done.responses.pop().and_then(|it| it.response_put).unwrap_or_default();
+    let mut response = *done.responses.pop().and_then(|op| op.response_put).unwrap_or_default();
     caller.complete(&mut response.header);
     Ok(response)
 }
@@ -41,7 +41,7 @@ pub(super) async fn delete_range(
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Status> {
     let mut done = caller.txn(TxnRequest::new([], [request.into()])).await?;
-    let response = done.responses.pop().and_then(|it| it.response_delete_range);
+    let response = done.responses.pop().and_then(|op| op.response_delete_range);
     let mut response = *response.unwrap_or_default();
     caller.complete(&mut response.header);
     Ok(response)
@@ -54,7 +54,7 @@ pub(super) async fn txn(caller: Caller, request: TxnRequest) -> Result<TxnRespon
     Ok(response)
 }
 
-/// Empties the headers of nested transactions, as etcd has them.
+/// Clears the headers of nested transactions, to match etcd.
 fn clear_nested_headers(response: &mut TxnResponse) {
     for nested in response.responses.iter_mut().filter_map(|op| op.response_txn.as_mut()) {
         nested.header = Some(ResponseHeader::default());
@@ -81,7 +81,7 @@ pub(super) async fn revoke(caller: Caller, request: LeaseRequest) -> Result<Done
     Ok(Done { header: caller.header_at(done.revision()) })
 }
 
-/// Renews leases. One that is gone is answered with a time to live of 0.
+/// Renews leases. A lease that doesn't exist is reported with a time to live of 0.
 pub(super) fn keep_alive(
     caller: Caller,
     requests: Messages<LeaseRequest>,
@@ -101,7 +101,7 @@ pub(super) fn keep_alive(
     requests.map_ok(renew).try_buffered(MAX_RENEWALS).boxed()
 }
 
-/// Describes a lease. One that is gone has a time to live of -1.
+/// Describes a lease. A lease that doesn't exist is reported with a time to live of -1.
 pub(super) async fn time_to_live(
     caller: Caller,
     LeaseRequest { id, keys }: LeaseRequest,
@@ -120,7 +120,8 @@ pub(super) async fn time_to_live(
         Some(lease) => Some(store.timers.remaining(&store.group, id, lease).await),
         None => None,
     };
-    // A lease that was just renewed has slightly less than its whole time.
+    // Round down, so that even a lease that was just renewed reports less than its full time to
+    // live.
     let seconds =
         |left: std::time::Duration| (left.as_millis().saturating_sub(1) / 1000).try_into();
     let ttl = remaining.map_or(-1, |left| seconds(left).unwrap_or(i64::MAX));
